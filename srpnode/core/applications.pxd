@@ -66,6 +66,7 @@ cdef inline int32_t configure(State *s, const Setting *rows, uint32_t count) noe
     cdef srp.Application *a
     cdef uint32_t i
     cdef uint8_t before
+    cdef uint32_t old_count = s.applications.count
     if count >= srp.APPLICATION_SLOTS:
         return -srp.EINVAL
     srp.memset(&table, 0, sizeof(table))
@@ -86,7 +87,8 @@ cdef inline int32_t configure(State *s, const Setting *rows, uint32_t count) noe
         return -srp.ENOSPC
     srp.store_unreserve(&s.cache)
     s.applications = table
-    s.counter[counters.CACHE_EJECTED] += srp.store_reserve(&s.cache, &s.applications)
+    if count != 0 or old_count != 0:
+        s.counter[counters.CACHE_EJECTED] += srp.store_reserve(&s.cache, &s.applications)
     if count == 0:  # the empty table has ended all retentions, and would now only cost time
         srp.store_unreserve(&s.cache)
     return 0

@@ -5,10 +5,13 @@ order, and the datagram. Changing this requires a new version in daemon/state/ha
 The datagram may be padded with the address that its room is charged to, and then with the time of
 its first arrival. Releases ignore padding that they do not know.
 The expiry of a retained packet is in the past.
+
+The last records have the expiry 0, and a retention.Served in place of a datagram.
 """
 from libc.stdint cimport int32_t, uint8_t, uint32_t
 
 from srpnode.core cimport applications, membership, publish, retention, srp
+from srpnode.core.retention cimport Served
 from srpnode.core.state cimport Packet, State
 
 cdef enum:
@@ -73,6 +76,31 @@ cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexc
         used += HEADER_BYTES + length
     return <int32_t>used
 
+cdef inline int32_t export_served(State *s, uint8_t *data, uint32_t size) noexcept nogil:
+    """Like export_records(), for the members that have had their room's retained packets."""
+    cdef uint32_t at, position, used = 0
+    cdef uint32_t length = sizeof(Served)
+    cdef const srp.Peer *p
+    cdef const srp.Member *m
+    if size < CURSOR_BYTES:
+        return -srp.EINVAL
+    size -= CURSOR_BYTES
+    for position in range(srp.get32(data + size), s.peers.live_count):
+        p = &s.peers.peer[s.peers.live[position]]
+        if size - used < p.memberships * (HEADER_BYTES + length):
+            break
+        at = p.members
+        while at != srp.NONE:
+            m = &s.peers.member[at]
+            if not m.is_new and retention.has_packets(s, s.peers.cluster[m.cluster].key):
+                srp.put32(data + used, 0)
+                srp.put32(data + used + 4, length)
+                retention.describe(s, p, m, <Served *>(data + used + HEADER_BYTES))
+                used += HEADER_BYTES + length
+            at = m.peer_next
+        srp.put32(data + size, position + 1)
+    return <int32_t>used
+
 cdef inline bint import_packet(State *s, uint8_t *data, uint32_t size,
                                uint32_t expires_s) noexcept nogil:
     """Caches a packet unless its time is over. Returns False if it is not a valid publish."""
@@ -102,8 +130,11 @@ cdef inline int32_t import_records(State *s, uint8_t *data, uint32_t size) noexc
     cdef uint32_t length
     while size >= HEADER_BYTES:
         length = srp.get32(data + 4)
-        if length > size - HEADER_BYTES \
-                or not import_packet(s, data + HEADER_BYTES, length, srp.get32(data)):
+        if length > size - HEADER_BYTES:
+            break
+        if srp.get32(data) == 0 and length == sizeof(Served):
+            retention.note_served(s, <Served *>(data + HEADER_BYTES))
+        elif not import_packet(s, data + HEADER_BYTES, length, srp.get32(data)):
             break
         data += HEADER_BYTES + length
         size -= HEADER_BYTES + length

@@ -46,6 +46,7 @@ cdef enum:
     TOKEN = 145                 # Token
     FORGET = 146                # forget.Question; 1: more follows
     INNER_SUBNETS = 147         # InnerSubnets
+    EXPORT_SERVED = 148         # see cache_records.pxd
 
 cdef enum:
     PEERS_AT_ONCE = 64

@@ -197,6 +197,8 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return forget.forget_some(s, <forget.Question *>data)
     elif kind == commands.EXPORT_CACHE:
         return cache_records.export_records(s, <uint8_t *>data, size)
+    elif kind == commands.EXPORT_SERVED:
+        return cache_records.export_served(s, <uint8_t *>data, size)
     elif kind == commands.IMPORT_CACHE:
         return cache_records.import_records(s, <uint8_t *>data, size)
     elif kind == commands.MEET and size == sizeof(lan.Neighbour):

@@ -1,7 +1,7 @@
 """The table of peers: admits endpoints, connects peers and assigns peerIds."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, events, membership, rate, srp, state, validation
+from srpnode.core cimport counters, events, membership, rate, retention, srp, state, validation
 from srpnode.core.client cimport punch, rebinding, routes
 from srpnode.core.state cimport Packet, Route, State
 
@@ -251,6 +251,8 @@ cdef inline bint claim_name(State *s, srp.Peer *p, const uint8_t *peer_id,
             return refuse_name(s, p, holder, peer_id)
         take_name(s, holder)
         events.log(s, events.NAME_MOVED, 0, p.endpoint, peer_id)
+    if p.named_us != 0 and not srp.is_same_id(p.id, peer_id):
+        retention.end_memberships(s, p)
     p.named_us = since_us
     tell_gone(s, p)
     srp.name_peer(&s.peers, p, peer_id)

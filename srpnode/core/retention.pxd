@@ -11,13 +11,19 @@ After CURRENT, a packet is in no digest, page or answer, and no copy renews it. 
 same cache as without a retention. Only sync.serve_retained() sends the packet.
 An entry whose packet was purged or evicted also goes through RETAINED, and so refuses copies.
 """
-from libc.stdint cimport uint8_t, uint32_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, srp, traits
+from srpnode.core cimport counters, dedup, srp, traits
 from srpnode.core.state cimport State
 
 cdef enum:
     COPY_TTL_MS = 60000         # enough to put the fragments of an event together
+    REJOIN_MS = 3600000         # after a restart, all members have joined again within this time
+
+# A member that has had the retained packets of a room. It outlasts a restart (cache_records.pxd).
+ctypedef struct Served:
+    uint8_t peer_id[32]
+    uint8_t room_prefix[8]
 
 cdef inline uint32_t age_s(const State *s, uint32_t entry) noexcept nogil:
     return s.now.s - s.cache.entry[entry].arrived_s
@@ -49,6 +55,34 @@ cdef inline void mark_copy(uint8_t *data) noexcept nogil:
     srp.put32(data + srp.HOPS_OFFSET, srp.HOPS_MAX)
     srp.put32(data + srp.TTL_OFFSET, COPY_TTL_MS)
 
+# --- members ---
+
+cdef inline bint has_packets(const State *s, uint64_t room) noexcept nogil:
+    return srp.store_room(&s.cache, srp.retained_room(room)) != NULL
+
+cdef inline void describe(const State *s, const srp.Peer *p, const srp.Member *m,
+                          Served *out) noexcept nogil:
+    srp.copy_id(out.peer_id, p.id)
+    srp.memcpy(out.room_prefix, s.peers.cluster[m.cluster].prefix, sizeof(out.room_prefix))
+
+cdef inline void note_served(State *s, const Served *served) noexcept nogil:
+    dedup.remember(s, &s.dedup.publishes, srp.hash(&s.key, served, sizeof(Served)), REJOIN_MS)
+
+cdef inline bint was_served(State *s, const srp.Peer *p, const srp.Member *m) noexcept nogil:
+    """Whether a member has had the packets before our restart."""
+    cdef Served served
+    describe(s, p, m, &served)
+    return dedup.was_seen(s, &s.dedup.publishes, srp.hash(&s.key, &served, sizeof(Served)))
+
+cdef inline void end_memberships(State *s, srp.Peer *p) noexcept nogil:
+    """Another peer has taken over the endpoint. In rooms with retained packets, it must be new."""
+    cdef uint32_t cluster, at = p.members
+    while at != srp.NONE:
+        cluster = s.peers.member[at].cluster
+        at = s.peers.member[at].peer_next
+        if has_packets(s, s.peers.cluster[cluster].key):
+            srp.leave(&s.peers, p, cluster)
+
 cdef inline srp.Member *review_members(State *s, const srp.Peer *p) noexcept nogil:
     """Returns a peer's oldest membership that still gets retained packets, or NULL.
 
@@ -60,10 +94,12 @@ cdef inline srp.Member *review_members(State *s, const srp.Peer *p) noexcept nog
     cdef uint32_t at = srp.NONE if s.is_client or p.traits & traits.FETCHES_ROOMS else p.members
     while at != srp.NONE:
         m = &s.peers.member[at]
-        if srp.store_room(&s.cache, srp.retained_room(s.peers.cluster[m.cluster].key)) == NULL:
+        if not has_packets(s, s.peers.cluster[m.cluster].key):
             m.is_new = False
         elif p.traits == 0:
             m.renewed_s = s.now.s
+        if m.is_new and was_served(s, p, m):
+            m.is_new = False
         if m.is_new:
             oldest = m
         at = m.peer_next

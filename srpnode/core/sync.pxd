@@ -220,7 +220,8 @@ cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     """
     cdef srp.Member *m
     cdef SyncJob *job
-    offer_retained(s, p)
+    if retention.has_packets(s, room):
+        offer_retained(s, p)
     if p.traits & traits.FETCHES_ROOMS or srp.store_room(&s.cache, room) == NULL:
         return
     m = srp.membership(&s.peers, p, srp.find_cluster(&s.peers, room))

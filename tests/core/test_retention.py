@@ -163,6 +163,36 @@ def test_a_reference_peer_whose_joins_go_to_other_nodes_gets_them_once():
     assert got(member) == old
 
 
+def test_after_a_restart_members_get_only_what_they_have_not_had():
+    host, other = Host(WEEK), named("other room")
+    old, elsewhere = publish(host, 3), publish(host, 2, other)
+    wait(host, DAY)
+    assert newcomer_gets(host, 1) == old
+    assert got(join(host, 2)) == []
+
+    host = restarted(host, WEEK)
+    host.advance(600)
+
+    assert newcomer_gets(host, 1, seconds=35) == []
+    assert newcomer_gets(host, 1, other) == elsewhere
+    assert newcomer_gets(host, 2) == old
+    assert newcomer_gets(host, 3) == old
+
+
+def test_a_new_peer_at_the_endpoint_of_a_member_gets_them_too():
+    host = Host(WEEK)
+    old = publish(host, 3)
+    wait(host, DAY)
+    assert newcomer_gets(host) == old
+
+    successor = join(host, peer_id=named("successor"))
+    host.advance(35)
+    host.send(successor, successor.join())
+    host.advance(35)
+
+    assert got(successor) == old
+
+
 def test_more_newcomers_than_jobs_all_get_everything_once_at_their_rate():
     host = Host(WEEK, sync_jobs=2, sync_per_minute=20)
     old = publish(host, 30)

@@ -14,11 +14,11 @@ import os
 import re
 import struct
 import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import BinaryIO
 
 from srpnode.core import codec
-from srpnode.core.node import EXPORT_CACHE, FORGET, IMPORT_CACHE, Node
+from srpnode.core.node import EXPORT_CACHE, EXPORT_SERVED, FORGET, IMPORT_CACHE, Node
 from srpnode.daemon.node.worker import FORGETTING
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
@@ -39,9 +39,14 @@ End = Callable[[CacheRecord], int]  # tells until when a purged packet is refuse
 
 def write_cache(core: Node, file: BinaryIO) -> None:
     """Writes the cache of a core that no loop is driving. Raises OSError."""
-    buffer = bytearray(CHUNK_BYTES)
-    sizes = iter(lambda: core.run_command(EXPORT_CACHE, buffer), 0)
-    _write_chunks((buffer[:size] for size in sizes), file)
+    _write_chunks(_export_chunks(core), file)
+
+
+def _export_chunks(core: Node) -> Iterator[bytearray]:
+    for command in (EXPORT_CACHE, EXPORT_SERVED):
+        buffer = bytearray(CHUNK_BYTES)
+        while size := core.run_command(command, buffer):
+            yield buffer[:size]
 
 
 def _write_chunks(chunks: Iterable[bytes | bytearray], file: BinaryIO) -> None:
