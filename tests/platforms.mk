@@ -32,20 +32,20 @@ $(STAMPS)/windows-wheelhouse: $(STAMPS)/windows-wheel
 	  --dest build/windows/wheelhouse pip ifaddr "$$(echo dist/windows/*.whl)[lan]"
 	@touch $@
 
-$(STAMPS)/wine: | $(STAMPS)/windows-python
+$(STAMPS)/wine: tests/platforms.mk | $(STAMPS)/windows-python
 	$(call install,wine wine64)
 	$(call conda,build/windows/nodejs,--platform=win-64 nodejs=22)
 	@touch $@
 
 # Their makers publish both on npm.
-$(STAMPS)/runtimes: | $(STAMPS)/nodejs
+$(STAMPS)/runtimes: tests/platforms.mk | $(STAMPS)/nodejs
 	npm install --silent --no-audit --no-fund --prefix build/runtimes bun@latest deno@latest
 	@touch $@
 
 platforms: $(STAMPS)/node-frameworks
 
 # Next.js, Express, Vitest and Vite, with a Node.js that is new enough for them.
-$(STAMPS)/node-frameworks: | $(STAMPS)
+$(STAMPS)/node-frameworks: tests/platforms.mk | $(STAMPS)
 	$(call conda,build/frameworks/nodejs,nodejs=24)
 	PATH="$(CURDIR)/build/frameworks/nodejs/bin:$$PATH" npm install --silent --ignore-scripts --no-audit --no-fund \
 	  --prefix build/frameworks next react react-dom typescript @types/node @types/react express compression vitest jsdom \
@@ -53,7 +53,7 @@ $(STAMPS)/node-frameworks: | $(STAMPS)
 	@touch $@
 
 # The Socket runtime links with WebKitGTK. It knows public servers, so none of its code runs here.
-$(STAMPS)/webkit: | $(STAMPS)/nodejs
+$(STAMPS)/webkit: tests/platforms.mk | $(STAMPS)/nodejs
 	$(call install,dbus-daemon libwebkit2gtk-4.1-dev xvfb)
 	npm install --silent --ignore-scripts --no-audit --no-fund --prefix build/socket @socketsupply/socket@0.5.4
 	@touch $@
