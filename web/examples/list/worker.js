@@ -65,13 +65,22 @@ async function prune() {
 const inTurn = work => navigator.locks.request(SCOPE, work)
 const update = () => inTurn(() => prune().then(download)).catch(() => {}) // fails offline
 
-/** @param {FetchEvent} event */
-async function respond({ request, clientId, resultingClientId }) {
-  // A page that an earlier worker has opened may still load from the cache named SCOPE.
+/** A page that an earlier worker has opened may still load from the cache named SCOPE. */
+async function chooseRelease({ request, clientId }) {
   const own = request.mode === 'navigate' ? null : ((await lookUp(clientId)) ?? SCOPE)
-  const release = own && (await caches.has(own)) ? own : await lookUp(NEWEST)
+  return own && (await caches.has(own)) ? own : lookUp(NEWEST)
+}
+
+/** @param {FetchEvent} event */
+async function respond(event) {
+  const { request, resultingClientId } = event
+  const release = await chooseRelease(event)
   if (!release) return fetch(request)
-  if (resultingClientId) await note(resultingClientId, release).catch(() => {}) // a full disk
+  if (resultingClientId) {
+    await note(resultingClientId, release).catch(() => {}) // a full disk
+    // If an update has finished meanwhile, prune() may have missed this note.
+    if (release !== (await chooseRelease(event))) return respond(event)
+  }
   return (await find(request, release)) ?? fetch(request)
 }
 
