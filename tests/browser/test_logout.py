@@ -1,4 +1,4 @@
-"""The guide's logout, beside a second tab with an unsent line."""
+"""The manual's logout, beside a second tab with an unsent line."""
 
 import asyncio
 import contextlib
@@ -121,7 +121,7 @@ def window(stage, request):
 
 def start(page, server=NOWHERE, secret=""):
     """Runs the application, after a login if there is a secret. Returns the name of its state."""
-    (recipe,) = blocks("docs/guide/offline.md", "js", "Log out")
+    (recipe,) = blocks("docs/reference/offline-recipes.md", "js", "Log out")
     code = APPLICATION.replace("RECIPE", recipe.replace("export ", ""))
     return page(code, server=server, secret=secret)
 
@@ -150,6 +150,33 @@ def test_a_logout_asks_about_the_unsent_line_of_another_tab(stage, window):
     assert other.driver.errors() == page.driver.errors() == []
 
 
+def test_a_logout_asks_again_about_a_line_that_came_during_its_question(window):
+    page, other = window.open_frame(), window.open_frame()
+    start(page, secret=create_secret())
+    start(other)
+    other("window.say = () => my.room.queue('said', 'unsent'); await say()")
+    # A real dialog blocks only its own tab. Here the next count waits for the other frame instead.
+    page("""const { client } = my.room
+    const count = client.countUnsent.bind(client)
+    client.countUnsent = async () => {
+      if (my.questions.length === 1) await parent.frames[1].say()
+      return count()
+    }""")
+
+    questions = log_out(page, agrees=True)
+
+    assert questions == [f"Log out and lose {count} unsent message(s)?" for count in (1, 2)]
+
+
+def test_a_late_logout_leaves_the_next_user_logged_in(window):
+    page = window.open_frame()
+    start(page, secret=create_secret())
+
+    page("const leaving = my.logOut(); localStorage.login = 'the next user'; await leaving")
+
+    assert page("return my.showsLogin && localStorage.login") == "the next user"
+
+
 def log_in_again(stage, window, page):
     """Logs out beside a frozen client, reloads, and lets the next user send a line."""
     assert log_out(page, agrees=True) == ["Log out and lose 1 unsent message(s)?"]
@@ -165,7 +192,7 @@ def check_that_nothing_returns(stage, window, old_state):
     window.close_frames()
     page = window.open_frame()
     start(page, stage.site.url)
-    page("await until(() => my.lines && !Object.keys(localStorage).join().includes('old chat'))")
+    page("await until(() => my.lines && !Object.keys(localStorage).join().includes('old state'))")
     assert page("return my.lines") == ["of the next user"]
     assert not window.has_database(old_state)
 

@@ -1,4 +1,4 @@
-"""The guide's configuration for Vite, with the packages that `make platforms` installs."""
+"""The manual's configuration for Vite, with the packages that `make platforms` installs."""
 
 import contextlib
 import functools
@@ -65,7 +65,7 @@ def releases():
         pytest.skip("Vite is missing: make platforms")
     with tempfile.TemporaryDirectory(dir=FRAMEWORKS) as folder:
         project = Path(folder)
-        (config,) = blocks("docs/guide/offline.md", "js", "With Vite")
+        (config,) = blocks("docs/reference/offline-recipes.md", "js", "With Vite")
         (project / "vite.config.js").write_text(config)
         (project / "package.json").write_text('{"name": "chat", "type": "module"}')
         (project / "index.html").write_text(INDEX)

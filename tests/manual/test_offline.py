@@ -1,4 +1,4 @@
-"""The samples of "Work offline" run as programs, with and then without their server."""
+"""The samples of "Work offline" and its recipes run as programs, with and without their server."""
 
 import sys
 
@@ -14,6 +14,7 @@ from tools.node import node, web_dir
 pytestmark = pytest.mark.full
 
 PAGE = "docs/guide/offline.md"
+RECIPES = "docs/reference/offline-recipes.md"
 EXAMPLE = ROOT / "web/examples/list"
 
 
@@ -36,9 +37,9 @@ def room(site, secret):
 
 @pytest.fixture
 def sample(site, secret, tmp_path):
-    def start(language, heading, before="", after="", is_online=True):
+    def start(language, heading, before="", after="", is_online=True, page=PAGE):
         server = site.url if is_online else f"http://127.0.0.1:{free_port()}"
-        code = f"{before}\n{blocks(PAGE, language, heading)[0]}{after}"
+        code = f"{before}\n{blocks(page, language, heading)[0]}{after}"
         if language == "python":
             names = f"from srpnode.sync import join\nserver, secret = {server!r}, {secret!r}\n"
             words = sys.executable, "-u", "-c", names + code
@@ -102,14 +103,14 @@ def test_the_list_has_the_newest_event_of_each_item(room, sample):
     await set('tea', 'bought')
     await set('milk', 'needed')"""
 
-    with sample("js", "Edit offline", after=edit) as page:
+    with sample("js", "Merge offline edits", after=edit, page=RECIPES) as page:
         read_until(page, "teabought,milkneeded")
 
 
 def test_the_samples_for_pages_are_those_of_the_shopping_list():
     """tests/browser/test_list.py runs them there."""
-    (logic,) = blocks(PAGE, "js", "Edit offline")
-    (registration,) = blocks(PAGE, "js", "Without a build step")
+    (logic,) = blocks(RECIPES, "js", "Merge offline edits")
+    (registration,) = blocks(PAGE, "js", "Load the page offline")
 
     assert logic in (EXAMPLE / "list.js").read_text()
     assert registration in (EXAMPLE / "page.js").read_text().replace("\n  ", "\n")
