@@ -120,6 +120,7 @@ cdef inline void answer_rendezvous(State *s, Packet *packet) noexcept nogil:
             state.drop(s, counters.DROP_RENDEZVOUS_UNKNOWN)
     elif introduce.is_worth_meeting(s, joiner, p, packet) \
             and introduce.allow_introduction(s, p, joiner, packet):
+        partners.offer_relay(s, p, joiner)
         introduce.start(s, &x, packet, True)
         introduce.introduce(s, &x, p, joiner)
 

@@ -10,8 +10,8 @@ alive, and neither answers nor relays it.
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, introduce, membership, output, rate, renewal, selection
-from srpnode.core cimport srp, state, validation, whole_room
+from srpnode.core cimport counters, dedup, introduce, membership, output, presence, rate, renewal
+from srpnode.core cimport selection, srp, state, validation, whole_room
 from srpnode.core.client cimport punch
 from srpnode.core.state cimport Choice, Packet, State
 
@@ -34,6 +34,15 @@ cdef inline bint may_use_relay(const srp.Peer *a, const srp.Peer *b) noexcept no
     """Whether hole punching often fails: it guesses ports, or needs a router with hairpinning."""
     return punch.needs_pool(a, b) \
         or (a.endpoint.addr == b.endpoint.addr and a.nat_type != srp.NAT_UNRESTRICTED)
+
+cdef inline void offer_relay(State *s, srp.Peer *member, const srp.Peer *joiner) noexcept nogil:
+    """Connects to a reference peer of another server, before we introduce it to a joiner.
+
+    It uses an introducer as its relay only if that is among its peers.
+    """
+    if not s.is_client and is_reference(member) and member.claim == presence.UNKNOWN \
+            and (has_only_relay(s, member, joiner) or may_use_relay(member, joiner)):
+        validation.greet(s, member, NULL, NULL)
 
 cdef inline bint check_place(State *s, const srp.Peer *p) noexcept nogil:
     """Whether a peer has kept its endpoint since the last reminders about it.

@@ -482,8 +482,9 @@ def test_a_rendezvous_introduces_exactly_two_peers(world: World, named_us: bool)
     member = world.prove(Peer("192.0.2.78", nat_type=5))
     extra = {"rendezvousPeerId": NODE_ID.hex()} if named_us else {}
     sent = world.send(member, answer(member, joiner, address=VICTIM, **extra))
-    assert [item.type for item in sent] == [codec.INTRO] * 2
-    by_target = {item.to: item.message for item in sent}
+    greetings = [] if named_us else [codec.PING]  # test_partners.py
+    assert [item.type for item in sent] == [*greetings, codec.INTRO, codec.INTRO]
+    by_target = {item.to: item.message for item in only(sent, codec.INTRO)}
     assert set(by_target) == {joiner.endpoint, member.endpoint}
     for target, about in ((joiner, member), (member, joiner)):
         message = by_target[target.endpoint]

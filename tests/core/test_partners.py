@@ -157,3 +157,20 @@ def test_reminders_leave_at_once_while_half_of_the_queue_is_taken():
 
     assert at_once == [0] * 8 + [2] * 2
     assert len(reminders(world.advance(2))) == 16
+
+
+@pytest.mark.parametrize(
+    ("nat_type", "values", "is_greeted"), [(HARD, {}, True), (OPEN, {}, False), (HARD, OURS, False)]
+)
+def test_a_reference_peer_of_another_server_is_connected_to_the_relay_that_it_needs(
+    nat_type, values, is_greeted
+):
+    world = World()
+    joiner = member(world, "198.51.100.1")
+    distant = world.prove(Peer("198.51.101.1", nat_type=nat_type, subcluster=SUB, **values))
+
+    sent = world.send(distant, distant.join(hops=0, rendezvousRequesterPeerId=joiner.peer_id.hex()))
+
+    greetings = [item.to for item in sent[:-2] if item.message["isConnection"]]
+    assert greetings == [distant.endpoint] * is_greeted
+    assert [item.type for item in sent[-2:]] == [codec.INTRO] * 2
