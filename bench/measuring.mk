@@ -43,6 +43,7 @@ bench: bench-tools
 ifeq ($(ARGS),)
 	python -m bench.rooms
 	python -m bench.federation
+	python -m bench.reference
 	python -m bench.silence
 	python -m bench.transfers
 	python -m bench.calls

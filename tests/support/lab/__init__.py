@@ -15,5 +15,6 @@ clients       peers under test: one more kind of client is one more entry there
 introducers   the indexed peers that the clients know
 pairing       two clients behind two NATs with the same introducers, and sessions of both
 attempt       one try: both become ready, meet and talk; what it showed
+population    many reference peers that talk for minutes, and what they lose
 scene         servers and applications (talker) with default settings, names and clocks
 """

@@ -44,6 +44,10 @@ class Known:
     peer_id: str
 
 
+def as_entries(introducers: Sequence[Known]) -> list[Message]:
+    return [{"address": i.address, "port": i.port, "peerId": i.peer_id} for i in introducers]
+
+
 @dataclass(frozen=True)
 class ClientKind:
     """How to run one kind of client: its command line, its environment, and why it cannot run here (None: it can)."""
@@ -135,9 +139,7 @@ class ClientHost:
         """A new peer that joins a subcluster through some introducers."""
         client = Client(self)
         command: Message = {
-            "introducers": [
-                {"address": i.address, "port": i.port, "peerId": i.peer_id} for i in introducers
-            ],
+            "introducers": as_entries(introducers),
             "cluster": cluster,
             "subcluster": subcluster,
         }

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.lab.clients import HERE, Known
+from tests.support.lab.clients import HERE, Known, as_entries
 from tests.support.lab.namespaces import Namespace
 from tests.support.lab.programs import Message, Program, Speaker
 from tests.support.lab.requirements import missing_reference
@@ -26,11 +26,16 @@ CHOICES = ("reference", "srpnode", "srpnode-one-address", "reference-one-address
 
 
 class Introducers(ABC):
-    """Two indexed peers in a world. `fresh` starts them anew, with nothing remembered."""
+    """Two indexed peers in a world. `fresh` starts them anew, with nothing but their IDs.
+
+    Before that, `namespace` and `addresses` can be changed, and `linked` set to the entries of
+    another server.
+    """
 
     def __init__(self, world: World, addresses: Sequence[str]) -> None:
         self.namespace: Namespace = world.introducers
         self.addresses = addresses
+        self.linked: Sequence[Known] = ()
 
     @abstractmethod
     async def fresh(self) -> list[Known]:
@@ -44,11 +49,15 @@ class Introducers(ABC):
 class ReferenceIntroducers(Introducers):
     """Two reference peers with the flag `indexed`, in one Node process."""
 
-    def __init__(self, world: World, addresses: Sequence[str]) -> None:
+    def __init__(
+        self, world: World, addresses: Sequence[str], keep_alive_s: float = NODE_KEEP_ALIVE_S
+    ) -> None:
         super().__init__(world, addresses)
+        self._keep_alive_ms = 1000 * keep_alive_s
         self._speaker: Speaker | None = None
         self._run: int | None = None
         self._events: asyncio.Queue[Message] = asyncio.Queue()
+        self._peer_ids = [secrets.token_hex(32) for _ in PORTS]
 
     async def _expect(self, speaker: Speaker, event: str) -> None:
         try:
@@ -71,13 +80,12 @@ class ReferenceIntroducers(Introducers):
             await speaker.tell({"do": "stop", "id": self._run})
             await self._expect(speaker, "stopped")
             speaker.forget(self._run)
-        known = [
-            Known(address, port, secrets.token_hex(32))
-            for address, port in zip(self.addresses, PORTS, strict=True)
-        ]
+        known = list(map(Known, self.addresses, PORTS, self._peer_ids))
         self._run = speaker.listen(self._events.put_nowait)
-        listen = [{"address": i.address, "port": i.port, "peerId": i.peer_id} for i in known]
-        await speaker.tell({"do": "start", "id": self._run, "listen": listen})
+        entries = {"listen": as_entries(known), "linked": as_entries(self.linked)}
+        await speaker.tell(
+            {"do": "start", "id": self._run, "keepAliveMs": self._keep_alive_ms, **entries}
+        )
         await self._expect(speaker, "up")
         return known
 
@@ -95,7 +103,6 @@ class SrpnodeIntroducers(Introducers):
         self._keep_alive_s = keep_alive_s
         self._directory = tempfile.TemporaryDirectory(prefix="srplab-")
         self._file = Path(self._directory.name) / "srpnode.toml"
-        self._file.write_text(self._configuration())
         self._known: list[Known] = []
         self._program: Program | None = None
 
@@ -106,6 +113,8 @@ class SrpnodeIntroducers(Introducers):
         ):
             lines += ["[[listen]]", f'name = "{name}"', f'address = "{address}"']
             lines += [f"port = {port}", f"probe_port = {probe_port}"]
+        for other in self.linked:
+            lines += ["[[peer]]", f'address = "{other.address}"', f"port = {other.port}"]
         lines += ["[metrics]", 'listen = ""']
         lines += ["[control]", f'socket = "{self._directory.name}/control.sock"']
         return "\n".join(lines) + "\n"
@@ -123,6 +132,7 @@ class SrpnodeIntroducers(Introducers):
 
     async def fresh(self) -> list[Known]:
         await self._end()
+        self._file.write_text(self._configuration())
         command = self.command("run", "-c", str(self._file))
         self._program = await Program.start("srpnode", self.namespace, command)
         deadline = time.monotonic() + DEADLINE_S
@@ -160,7 +170,7 @@ def introducers(
     addresses = INTRODUCERS[:1] * 2 if choice.endswith("-one-address") else INTRODUCERS
     match choice.removesuffix("-one-address"):
         case "reference":
-            return ReferenceIntroducers(world, addresses)
+            return ReferenceIntroducers(world, addresses, node_keep_alive_s)
         case "srpnode":
             return SrpnodeIntroducers(world, addresses, node_keep_alive_s)
     raise ValueError(f"no introducers named {choice!r}, only {', '.join(CHOICES)}")

@@ -1,9 +1,11 @@
 // The unmodified reference peer as a client under test: an application that joins one subcluster through its API.
 //
-// start {introducers: [{address, port, peerId}], cluster, subcluster, keepAliveMs?}
+// start {introducers: [{address, port, peerId}], cluster, subcluster, keepAliveMs?, address?, peerId?}
 //   -> up {peerId}, ready {natType, address, port}, then for each peer met: join {peerId, address, port, proxy}
-// send {text}   to every peer met, through the streams of the API -> at the others: message {peerId, text, address, port},
+// send {text, to?}   to one or every peer met, through the streams of the API -> at the others: message {peerId, text, address, port},
 //               where address and port are those of the datagram's source, so of the proxy if there is one
+// publish {text}   -> at the others: published {text}
+// and at any time: forgot {peerId}
 // stop          -> stopped
 import { Buffer } from 'node:buffer'
 import { randomBytes } from 'node:crypto'
@@ -11,13 +13,14 @@ import { api, events, makeDgram, Encryption, RemotePeer } from '../../reference/
 import { serve, tell } from './speak.mjs'
 
 const EVENT = 'lab'
+const PUBLISHED = 'for all'
 const runs = new Map()
 
 serve({
-  async start (id, { introducers, cluster, subcluster, keepAliveMs }) {
+  async start (id, { introducers, cluster, subcluster, keepAliveMs, address = '0.0.0.0', peerId = randomBytes(32).toString('hex') }) {
     const run = { peer: null, sub: null, sockets: [] }
     runs.set(id, run)
-    const udp = makeDgram({ address: '0.0.0.0' })
+    const udp = makeDgram({ address })
     const dgram = {
       createSocket (type, none, peer) {
         // The peer's own list names public servers: it has to go before init() reads it.
@@ -30,7 +33,6 @@ serve({
         return socket
       }
     }
-    const peerId = randomBytes(32).toString('hex')
     const clusterId = await Encryption.createClusterId(cluster)
     const sharedKey = await Encryption.createSharedKey(subcluster)
     const signingKeys = await Encryption.createKeyPair()
@@ -45,15 +47,23 @@ serve({
       const opened = await run.peer.open(packet.message, scid)
       tell(id, 'message', { peerId: from.peerId, text: Buffer.from(opened).toString(), address, port })
     })
+    bus.on('#disconnection', peers => peers.forEach(({ peerId }) => tell(id, 'forgot', { peerId })))
     run.sub = await bus.subcluster({ sharedKey })
+    run.sub.on(PUBLISHED, text => tell(id, 'published', { text: text.toString() }))
     run.sub.on('#join', ({ peerId, _peer }) => {
       const { address, port, proxy } = _peer
       tell(id, 'join', { peerId, address, port, proxy: Boolean(proxy) })
     })
   },
 
-  async send (id, { text }) {
-    for (const peer of runs.get(id).sub.peers.values()) await peer.emit(EVENT, text)
+  async send (id, { text, to }) {
+    for (const peer of runs.get(id).sub.peers.values()) {
+      if (to === undefined || to === peer.peerId) await peer.emit(EVENT, text)
+    }
+  },
+
+  async publish (id, { text }) {
+    await runs.get(id).sub.emit(PUBLISHED, text)
   },
 
   async stop (id) {

@@ -1,17 +1,18 @@
 // Unmodified reference peers as introducers (indexed peers).
 //
-// start {listen: [{address, port, peerId}]}   -> up, when all listen; they know each other, as siblings of one network do
-// stop                                        -> stopped
+// start {listen: [{address, port, peerId}], linked: […], keepAliveMs}
+//        -> up, when all listen; they know each other and the linked ones, as siblings of one network do
+// stop   -> stopped
 import { makeDgram, Peer, RemotePeer } from '../../reference/load.mjs'
 import { serve, tell } from './speak.mjs'
 
 const runs = new Map()
 
 serve({
-  async start (id, { listen }) {
+  async start (id, { listen, linked, keepAliveMs }) {
     const peers = listen.map(({ address, port, peerId }) => {
-      const peer = new Peer({ peerId, address, port, natType: 31, indexed: true }, makeDgram({ address }))
-      peer.peers = listen.filter(o => o.peerId !== peerId)
+      const peer = new Peer({ peerId, address, port, natType: 31, indexed: true, keepalive: keepAliveMs }, makeDgram({ address }))
+      peer.peers = [...listen, ...linked].filter(o => o.peerId !== peerId)
         .map(o => new RemotePeer({ ...o, natType: 31, indexed: true }, peer))
       peer.onConnection = () => {} // without it an introducer never starts a sync
       return peer
