@@ -109,13 +109,15 @@ def test_a_moved_history_is_backed_up_missed_and_purged(server):
 
 
 @pytest.mark.long
-def test_check_replaces_a_link_if_systemd_refuses_it(server):
+def test_check_replaces_a_link_that_systemd_refuses(server):
     systemctl(server, "stop", "srpnode")
     server.run("sh", "-ec", f"mv {OWN} {MOVED}; ln -s {MOVED} {OWN}")
 
-    if server.run("systemctl", "start", "srpnode-http", check=False).returncode:
-        follow_check(server, "systemd refuses the link")
-        systemctl(server, "restart", "srpnode")
+    assert "systemd refuses the link" in check(server)
+    assert server.run("systemctl", "start", "srpnode-http", check=False).returncode
+
+    follow_check(server, "systemd refuses the link")
+    systemctl(server, "restart", "srpnode")
 
     assert OWN not in check(server)
     assert '"kept"' in read_first(server)
@@ -173,6 +175,28 @@ def test_check_names_each_reason_why_history_cannot_be_opened(server):
     server.run("sh", "-ec", f"mount -o remount,rw /mnt/data; seq 999 >{MOVED}/history.sqlite")
     systemctl(server, "start", "srpnode")
     eventually(lambda: "history.sqlite is damaged" in check(server), "the cause", nap_s=NAP_S)
+
+
+@pytest.mark.long
+def test_check_gives_a_service_nothing_that_its_own_link_names(server):
+    systemctl(server, "stop", "srpnode")
+    server.run("ln", "-sf", "/mnt/data/file", database := f"{OWN}/history.sqlite")
+    assert "ReadWritePaths=/mnt/data" in check(server)
+
+    server.run("chown", "-h", "srpnode-http", database)
+
+    assert "/mnt/data" not in check(server)
+
+
+@pytest.mark.long
+def test_check_accepts_a_history_of_root_that_no_application_uses(server):
+    use_moved_folder(server)
+    server.run("chown", "root", f"{MOVED}/history.sqlite")
+    assert "cannot write to" in check(server)
+
+    configure(server, f'http.state_dir = "{MOVED}"')
+
+    server.run("srpnode", "check")
 
 
 @pytest.mark.long

@@ -3,7 +3,6 @@
 import contextlib
 import os
 import pwd
-import re
 import shlex
 import stat
 import subprocess
@@ -13,7 +12,7 @@ from pathlib import Path
 
 from srpnode import parse
 from srpnode.config import secret_files
-from srpnode.config.load import Loaded
+from srpnode.config.load import Loaded, has_history
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon.health.conditions import UNSERVED_REMEDY
 from srpnode.daemon.state import issuers, server_files
@@ -22,8 +21,6 @@ from srpnode.process import state_dir
 
 HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}
 TIMEOUT_S = 10.0
-EXIT_STATE_DIRECTORY = "238"
-FOLLOWS_LINKS_SINCE = 254  # the version of systemd whose StateDirectory= may be a link
 
 Properties = dict[str, str]  # of a unit, as `systemctl show` prints them
 
@@ -65,11 +62,10 @@ def find_warnings(loaded: Loaded) -> Iterator[str]:
                 yield f"{needs.unit} cannot start: {path} does not exist; mount or create it"
         yield from _failed_mounts(needs, unit)
         for key, path in needs.directories.items():
-            if os.path.normpath(path) in _own_directories(unit):  # a start may repair it
+            if _is_below(path, _own_directories(unit)):  # a start may repair it
                 yield from _denied(needs, key, unit)
     is_installed = units.get("srpnode", {}).get("LoadState") == "loaded"
-    has_history = any(each.history != "off" for each in loaded.config.application)
-    if is_installed and has_history and "srpnode-http" not in units:
+    if is_installed and has_history(loaded.config) and "srpnode-http" not in units:
         yield f"history: nothing is stored without the HTTP service; {UNSERVED_REMEDY}"
 
 
@@ -133,14 +129,19 @@ def _needs(config: Config, owns_state: bool) -> Iterator[Needs]:
     )
     if http.listen:
         paths = {"http.state_dir": http.state_dir, "http.status_file": _parent(http.status_file)}
-        is_sqlite = config.history.engine == "sqlite"
-        if is_sqlite and os.path.islink(database := f"{http.state_dir}/history.sqlite"):
+        is_sqlite = config.history.engine == "sqlite" and has_history(config)
+        if is_sqlite and _is_link_of_root(database := f"{http.state_dir}/history.sqlite"):
             paths[database] = _parent(os.path.realpath(database))  # SQLite writes its log there
         ports = {"http.listen": _port_of(http.listen)}
         files = server_files.nats_files(config).values()
         secrets = {at: secret_files.hand_over(at, "srpnode-http") for at in files}
         history = {f"history.sqlite{end}": "-w" for end in ("", "-wal", "-shm") if is_sqlite}
         yield Needs("srpnode-http", paths, ports, secrets, {"http.state_dir": history})
+
+
+def _is_link_of_root(path: str) -> bool:
+    """A service may plant a link, so that a remedy gives it the target."""
+    return os.path.islink(path) and os.lstat(path).st_uid == 0
 
 
 def _parent(path: str) -> str:
@@ -151,10 +152,10 @@ def _port_of(endpoint: str) -> int:
     return (parse.endpoint(endpoint)[1] or 0) if endpoint else 0
 
 
-def _show(*words: str) -> Properties:
-    """Of a unit with the operator's overrides, or else of systemd. Empty without systemd."""
+def _show(unit: str) -> Properties:
+    """Includes the operator's overrides. Empty without systemd."""
     try:
-        command = ["systemctl", "show", *words]
+        command = ["systemctl", "show", "--", unit]
         done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     except (OSError, subprocess.TimeoutExpired):
         return {}
@@ -198,21 +199,20 @@ def _own_directories(unit: Properties) -> list[str]:
 
 
 def _linked(needs: Needs, unit: Properties) -> Iterator[str]:
+    if unit.get("DynamicUser") == "yes":  # systemd has made the link itself
+        return
     for path in filter(os.path.islink, _own_directories(unit)):
-        version = re.match(r"\d+", _show("--property=Version").get("Version", ""))
-        has_refused = unit.get("ExecMainStatus") == EXIT_STATE_DIRECTORY
-        if has_refused or (version and int(version[0]) < FOLLOWS_LINKS_SINCE):
-            target = os.path.realpath(path).replace(" ", r"\040")
-            entry = shlex.quote(f"{target} {path} none bind,nofail")
-            steps = f"rm {path}", f"mkdir {path}", f"echo {entry} >>/etc/fstab"
-            remedy = " && ".join([*steps, "systemctl daemon-reload", f"mount {path}"])
-            yield f"{needs.unit} cannot start: systemd refuses the link {path}; run `{remedy}`"
+        target = os.path.realpath(path).replace(" ", r"\040")
+        entry = shlex.quote(f"{target} {path} none bind,nofail")
+        steps = f"rm {path}", f"mkdir {path}", f"echo {entry} >>/etc/fstab"
+        remedy = " && ".join([*steps, "systemctl daemon-reload", f"mount {path}"])
+        yield f"{needs.unit} cannot start: systemd refuses the link {path}; run `{remedy}`"
 
 
 def _failed_mounts(needs: Needs, unit: Properties) -> Iterator[str]:
-    """systemd does not even try to start a service whose directory it cannot mount."""
+    """If the mount of its directory fails, a service never starts, and so logs no reason."""
     for name in shlex.split(unit.get("Requires", "")) if unit.get("MainPID") == "0" else ():
-        mount = _show("--", name) if name.endswith(".mount") else {}
+        mount = _show(name) if name.endswith(".mount") else {}
         if mount.get("ActiveState") in ("inactive", "failed") and mount.get("SourcePath"):
             remedy = f"run `mount {mount['Where']} && systemctl restart srpnode`"
             yield f"{needs.unit} cannot start: {mount['Where']} is not mounted; {remedy}"
@@ -231,7 +231,7 @@ def _unwritable(needs: Needs, unit: Properties) -> Iterator[str]:
         elif not _is_below(path, [*own, *writable]):
             remedy = f"add ReadWritePaths={path} with `systemctl edit {needs.unit}`"
             yield f"{key}: the sandbox forbids writing to {path}; {remedy}"
-        elif os.path.normpath(path) not in own:
+        elif not _is_below(path, own):
             yield from _denied(needs, key, unit)
 
 
@@ -248,14 +248,15 @@ def _denied(needs: Needs, key: str, unit: Properties) -> Iterator[str]:
         closed = shlex.join(at for at in way if not os.stat(at).st_mode & stat.S_IXOTH)
         yield f"{key}: the user {user} cannot reach {path}; run `chmod a+x {closed}`"
     else:
+        path = os.path.realpath(path)  # for `chown -h`, which follows no link of the service
         files = {os.path.join(path, name): test for name, test in needs.files.get(key, {}).items()}
         files = {at: test for at, test in files.items() if _is_own_file(at)}
         denied = (
             at for at, test in {path: "-w", **files}.items() if _is_denied(unit, user, test, at)
         )
         if names := shlex.join(denied):
-            remedy = f"chown {user} {names} && chmod u+rwX {names} && systemctl restart srpnode"
-            yield f"{key}: the user {user} cannot write to {names}; run `{remedy}`"
+            steps = f"chown -h {user} {names}", f"chmod u+rwX {names}", "systemctl restart srpnode"
+            yield f"{key}: the user {user} cannot write to {names}; run `{' && '.join(steps)}`"
     if key == "http.state_dir":
         try:
             state_dir.prepare(path)
