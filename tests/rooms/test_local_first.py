@@ -6,7 +6,6 @@ import dataclasses
 import json
 import logging
 import os
-import threading
 from pathlib import Path
 from unittest import mock
 
@@ -15,7 +14,6 @@ import pytest
 import srpnode
 from srpnode.peer.delivery.state import copies
 from tests.rooms.virtual import KEY, URL, connect, consume_all, crash, expire, join, outage
-from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.simulated import simulated
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/copies.json").read_bytes())
@@ -223,32 +221,6 @@ async def test_a_device_boots_with_its_own_change(world, listened, data, expecte
 
     assert await run_offline(world) == expected
     assert len(list_files(world)) == 1
-
-
-@simulated
-async def test_a_sync_delays_no_callback_and_no_call(world):
-    operator = await join(world)
-    has_begun, may_end = threading.Event(), threading.Event()
-    for thread in threading.enumerate():
-        if thread.name == "srp-sync":  # of an earlier test
-            thread.join()
-
-    def hang(descriptor):
-        has_begun.set()
-        may_end.wait(DEADLINE_S)
-
-    with mock.patch.object(os, "fsync", side_effect=hang) as fsync:
-        device, seen = await boot(world)
-        for number in range(5):
-            await operator.set_value("paused", number)
-            await asyncio.sleep(1)
-        await device.close()
-        assert has_begun.wait(DEADLINE_S)
-        syncs = fsync.call_count
-        may_end.set()
-
-    assert describe(seen) == [None, *"01234"]
-    assert syncs <= 2  # the first round, and that of close()
 
 
 @simulated

@@ -78,6 +78,20 @@ room.watch('said', list => {
   if (list.synced) room.close()
 }, { latest: 3 })
 """
+# No sync ever ends, and the program leaves its room open for the exit.
+HANGING_SYNC = """
+import os, queue, sys, threading
+from srpnode.sync import join
+url, secret, state = sys.argv[1:]
+has_begun, versions = threading.Event(), queue.Queue()
+os.fsync = lambda _: (has_begun.set(), threading.Event().wait())
+room = join(url, "chat", secret, state=state, local_first=True)
+room.on_value("settings", versions.put)
+versions.get()
+has_begun.wait()
+room.set_value("settings", "active")
+print(versions.get().data)
+"""
 IS_CLEARED = """
 const { connection } = my.room.client.network.state.storage
 await until(() => {
@@ -185,6 +199,12 @@ def test_a_copy_that_gave_way_returns_with_the_space(boot, site, small_disk):
     boot(NOWHERE, small_disk, 1, "fill", 5000, "free")
 
     assert boot(NOWHERE, small_disk) == "paused false"
+
+
+def test_a_sync_delays_no_callback_no_call_and_no_exit(site, secret, operator, tmp_path):
+    command = [*TODAY.python, "-c", HANGING_SYNC, site.url, secret, tmp_path]
+
+    assert subprocess.check_output(command, text=True, timeout=DEADLINE_S) == "active\n"
 
 
 def test_a_relative_state_stays_in_place_after_chdir(boot, site, tmp_path):

@@ -23,6 +23,7 @@ from srpnode.core import codec
 from srpnode.history.engines import database
 from srpnode.history.serving.service import History
 from srpnode.peer import clock, wiring
+from srpnode.peer.delivery.state import copies
 from srpnode.peer.transport import web
 from tests.support.base import replay
 from tests.support.servers.stage import Stage
@@ -178,6 +179,7 @@ class World(contextlib.AsyncExitStack):
         self.enter_context(mock.patch.object(wiring.Wiring, "_start_peer"))
         self.enter_context(mock.patch.object(web, "websocket", self._dial))
         self.enter_context(mock.patch.object(database, "ThreadPoolExecutor", Inline))
+        self.enter_context(mock.patch.object(copies, "Syncer"))  # its thread runs in real time
         await self.service.start()
         self.push_async_callback(self.service.close)
 

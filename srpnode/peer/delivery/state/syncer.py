@@ -1,6 +1,5 @@
-"""Syncs files to disk in a thread, so that no callback or call waits for the disk."""
+"""Syncs files to disk in a thread, so that no callback, call or exit waits for the disk."""
 
-import asyncio
 import contextlib
 import os
 import threading
@@ -8,52 +7,47 @@ from pathlib import Path
 
 from srpnode import disk
 
-PAUSE_S = 1.0  # between two rounds, which spares flash memory if a file changes often
+PAUSE_S = 1.0  # after each round, which spares flash memory if a file changes often
 
 
 class Syncer:
-    """Each round has a thread of its own, which the interpreter awaits before it exits."""
+    """Its thread runs only while files are due. At an exit, the kernel writes the rest later."""
 
     def __init__(self, folders: list[Path]) -> None:
         """folders: those that hold the names of the files, the innermost first"""
         self._folders = folders
         self._due: set[Path] = set()
-        self._thread = threading.Thread()
-        self._pause: asyncio.Handle | None = None
+        self._is_running = False
+        self._lock = threading.Lock()
+        self._closed = threading.Event()
 
     def add(self, file: Path) -> None:
         """The file has been written or deleted."""
         if os.name == "nt":  # where a file that is being synced cannot be replaced
             return
-        self._due.add(file)
-        if not self._pause:
-            with contextlib.suppress(RuntimeError):  # without a loop, close() follows
-                self._pause = asyncio.get_running_loop().call_soon(self._end_pause)
+        with self._lock, contextlib.suppress(RuntimeError):  # no thread can start
+            self._due.add(file)
+            if not self._is_running and not _is_exiting():
+                threading.Thread(target=self._run, name="srp-sync", daemon=True).start()
+                self._is_running = True
 
     def close(self) -> None:
-        if self._pause:
-            self._pause.cancel()
-        if self._due:
-            self._start_round()
+        """The remaining syncs start at once."""
+        self._closed.set()
 
-    def _end_pause(self) -> None:
-        self._pause = None
-        if self._due:
-            self._pause = asyncio.get_running_loop().call_later(PAUSE_S, self._end_pause)
-            if not self._thread.is_alive():
-                self._start_round()
+    def _run(self) -> None:
+        while files := self._take_due():
+            for path in [*files, *self._folders]:
+                with contextlib.suppress(OSError):  # it may have been deleted
+                    disk.sync(path)
+            self._closed.wait(PAUSE_S)
 
-    def _start_round(self) -> None:
-        paths = [*self._due, *self._folders]
-        self._due.clear()
-        self._thread = threading.Thread(target=_sync, args=[paths], name="srp-sync", daemon=False)
-        try:
-            self._thread.start()
-        except RuntimeError:  # the interpreter is exiting
-            _sync(paths)
+    def _take_due(self) -> set[Path]:
+        with self._lock:
+            files, self._due = self._due, set()
+            self._is_running = bool(files)
+        return files
 
 
-def _sync(paths: list[Path]) -> None:
-    for path in paths:
-        with contextlib.suppress(OSError):  # it may have been deleted
-            disk.sync(path)
+def _is_exiting() -> bool:
+    return not any(each.is_alive() and not each.daemon for each in threading.enumerate())
