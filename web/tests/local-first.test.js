@@ -444,6 +444,31 @@ for (const [when, goOn] of [
   })
 }
 
+for (const [kind, given, how, shown] of [
+  ['value', reboot, VALUE, 'old (copy)'],
+  ['list', revisit, undefined, '0,1,2 (copy)']
+]) {
+  for (const isOpened of [false, true]) {
+    const when = isOpened ? 'before it is opened' : 'and is never opened'
+    given(`a ${kind} returns that gives way ${when}`, async ({ stage, disk }) => {
+      await stage.setDown(true)
+      const device = await stage.enter(disk, { localFirst: true })
+      mock.method(disk, 'write', () => Promise.reject(new Error('ENOSPC')), { times: 1 })
+      await device.queue('b', 1)
+      assert.equal(filesOf(disk).size, 0)
+      const seen = []
+      if (isOpened && how) device.onValue('a', version => seen.push(describe(toList(version))))
+      else if (isOpened) device.watch('a', list => seen.push(describe(list)))
+      await stage.pass(100)
+
+      await stage.wait(device.client.close({ timeoutMs: 0 }))
+
+      assert.deepEqual(seen, isOpened ? [shown] : [])
+      assert.deepEqual(await describeOffline(stage, disk, how), [shown])
+    })
+  }
+}
+
 reboot('a value that is deleted while the disk is full stays so', async ({ stage, room, disk }) => {
   const { room: device } = await visit(stage, disk, VALUE)
   mock.method(disk, 'writeFiles', () => Promise.reject(new Error('ENOSPC')), { times: 1 })
@@ -487,11 +512,13 @@ revisit('a list that found the disk full is written at close()', async ({ stage,
   disk.isFull = true
   await stage.sendAll(room, 'a', [3])
   await stage.pass(1000)
+  await stage.sendAll(room, 'a', [4])
+  await stage.pass(1000)
   disk.isFull = false
 
-  await stage.wait(device.close())
+  await stage.wait(device.client.close())
 
-  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,3 (copy)'])
+  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,3,4 (copy)'])
 })
 
 scenario('the copies of 0.8.0 still open', async ({ stage }) => {
@@ -583,14 +610,15 @@ revisit('on a full disk, a list tries again only now and then', async ({ stage, 
     throw new Error('ENOSPC')
   }
   for (const number of [3, 4, 5, 6]) await stage.sendAll(room, 'a', [number])
+  const early = attempts
   await stage.pass(60_000)
   const left = filesOf(disk).size
 
   disk.writeFiles = writeFiles
   await stage.sendAll(room, 'a', [7])
-  await stage.pass(1000)
+  await stage.pass(11_000)
 
-  assert.deepEqual([attempts, left, countWarnings(/srpnode/)], [2, 0, 0])
+  assert.deepEqual([early, attempts - early, left, countWarnings(/srpnode/)], [2, 6, 0, 0])
   assert.deepEqual(await describeOffline(stage, disk), [`${shown().at(-1)} (copy)`])
 })
 

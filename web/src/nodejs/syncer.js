@@ -13,6 +13,7 @@ export class Syncer {
 
   /** @param {string[]} paths  which are synced in this order */
   add(paths) {
+    if (process.platform === 'win32') return // where an open file can block removeState()
     for (const path of paths) {
       this.#due.delete(path)
       this.#due.add(path)
@@ -48,6 +49,6 @@ export class Syncer {
 
 /** @param {string} path */
 async function sync(path) {
-  const file = await open(path, process.platform === 'win32' ? 'r+' : 'r')
+  const file = await open(path, 'r')
   await file.sync().finally(() => file.close())
 }

@@ -108,7 +108,7 @@ export class Client {
       if (!this.#closing) this.#rooms.forEach(({ status }) => status.logIfUnheard())
     })
     network.clock.every(RECHECK_MS, () => this.#recheckHistory())
-    if (isLocalFirst) network.clock.every(RESTORE_MS, () => network.state.copies.restoreValues())
+    if (isLocalFirst) network.clock.every(RESTORE_MS, () => network.state.copies.restore())
     network.clock.every(DAY_MS, () => this.#rooms.forEach(({ positions }) => positions.touch()))
   }
 

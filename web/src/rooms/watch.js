@@ -238,7 +238,6 @@ export class Watch {
     this.reader.stop()
     this.listener.close()
     this.gaps.close()
-    this.#copy?.restoreIfLost()
   }
 
   /**

@@ -7,15 +7,16 @@
  *
  * Invariants:
  *   - A copy is only a cache. No method throws, and a file that fails is deleted.
- *   - A value whose file is lost stays in memory until restoreValues() has written it again.
+ *   - A copy without space on the disk waits in memory, unlisted, until restore() has written it.
  */
 
+import { concat } from '../../base/bytes.js'
 import { BoundedMap } from '../../base/limits.js'
 
 export const COPIES = 'copies'
 const PREFIX = 'copy/'
 const BYTES_MAX = 32 << 20
-const VALUES_MAX = 1024 // in memory
+const SPARES_MAX = 1024
 const BLOCK_BYTES = 4096 // sizes are rounded up, which limits the files and spares most entry writes
 
 /** @typedef {{room: string, blocks: number, rank: number}} Listing */
@@ -24,8 +25,8 @@ export class Copies {
   bytesMax = BYTES_MAX
   /** @type {Map<string, Listing> | undefined} */
   #loaded
-  /** @type {Map<string, {room: string, bytes: Uint8Array}>} that this run has read or written */
-  #values = new BoundedMap(VALUES_MAX)
+  /** @type {Map<string, {room: string, bytes: Uint8Array}>} whole files, in case they are lost */
+  #spares = new BoundedMap(SPARES_MAX)
   #blocks = 0
   #rank = 0
   #storedRank = 0 // the highest of earlier runs
@@ -59,28 +60,32 @@ export class Copies {
 
   /** @param {string} name */
   has(name) {
-    return this.#listings.has(name) || this.#values.has(name)
+    return this.#listings.has(name) || this.#spares.has(name)
+  }
+
+  /** @param {string} name */
+  #findWaiting(name) {
+    return this.#listings.has(name) ? undefined : this.#spares.get(name)
   }
 
   /**
    * It asks the storage even for an unlisted name, because another tab may have written the file.
    * @param {string} room
    * @param {string} name
-   * @param {boolean} isValue
    * @returns {Promise<Uint8Array | undefined>}
    */
-  async read(room, name, isValue) {
+  async read(room, name) {
     const state = this.#state
-    if (this.#values.has(name) && !this.#listings.has(name)) return this.#values.get(name).bytes
     if (state.unsavedFiles.has(`${COPIES}/${name}`)) state.saveFiles()
     try {
       const bytes = (await state.storage.readFiles(COPIES, name)).get(name)
-      if (bytes && isValue && !this.#values.has(name)) this.#values.set(name, { room, bytes })
+      const waiting = this.#findWaiting(name)
+      if (waiting) return bytes ?? waiting.bytes
       if (bytes) this.#list(room, name, bytes.length)
-      else if (this.has(name)) this.#removeFile(name)
+      else if (this.has(name)) this.remove(name)
       return bytes
     } catch {
-      this.#removeFile(name)
+      this.remove(name)
     }
   }
 
@@ -90,38 +95,34 @@ export class Copies {
    * @param {string} name
    * @param {Uint8Array} bytes
    * @param {number} offset  0, or the size of the file
-   * @param {() => void} [onLoss]  is called if that has failed, and the copy is deleted
+   * @param {() => void} [onLoss]  is called if that has failed, and only the caller has the content
    */
   write(room, name, bytes, offset, onLoss) {
+    const waiting = this.#findWaiting(name)
+    if (offset && waiting) {
+      waiting.bytes = concat(waiting.bytes, bytes)
+      return
+    }
+    this.#spares.delete(name)
+    if (!offset) this.#spares.set(name, { room, bytes })
     const onFailure = () => {
       this.#removeFile(name)
-      onLoss?.()
+      if (!this.has(name)) onLoss?.()
     }
     this.#state.noteFile({ room: COPIES, name, bytes, isAppended: offset > 0, onFailure })
     this.#list(room, name, offset + bytes.length)
   }
 
-  /**
-   * @param {string} room
-   * @param {string} name
-   * @param {Uint8Array} bytes
-   */
-  writeValue(room, name, bytes) {
-    this.#values.delete(name) // so that it becomes the newest
-    this.#values.set(name, { room, bytes })
-    this.write(room, name, bytes, 0)
-  }
-
-  /** A value may never change again, so nothing else would bring its file back. */
-  restoreValues() {
-    for (const [name, { room, bytes }] of this.#values) {
-      if (!this.#listings.has(name)) this.write(room, name, bytes, 0)
+  /** A value or list may never change again, so nothing else would bring its file back. */
+  restore() {
+    for (const [name, { room, bytes }] of [...this.#spares]) {
+      if (this.#findWaiting(name)) this.write(room, name, bytes, 0)
     }
   }
 
   /** @param {string} name */
   remove(name) {
-    this.#values.delete(name)
+    this.#spares.delete(name)
     this.#removeFile(name)
   }
 
@@ -134,16 +135,35 @@ export class Copies {
     this.#state.note(PREFIX + name, null)
   }
 
-  /** Frees the space of all files, including those that only other tabs know. */
-  async removeAll() {
-    const state = this.#state
-    for (const name of [...this.#listings.keys()]) this.#removeFile(name)
-    await state.storage.writeFiles([{ room: COPIES }], false).catch(() => {})
+  /** Moves the copies to memory, and also deletes the files that only other tabs know. */
+  async giveWay() {
+    const { storage } = this.#state
+    this.#state.saveFiles()
+    const reading = storage.readFiles(COPIES).catch(() => new Map())
+    for (const [name, { room }] of [...this.#listings]) {
+      if (!this.#spares.has(name)) this.#keepSpare(room, name, reading)
+      this.#removeFile(name)
+    }
+    await storage.writeFiles([{ room: COPIES }], false).catch(() => {})
+  }
+
+  /**
+   * The spare exists at once, so that it gets the changes that are made during the read.
+   * @param {string} room
+   * @param {string} name
+   * @param {Promise<Map<string, Uint8Array>>} reading
+   */
+  async #keepSpare(room, name, reading) {
+    const spare = { room, bytes: new Uint8Array() }
+    this.#spares.set(name, spare)
+    const bytes = (await reading).get(name)
+    if (bytes) spare.bytes = concat(bytes, spare.bytes)
+    else if (this.#spares.get(name) === spare) this.remove(name)
   }
 
   /** @param {string} room */
   removeRoom(room) {
-    for (const [name, copy] of [...this.#listings, ...this.#values]) {
+    for (const [name, copy] of [...this.#listings, ...this.#spares]) {
       if (copy.room === room) this.remove(name)
     }
   }

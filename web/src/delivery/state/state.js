@@ -137,7 +137,7 @@ export class State {
   async writeAtCostOfCopies(changes) {
     const writing = this.write(changes, true).catch(async error => {
       if (!this.storage || this.storage.loss) throw error
-      await this.copies.removeAll()
+      await this.copies.giveWay()
       await this.write(changes, true)
     })
     this.committed = Promise.allSettled([this.committed, writing]).then(() => {})
@@ -385,7 +385,8 @@ export class State {
 
   /** Resolves like save(). */
   close() {
-    this.copies.restoreValues()
+    this.saveNotes() // which need the last free space more than a copy does
+    this.copies.restore()
     const saving = this.save()
     this.storage?.close()
     this.storage = null

@@ -21,7 +21,6 @@ export class Copy {
   size = 0 // of the file, without what other tabs have appended
   onLoss = () => {} // must replace the file
   #replacedMs = -Infinity
-  #isValue
   #clock
   #copies
   #roomId
@@ -36,7 +35,6 @@ export class Copy {
    */
   constructor({ clock, state }, roomId, roomKey, label) {
     const seed = concat(toBytes('srpnode\0copy'), roomKey, toBytes(JSON.stringify(label)))
-    this.#isValue = label[0] === 'value'
     this.#clock = clock
     this.#copies = state.copies
     this.#roomId = roomId
@@ -44,12 +42,12 @@ export class Copy {
     this.#name = toHex(blake2b(this.#key, { dkLen: NAME_BYTES }))
   }
 
-  /** False also after an eviction, or after a write of a list has failed. */
+  /** False also after an eviction, or after an append has failed. */
   get exists() {
     return this.#copies.has(this.#name)
   }
 
-  /** Otherwise a full disk would make a busy room write its whole list at each event. */
+  /** Otherwise lists that evict each other would be written whole at each event. */
   get mayReplace() {
     return this.exists || this.#clock.now() >= this.#replacedMs + RETURN_MS
   }
@@ -60,7 +58,7 @@ export class Copy {
    * @returns {Promise<string[]>}
    */
   async read() {
-    const bytes = await this.#copies.read(this.#roomId, this.#name, this.#isValue)
+    const bytes = await this.#copies.read(this.#roomId, this.#name)
     const texts = []
     try {
       for (let at = 0; at < bytes?.length;) {
@@ -92,14 +90,12 @@ export class Copy {
     const length = NONCE_BYTES + box.length
     const padding = new Uint8Array(roundUp(LENGTH_BYTES + length) - LENGTH_BYTES - length)
     const frame = concat(toUint(length, LENGTH_BYTES), nonce, box, padding)
-    const onLoss = this.size ? () => this.restoreIfLost() : undefined
-    if (this.#isValue) this.#copies.writeValue(this.#roomId, this.#name, frame)
-    else this.#copies.write(this.#roomId, this.#name, frame, this.size, onLoss)
+    this.#copies.write(this.#roomId, this.#name, frame, this.size, () => this.#noteLoss())
     this.size += frame.length
   }
 
-  restoreIfLost() {
-    if (!this.size || this.exists) return
+  #noteLoss() {
+    if (!this.size) return // it has been removed since
     this.#replacedMs = -Infinity
     this.onLoss()
   }

@@ -95,10 +95,6 @@ export class ListCopy {
     this.#copy.onLoss = save
   }
 
-  restoreIfLost() {
-    this.#copy.restoreIfLost()
-  }
-
   /** @param {string} text  one change */
   #apply(text) {
     const [header, ...lines] = text.split('\n')
