@@ -1,6 +1,7 @@
 """The state of one identity.
 
-Each struct belongs to the file of the same name. Other files call functions of that file.
+Each struct belongs to the file of the same name, which has its rules. Other files read it directly,
+and mostly change it through the functions of that file.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
