@@ -46,8 +46,7 @@ class Directory {
       this.shareEntries()
     }
     standby.withPeer(() => this.shareEntries())
-    if (log?.link.isExpected || this.services.some(service => service.listing?.log))
-      this.shareLogs()
+    if (log?.isExpected || this.services.some(service => service.listing?.log)) this.shareLogs()
     for (const service of this.services) this.follow(service)
   }
 
@@ -143,7 +142,7 @@ class Directory {
     if (!log) return
     const offering = services.filter(each => each.listing?.log)
     // A client that has had history asks the services themselves whether it is off or will return.
-    const asked = offering.length || !(log.link.isExpected || this.sharedLogs) ? offering : services
+    const asked = offering.length || !(log.isExpected || this.sharedLogs) ? offering : services
     const logs = asked.map(each => `${each.socketUrl}/srp/log`)
     const isKnown =
       services.some(each => each.listing) && services.every(each => each.listing || each.error)

@@ -28,7 +28,7 @@ PAUSES_S = {  # the first, the factor and the step by which each next one grows,
 JITTER_MAX_S = 2.5  # shortens a pause, by at most half
 LASTING_S = 5  # after such a connection, the pauses start afresh
 BUSY_S = 30  # after a call, for which a refusal has the pauses of an outage
-CALM_S = 300  # a failure of the storage that comes this late is a new one
+CALM_S = 300  # beyond the stay, without a failure of the storage: the next one is new
 
 
 def _grow(row: str, pause_s: float) -> float:
@@ -52,6 +52,7 @@ class Link:
         self._is_refused = False
         self._connected_s = math.inf
         self._called_s = -math.inf
+        self._failed_s = -math.inf  # the storage
         self._stay_s = _grow("storage", 0)
 
     @property
@@ -71,10 +72,13 @@ class Link:
                 self.lacking.clear()
                 self._is_refused = False
                 self._connected_s = now_s
-            case "storage_failed" if self.phase == "connected" and connected_s >= self._stay_s:
-                is_new = connected_s > self._stay_s + CALM_S
-                self._stay_s = _grow("storage", 0 if is_new else self._stay_s)
-                self.phase = "leaving"
+            case "storage_failed":
+                if now_s > self._failed_s + self._stay_s + CALM_S:
+                    self._stay_s = _grow("storage", 0)
+                self._failed_s = now_s
+                if self.phase == "connected" and connected_s >= self._stay_s:
+                    self._stay_s = _grow("storage", self._stay_s)
+                    self.phase = "leaving"
             case "outage" | "refused" | "lacking" | "off":
                 self.phase = "paused"
                 self.turn += 1

@@ -147,7 +147,7 @@ export class LogClient {
     this.canProbe = terms.probe === true
     this.allowsSnapshots = terms.snapshots === true
     this.retentionMs = 1000 * terms.retention_s || Infinity
-    if (!this.link.isExpected) this.state.note(NO_HISTORY_KEY, null)
+    if (!this.isExpected) this.state.note(NO_HISTORY_KEY, null)
     if (!this.state.entries.has(HISTORY_KEY)) this.state.note(HISTORY_KEY, true)
     this.handle('accepted')
     this.announce()
@@ -196,6 +196,10 @@ export class LogClient {
     return this.isUsed && this.link.hasHistory
   }
 
+  get isExpected() {
+    return this.link.isExpected
+  }
+
   get isAbsent() {
     return this.link.history === 'absent'
   }
@@ -216,7 +220,7 @@ export class LogClient {
 
   /** Whether no service has ever accepted this client, so that none has an event of it. */
   get isFirstContact() {
-    return this.wantedGossip === undefined && !this.link.isExpected
+    return this.wantedGossip === undefined && !this.isExpected
   }
 
   /** Whether the first response of a service is about to say if it wants gossip. */

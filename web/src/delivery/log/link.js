@@ -19,7 +19,7 @@ const PAUSES_MS = {
 const JITTER_MAX_MS = 2500 // shortens a pause, by at most half
 const LASTING_MS = 5000 // after such a connection, the pauses start afresh
 const BUSY_MS = 30_000 // after a call, for which a refusal has the pauses of an outage
-const CALM_MS = 300_000 // a failure of the storage that comes this late is a new one
+const CALM_MS = 300_000 // beyond the stay, without a failure of the storage: the next one is new
 
 /** @type {(row: keyof typeof PAUSES_MS, pauseMs: number) => number} */
 function grow(row, pauseMs) {
@@ -38,6 +38,7 @@ export class Link {
   #isRefused = false
   #connectedMs = Infinity
   #calledMs = -Infinity
+  #failedMs = -Infinity // the storage
   #stayMs = grow('storage', 0)
 
   /** @param {boolean | null} hadHistory */
@@ -67,8 +68,10 @@ export class Link {
       this.#isRefused = false
       this.#connectedMs = nowMs
     } else if (event === 'storage_failed') {
+      if (nowMs > this.#failedMs + this.#stayMs + CALM_MS) this.#stayMs = grow('storage', 0)
+      this.#failedMs = nowMs
       if (this.phase !== 'connected' || connectedMs < this.#stayMs) return
-      this.#stayMs = grow('storage', connectedMs > this.#stayMs + CALM_MS ? 0 : this.#stayMs)
+      this.#stayMs = grow('storage', this.#stayMs)
       this.phase = 'leaving'
     } else if (['outage', 'refused', 'lacking', 'off'].includes(event)) {
       this.phase = 'paused'
@@ -83,7 +86,7 @@ export class Link {
       this.#calledMs = nowMs
       if (this.#isRefused && isIdle && this.hasHistory !== false) this.phase = 'rechecking'
     } else if (event === 'roamed') {
-      this.#pauseMs = 0
+      if (this.history !== 'absent') this.#pauseMs = 0
     } else if (event === 'listed') {
       if (!this.isExpected && urls?.length === 0) this.history = 'absent'
       else if (!this.isExpected && !this.urls.length) this.history = 'unknown'
