@@ -23,6 +23,7 @@ from dataclasses import dataclass
 
 from srpnode.peer.delivery.log.appender import Appender
 from srpnode.peer.delivery.log.connection import LimitError
+from srpnode.peer.delivery.log.retries import Place
 from srpnode.peer.delivery.publishing.outbox import Entry
 from srpnode.peer.errors import (
     ClosedError,
@@ -76,6 +77,7 @@ class Sender:
         self.appender = Appender(server.log, backlog.outbox, self._on_response, self._on_limit)
         self.hold = Hold(backlog, self.appender.resume)
         self.appender.is_held = self._is_held
+        self.appender.on_probe = self._on_probe
         self._server = server
         self._records = records
         self._backlog = backlog
@@ -109,7 +111,8 @@ class Sender:
     async def send(self, name: str, data: object, timeout_s: float | None) -> Event:
         entry, message = self._records.pack(name, data)
         self._note_call()
-        if refusal := self._find_refusal():
+        is_stale = self._server.log.retries.is_stale(self._place)
+        if (refusal := self._find_refusal()) and not (is_stale and self._backlog.has_space(entry)):
             raise refusal
         loop = asyncio.get_running_loop()
         awaited = Awaited(entry, message, loop.create_future())
@@ -222,10 +225,14 @@ class Sender:
                 self._awaited[number].end(DeliveryError(lost[-1:]))
         return lost
 
+    @property
+    def _place(self) -> Place | None:
+        """Of the oldest event, which may be waiting for its turn among other rooms."""
+        return next((entry.place for entry in self._backlog.numbers), None)
+
     def _note_call(self) -> None:
         self._server.log.note_call()
-        if oldest := next(iter(self._backlog.numbers), None):
-            self._server.log.retries.hasten(oldest.place)
+        self._server.log.retries.hasten(self._place)
 
     def _is_held(self, entry: Entry) -> bool:
         """The server would store a later event that fits, although it refuses an earlier one."""
@@ -261,6 +268,9 @@ class Sender:
             return NotAcceptedError(str(error), error.code)
         return self._server.refusal()
 
+    def _find_last_refusal(self) -> NotAcceptedError | None:
+        return self._find_refusal() or self._server.last_refusal()
+
     def _find_obstacle(self) -> NotAcceptedError | None:
         """A refusal, or the daily limit, at which send() waits."""
         if isinstance(self.problem, LimitError):
@@ -268,16 +278,12 @@ class Sender:
         return self._find_refusal()
 
     def _explain(self) -> str:
-        server = self._server
-        problem = (
-            self._find_refusal() or server.last_refusal() or server.log.problem or self.problem
-        )
+        problem = self._find_last_refusal() or self._server.log.problem or self.problem
         return str(problem or "the server has not responded in time")
 
     def _time_out(self, number: int, awaited: Awaited) -> None:
-        if (refusal := self._server.last_refusal()) and not self.appender.is_in_flight(
-            awaited.entry
-        ):
+        refusal = self._find_last_refusal()
+        if refusal and not self.appender.is_in_flight(awaited.entry):
             self._refuse(number, awaited, refusal)
             self._announce()
         else:
@@ -306,6 +312,11 @@ class Sender:
 
     def _on_limit(self, entry: Entry, _: HistoryError) -> None:
         self._announce()
+
+    def _on_probe(self) -> None:
+        if not self._is_closed:
+            self._refuse_waiting()
+            self._announce()
 
     def _follow_log(self) -> None:
         self._refuse_waiting()

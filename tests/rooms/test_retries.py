@@ -197,7 +197,7 @@ async def test_an_event_that_is_queued_after_a_refusal_stays_behind(
 @pytest.mark.parametrize("size", [10, 5000])
 @simulated
 async def test_a_room_that_is_called_for_does_not_wait_for_other_full_rooms(world, size):
-    """The program calls for all rooms. The one that gets space has just had its turn."""
+    """The room that gets space has just had its turn. Its first call succeeds, 6 s later."""
     client = await connect(world, "gateway")
     rooms = [client.open(f"the secret of room {number}", owns_client=False) for number in range(20)]
     asked, purged = [], []
@@ -217,15 +217,18 @@ async def test_a_room_that_is_called_for_does_not_wait_for_other_full_rooms(worl
         await asyncio.sleep(300)
         purged.append(asked[-1])
         asked.clear()
+        await asyncio.sleep(6)
 
-        for _ in range(7):
+        counts = []
+        for _ in range(3):
             sends = [room.send("reading") for room in rooms]
-            outcomes = await asyncio.gather(*sends, return_exceptions=True)
+            outcomes = await asyncio.wait_for(asyncio.gather(*sends, return_exceptions=True), 2)
+            counts.append([getattr(each, "code", None) for each in outcomes].count("quota"))
             await asyncio.sleep(1)
 
-    assert sum(isinstance(each, NotAcceptedError) for each in outcomes) == 19
-    assert sum(not room.queued for room in rooms) == 1
-    assert len(asked) < 3 * len(rooms)
+    assert counts == [19] * 3
+    assert sorted(room.queued for room in rooms) == [0] + [1] * 19
+    assert len(asked) < 2 * len(rooms)
 
 
 def fill_disk():

@@ -153,31 +153,43 @@ scenario('an event that is queued after a refusal stays behind', async at => {
   assert.deepEqual(isLarge, [true, false])
 })
 
-scenario('a room that is called for does not wait for other full rooms', async at => {
-  const { stage, room, service } = at
-  const { append } = service.operations
-  const asked = []
-  let purged = null
-  service.operations.append = (header, ...rest) => {
-    if (header.room === purged) return append(header, ...rest)
-    asked.push(header.room)
-    return FULL
-  }
-  const rooms = await stage.wait(joinRooms(room, 20))
-  await stage.wait(Promise.all(rooms.map(each => each.queue('reading', 1))))
-  await stage.pass(60_000)
-  purged = asked.splice(0).at(-1) // it has just had its turn
+for (const probe of [false, true]) {
+  scenario(`the first send() to a purged room succeeds, with probe: ${probe}`, async at => {
+    const { stage, room, service } = at
+    const asked = []
+    let purged = null
+    const { hello } = service.operations
+    service.operations.hello = () => ({ ...hello(), probe })
+    service.operations.probe = () => ({})
+    for (const op of ['append', 'probe']) {
+      const serve = service.operations[op]
+      service.operations[op] = (header, ...rest) => {
+        if (header.room === purged) return serve(header, ...rest)
+        asked.push(header.room)
+        return FULL
+      }
+    }
+    await stage.setDown(true)
+    await stage.setDown(false)
+    const rooms = await stage.wait(joinRooms(room, 20))
+    await stage.wait(Promise.all(rooms.map(each => each.queue('reading', new Uint8Array(5000)))))
+    await stage.pass(60_000)
+    purged = asked.splice(0).at(-1) // it has just had its turn
+    await stage.pass(6000)
 
-  let outcomes
-  for (let second = 0; second < 7; second++) {
-    outcomes = await stage.wait(Promise.allSettled(rooms.map(each => each.send('reading', 2))))
-    await stage.pass(1000)
-  }
+    const counts = []
+    for (let second = 0; second < 3; second++) {
+      let outcomes = []
+      Promise.allSettled(rooms.map(each => each.send('reading', 2))).then(all => (outcomes = all))
+      await stage.pass(1000)
+      counts.push(outcomes.filter(({ reason }) => reason?.code === 'quota').length)
+    }
 
-  assert.equal(outcomes.filter(({ reason }) => reason?.code === 'quota').length, 19)
-  assert.equal(rooms.filter(each => !each.queued).length, 1)
-  assert.ok(asked.length < 3 * rooms.length)
-})
+    assert.deepEqual(counts, [19, 19, 19])
+    assert.deepEqual(rooms.map(each => each.queued).sort(), [0, ...Array(19).fill(1)])
+    assert.ok(asked.length < 2 * rooms.length)
+  })
+}
 
 /** Returns the gate of the appends. The probes of 0.8.0 do not see the disk. */
 async function fillDisk({ stage, service }, ops) {

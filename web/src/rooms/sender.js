@@ -94,24 +94,25 @@ export class Sender {
     return this.#queue?.entries ?? new Set()
   }
 
-  /** Why the server refuses this room's events. */
+  /** That of the oldest event, which may be waiting for its turn among other rooms. */
+  get #place() {
+    const [oldest] = this.entries
+    return this.publisher.appender.places.get(oldest)
+  }
+
+  /** Why the server refuses this room's events, unless a call waits for its next response. */
   findRefusal() {
-    return this.server.findObstacle() ?? this.#queue?.refusal
+    const isStale = this.network.log.retries.isStale(this.#place) && this.#hasSpace()
+    return this.server.findObstacle() ?? (isStale ? null : this.#queue?.refusal)
   }
 
   /** @type {(name: string, data: unknown, wait: Wait) => Promise<any>} */
   send(name, data, wait) {
     const encoded = this.#encode(name, data)
-    this.#hasten()
+    this.network.log.retries.hasten(this.#place)
     const refusal = this.findRefusal()
     if (refusal) throw toNotAccepted(refusal)
     return this.#submit(encoded, true, wait)
-  }
-
-  /** A call depends on the oldest event, which may be waiting for its turn among other rooms. */
-  #hasten() {
-    const [oldest] = this.entries
-    this.network.log.retries.hasten(this.publisher.appender.places.get(oldest))
   }
 
   /** @type {Sender['send']} */
@@ -257,7 +258,8 @@ export class Sender {
   async #stopWaiting(call) {
     if (this.#blocked.has(call)) return this.#fail(call, this.#noteFull())
     await call.storing
-    const refusal = !this.network.log.isSettled && this.server.findLastObstacle()
+    const obstacle = !this.network.log.isSettled && this.server.findLastObstacle()
+    const refusal = obstacle || this.#queue?.refusal
     const isUnsent = call.awaitsCommit && this.#accepted.has(call) && !call.entry.appends
     if (refusal && isUnsent) return this.#refuse(call, refusal)
     const problem = `the server has not confirmed '${call.name}' yet (${this.explainDelay()})`
@@ -326,7 +328,7 @@ export class Sender {
   /** @param {Wait} wait */
   async flush(wait) {
     this.hold.end()
-    this.#hasten()
+    this.network.log.retries.hasten(this.#place)
     const { progress } = this.network
     const { ticket } = progress
     await until(progress, () => this.#isClosed || !this.isPending(ticket), wait)

@@ -43,6 +43,7 @@ class Appender:
 
     paused    the IDs of rooms in which an append failed; they resume at their oldest event
     is_held   whether an event must wait for a later resume(), as must those after it
+    on_probe  is called when a probe has shown that a refusal still holds
     waiters   are checked whenever an append has ended, also with a transient error
     """
 
@@ -55,6 +56,7 @@ class Appender:
     ) -> None:
         self.paused: set[bytes] = set()
         self.is_held: Callable[[Entry], bool] = lambda _: False
+        self.on_probe: Callable[[], None] = lambda: None
         self.problem: HistoryError | None = None  # why the last append failed
         self.has_engine_failed = False  # says the service's last response
         self.advanced_s = -math.inf  # when the service last took a record or a part
@@ -242,6 +244,7 @@ class Appender:
         error = response.exception()
         if isinstance(error, HistoryError) and str(error) == str(refusal):
             self._defer(entry, error)
+            self.on_probe()
         elif not self._history.connection:
             self._defer(entry, refusal)
         else:

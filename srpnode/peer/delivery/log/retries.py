@@ -62,7 +62,8 @@ class Place:
     cause: Cause
     size: int
     since_s: float  # when the request was first refused for this cause
-    called_s: float  # when it goes if a call waits for it; infinite once that is arranged
+    due_s: float  # when it goes if a call waits for it
+    is_called: bool = False
 
 
 def find_pause_s(error: HistoryError, size: int, age_s: float) -> float:
@@ -152,15 +153,21 @@ class Retries:
 
     def hasten(self, place: Place | None) -> None:
         """A call waits for this request. For larger records, all calls share a rate limit."""
-        if not place or place.called_s == math.inf:
+        if not place or place.is_called:
             return
         if place.size > CHEAP_BYTES_MAX:
             if self._spent_s > monotonic():
                 return
             self._spent_s = max(self._spent_s, monotonic() - BURST_S)
             self._spent_s += place.size / LASTING_BYTES_PER_S
-        asyncio.get_running_loop().call_later(place.called_s - monotonic(), self._call, place)
-        place.called_s = math.inf
+        asyncio.get_running_loop().call_later(place.due_s - monotonic(), self._call, place)
+        place.is_called = True
+
+    def is_stale(self, place: Place | None) -> bool:
+        """Whether the refusal is so old that a call waits for the next response instead."""
+        if not place or not place.is_called or not self._is_connected():
+            return False
+        return place.size <= PART_BYTES and monotonic() > place.due_s
 
     def _call(self, place: Place) -> None:
         if self.leave(place):

@@ -237,8 +237,9 @@ export class Appender {
    * @param {Entry} entry
    * @param {HistoryError} error
    * @param {() => void} wake
+   * @param {() => void} [onProbe]  follows each probe
    */
-  defer(entry, error, wake) {
+  defer(entry, error, wake, onProbe) {
     const { log, places } = this
     const size = sizeOf(entry)
     // After a second `unavailable`, probes do not see this failure of the storage.
@@ -256,6 +257,7 @@ export class Appender {
       if (answer.message === error.message) wait(answer)
       else if (!log.connection) wait(error)
       else wake()
+      onProbe?.()
     }
     wait(error)
     return () => {

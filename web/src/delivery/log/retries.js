@@ -47,7 +47,8 @@ const WAKES = 8 // by one success; the server may have had room for that request
  * @property {string} cause
  * @property {number} size
  * @property {number} sinceMs  when the request was first refused for this cause
- * @property {number} calledMs  when it goes if a call waits for it; infinite once that is arranged
+ * @property {number} dueMs  when it goes if a call waits for it
+ * @property {boolean} [isCalled]
  */
 
 /** @type {(place: Place, nowMs: number) => number} */
@@ -128,7 +129,7 @@ export class Retries {
     const cause = [error.code, error.message, size > 0, size > PART_BYTES].join()
     const nowMs = this.#waiters.clock.now()
     const sinceMs = last?.cause === cause ? last.sinceMs : nowMs
-    const place = { wake, remind, error, cause, size, sinceMs, calledMs: nowMs + PAUSE_MAX_MS }
+    const place = { wake, remind, error, cause, size, sinceMs, dueMs: nowMs + PAUSE_MAX_MS }
     if (this.#lines.has(cause)) this.#lines.get(cause).push(place)
     else this.#startPause(cause, [place])
     return place
@@ -146,14 +147,20 @@ export class Retries {
   /** @param {Place} [place]  which a call waits for; for larger records, calls share a rate limit */
   hasten(place) {
     const { clock } = this.#waiters
-    if (!place || place.calledMs === Infinity) return
+    if (!place || place.isCalled) return
     if (place.size > CHEAP_BYTES_MAX) {
       if (this.#spentMs > clock.now()) return
       this.#spentMs = Math.max(this.#spentMs, clock.now() - BURST_MS)
       this.#spentMs += place.size / LASTING_BYTES_PER_MS
     }
-    clock.after(Math.max(0, place.calledMs - clock.now()), () => this.leave(place) && place.wake())
-    place.calledMs = Infinity
+    clock.after(Math.max(0, place.dueMs - clock.now()), () => this.leave(place) && place.wake())
+    place.isCalled = true
+  }
+
+  /** @param {Place} [place]  whose refusal may be so old that a call waits for the next response */
+  isStale(place) {
+    if (!place?.isCalled || !this.#isConnected()) return false
+    return place.size <= PART_BYTES && this.#waiters.clock.now() > place.dueMs
   }
 
   /** @param {Place} [place] */

@@ -85,8 +85,9 @@ export class Promised {
     for (const each of queue.refusal ? [entry] : queue.entries) this.appender.remove(each)
     queue.refusal = refusal
     queue.refused ??= entry
-    queue.cancelRetry ??= this.appender.defer(queue.refused, refusal, () => this.retry(queue))
-    this.watchers.get(roomId)?.()
+    const tell = () => this.watchers.get(roomId)?.()
+    queue.cancelRetry ??= this.appender.defer(queue.refused, refusal, () => this.retry(queue), tell)
+    tell()
   }
 
   /** @param {Queue} queue */
