@@ -136,7 +136,9 @@ class Writer {
   describe() {
     const { counters, online } = this.net
     const rooms = [...this.rooms.values()].map(({ synced, peers }) => [synced, peers.size])
-    return { counters, online, rooms }
+    const { attempt, link, patience, problem } = this.net.log
+    const log = { ...link, ...patience, problem: problem?.message, inFlight: attempt?.inFlight }
+    return { counters, online, rooms, log }
   }
 
   ping() {
