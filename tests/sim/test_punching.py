@@ -1,6 +1,9 @@
 """How often a punch through a symmetric NAT succeeds. Fixed seeds make the count exact."""
 
+import pytest
+
 from tests.sim.rooms import PORT_RESTRICTED, SYMMETRIC, Internet
+from tests.support.core.world import CLUSTER, named
 
 SEEDS = range(200)
 
@@ -17,3 +20,19 @@ def test_nearly_every_first_attempt_succeeds():
     successes = sum(map(is_punched_at_once, SEEDS))
 
     assert successes >= 0.95 * len(SEEDS)
+
+
+@pytest.mark.parametrize("cluster", [CLUSTER, named("another application")])
+def test_a_silent_client_opens_ports_only_for_a_member_of_its_room(cluster):
+    internet = Internet()
+    silent = internet.peer(PORT_RESTRICTED)
+    for number in range(4):
+        internet.peer(SYMMETRIC, cluster=cluster, rooms=[named(f"room {number}")])
+    internet.wait(300)
+    assert silent.count("ports_opened") == 0
+
+    member = internet.peer(SYMMETRIC)
+    internet.wait(5)
+
+    assert silent.count("ports_opened") > 0
+    assert silent.path_to(member) == "direct"
