@@ -233,6 +233,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     met.count = 0
     selection.add(&met, p)
     introduce.introduce_to_members(s, packet, joined_before, &met)
+    partners.announce_move(s, packet, &met)
     relay_direct(s, packet, &met)
 
 # --- relayed joins ---

@@ -6,7 +6,8 @@ that names the partner does. So we answer each join of a reference peer with rem
 each relayed partner, and one to each such partner that is a reference peer too.
 
 A reminder is a join whose rendezvous deadline has passed. The receiver notes that the partner is
-alive, and neither answers nor relays it.
+alive, and neither answers nor relays it. It names the room, because the first join or publish from
+an endpoint decides for good whether a reference peer limits that endpoint to 1024 a minute.
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -19,6 +20,7 @@ cdef enum:
     DELAY_US = 1500000          # so that a reminder outlasts a late timer of its receiver
     FORGETS_KEEP_ALIVES = 2     # a reference peer has removed a silent partner after this time
     PAST_DEADLINE_MS = 1
+    MOVED_US = 250000           # between the first two pings of an introduced reference peer
 
 cdef inline bint is_reference(const srp.Peer *p) noexcept nogil:
     """All our releases send cookies. They keep their relayed members by themselves."""
@@ -45,7 +47,7 @@ cdef inline void offer_relay(State *s, srp.Peer *member, const srp.Peer *joiner)
         validation.greet(s, member, NULL, NULL)
 
 cdef inline bint check_place(State *s, const srp.Peer *p) noexcept nogil:
-    """Whether a peer has kept its endpoint since the last reminders about it.
+    """Whether a peer has kept its endpoint since the last check, which is remembered.
 
     A partner with a direct path to the old endpoint ignores introductions until it has forgotten
     the peer, so the reminders pause for that long.
@@ -60,6 +62,27 @@ cdef inline bint check_place(State *s, const srp.Peer *p) noexcept nogil:
     s.counter[counters.DEDUP_EVICTED] += srp.recent_add(
         &s.dedup.joins, name, s.now.ms, state.keep_alives_ms(s, FORGETS_KEEP_ALIVES), place)
     return True
+
+cdef inline void announce_move(State *s, Packet *join, const Choice *met) noexcept nogil:
+    """Reconnects a reference peer that has returned at another endpoint.
+
+    Reference peers ignore its introduction while they list the old endpoint. A join makes them
+    introduce their own peers to the new one, which opens their NAT for the joiner's next ping.
+    Their pong names no room, so the joiner needs a join from each of them, too.
+    """
+    cdef uint32_t i
+    cdef srp.Peer *p
+    if s.is_client or not is_reference(join.sender) or srp.nat_is_hard(join.sender.nat_type) \
+            or check_place(s, join.sender):
+        return
+    for i in range(met.count):
+        p = met.peer[i]
+        if p == join.sender or not is_reference(p) or srp.nat_is_hard(p.nat_type) \
+                or not membership.has_joined(s, p, join):
+            continue
+        if p.nat_type != srp.NAT_UNRESTRICTED:
+            introduce.echo_later(s, join, p, join.sender, MOVED_US)
+        introduce.echo_later(s, join, join.sender, p, introduce.SLOW_ECHO_US)
 
 cdef inline bint check_pair(State *s, const srp.Peer *joiner, const srp.Peer *p) noexcept nogil:
     """Whether a member needs reminders. One lost ping does not end them."""
@@ -92,6 +115,7 @@ cdef inline void remind(State *s, Packet *join, srp.Peer *to, const srp.Peer *ab
     output.start(&w, srp.JOIN)
     output.set_new_id(s, &w)
     output.copy_field(&w, srp.CLUSTER_ID, join)
+    output.copy_field(&w, srp.SUBCLUSTER_ID, join)
     output.describe(s, &w, about.id, about.nat_type, srp.ipv4_endpoint(s.me.address, s.me.port))
     w.message.has |= srp.RENDEZVOUS_DEADLINE
     w.message.rendezvous_deadline = PAST_DEADLINE_MS
@@ -121,8 +145,11 @@ cdef inline void note_join(State *s, Packet *join) noexcept nogil:
             or not membership.has_joined(s, join.sender, join):
         return
     key = srp.endpoint_hash(&s.peers, join.source) ^ membership.room_of(join)
+    if not dedup.remember(s, &s.dedup.joins, key, serves_ms):
+        return
+    check_place(s, join.sender)  # also for repeated joins, which announce_move() does not see
     choose(s, &partners, join)
-    if partners.count == 0 or not dedup.remember(s, &s.dedup.joins, key, serves_ms):
+    if partners.count == 0:
         return
     if s.introduce.count >= s.introduce.capacity // 2 \
             or not introduce.defer_join(s, introduce.REMIND, join, delay_us):

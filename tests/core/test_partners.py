@@ -63,6 +63,15 @@ def test_a_reminder_comes_well_after_the_join_and_points_at_nobody():
     assert first.frame["packet_id"] != second.frame["packet_id"]
 
 
+def test_a_reminder_names_the_room_so_that_its_receiver_does_not_limit_our_publishes():
+    world = World()
+    one, _ = member(world, "198.51.100.1"), member(world, "198.51.101.1")
+
+    sent = world.send(one, one.join()) + world.advance(2)
+
+    assert [item.frame["subcluster_id"] for item in reminders(sent)] == [SUB] * 2
+
+
 @pytest.mark.parametrize(
     ("nat_type", "address", "other_nat_type", "is_relayed"),
     [
@@ -130,6 +139,36 @@ def test_a_partner_that_may_have_a_direct_path_is_allowed_to_forget_an_old_endpo
     rounds = [told_after_join(world, one) for _ in range(3)]
 
     assert rounds == [[] if pauses else both_ways(one, new), *[both_ways(one, new)] * 2]
+
+
+@pytest.mark.parametrize(
+    ("nat_type", "values", "port", "to_member", "to_joiner"),
+    [
+        (PORT_RESTRICTED, {}, 9001, 1, 1),
+        (PORT_RESTRICTED, {}, 9000, 0, 0),
+        (PORT_RESTRICTED, OURS, 9001, 0, 0),
+        (OPEN, {}, 9001, 0, 1),
+    ],
+)
+def test_a_reference_peer_that_has_moved_and_its_partner_hear_of_each_other_by_joins(
+    nat_type, values, port, to_member, to_joiner
+):
+    world = World()
+    one = member(world, "198.51.100.1", nat_type, **values)
+    old = member(world, "198.51.101.1", PORT_RESTRICTED, port=9000)
+    told_after_join(world, old)
+    told_after_join(world, old)
+    world.send(old, old.join())
+    old.alive = False
+    new = Peer(old.address, port, old.peer_id, PORT_RESTRICTED, subcluster=SUB)
+    world.peers[new.endpoint] = new
+
+    for _ in range(4):
+        world.send(new, new.join(), follow=True)
+        world.advance(1)
+
+    assert [item.message["port"] for item in only(one.received, codec.JOIN)] == [port] * to_member
+    assert len(only(new.received, codec.JOIN)) == to_joiner
 
 
 def test_forged_joins_cause_one_round_a_second_within_the_limit_of_introductions():
