@@ -55,7 +55,8 @@ def output_of(site, *words):
 
 def test_the_operator_sees_a_client_without_a_peer(site, monkeypatch):
     monkeypatch.setenv("COLUMNS", "160")
-    with join(site, mint(site, "sensor").text):
+    with join(site, mint(site, "sensor").text) as room:
+        room.latest("said")  # an application's traffic counts from the client's admission on
         assert "sensor" not in str(site.status())  # everybody can read that file
         sibling, _, client = json.loads(output_of(site, "peers", "--json", "--all"))
 
