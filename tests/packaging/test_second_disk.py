@@ -29,7 +29,7 @@ pytestmark = pytest.mark.full
 
 OWN = "/var/lib/srpnode-http"
 MOVED = "/mnt/data/history"
-BACKUP = "/root/srpnode.tar"
+BACKUP = "/root/second-disk.tar"  # other tests leave a srpnode.tar on the shared machine
 PRIVATE = f"private_network = true\n{HISTORY}"
 CLEAN_UP = f"""umount {OWN}; rm -rf {OWN} {BACKUP}; umount /mnt/data; rm -r /mnt/data
 : >/etc/fstab; systemctl daemon-reload"""
