@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import logging
 import sys
 from contextlib import suppress
 from dataclasses import fields
@@ -57,8 +56,6 @@ async def room(options: argparse.Namespace) -> int:
 
 
 async def _join(options: argparse.Namespace, secret: str) -> Room:
-    if options.action == "send":
-        logging.getLogger("srpnode").addFilter(_promises_no_queue)
     try:
         return await join(
             options.server.split(","),
@@ -71,11 +68,6 @@ async def _join(options: argparse.Namespace, secret: str) -> Room:
     except UnreachableError as error:  # the command has no start_offline
         outcome = "\nnothing was sent" if options.action == "send" else ""
         raise OperatorError(f"{error.problem or error}{outcome}") from None
-
-
-def _promises_no_queue(record: logging.LogRecord) -> bool:
-    """The queue ends with this process, which reports what it could not send."""
-    return not any(word in str(record.msg) for word in ("queued", "outbox"))
 
 
 class Actions:

@@ -258,9 +258,11 @@ def test_a_wrong_server_says_that_no_line_is_stored(site, fail):
 
 
 def test_a_server_that_is_down_promises_no_queue():
-    result = pipe(b"", "send", "n", "1", f"--server=http://127.0.0.1:{free_port()}", "--timeout=8")
+    result = pipe(b"", "send", "n", "1", f"--server=http://127.0.0.1:{free_port()}", "--timeout=15")
 
-    _cause, outcome = result.stderr.decode().splitlines()
+    warning, _cause, outcome = result.stderr.decode().splitlines()
+    assert "the client keeps trying: history is unavailable" in warning
+    assert b"queue" not in result.stderr
     assert outcome == "nothing was sent"
 
 

@@ -307,11 +307,11 @@ class LogClient:
         self.problem = error
         if ending == "lacking" and link.is_expected:
             self.problem = HistoryError(MISSING, error.code)
-            self.warn_once("events wait in the outbox: %s", MISSING)
+            self.warn_once("the server cannot store events: %s", MISSING)
         elif error.code != "no_history":
             self.counters["history_disconnects"] += 1
             if link.pause_s >= WARNING_PAUSE_S and self.is_used:
-                self.warn_once("the peer keeps trying; events, if any, are queued: %s", error)
+                self.warn_once("the client keeps trying: %s", error)
         self._announce()
 
     def _announce(self) -> None:
