@@ -3,6 +3,7 @@
     DIALLING, RECHECKING --accepted--> CONNECTED --storage_failed, for a while--> LEAVING
     any phase --outage, refused, lacking, off--> PAUSED --due--> DIALLING
     PAUSED, DIALLING --call, after an old refusal--> RECHECKING, in which calls wait for the result
+    DIALLING, RECHECKING stay while client.py dials again with a renewed token, which is no event
 
 Invariants, which tests/policy/link.json checks here and in link.js:
   - Attempts never end, and take the URLs in turn. Only an idle client dials slowly when refused.

@@ -4,6 +4,7 @@
  *   dialling, rechecking --accepted--> connected --storage_failed, for a while--> leaving
  *   any phase --outage, refused, lacking, off--> paused --due--> dialling
  *   paused, dialling --call, after an old refusal--> rechecking, in which calls wait for the result
+ *   dialling, rechecking stay while client.js dials again with a renewed token, which is no event
  *
  * link.py is its twin, with the invariants and the meaning of each value of `history`.
  */
