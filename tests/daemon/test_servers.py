@@ -18,10 +18,10 @@ pytestmark = pytest.mark.full
 OLD, NEW = "0a" * 32, "0b" * 32
 
 
-def start(node, others, *lines):
+def start(node, others, *lines, keep_alive_s=1):
     ports = [port for other in others for port in other.ports[:2]]
     peers = (f'[[peer]]\naddress = "127.0.0.1:{port}"' for port in ports)
-    node.write(*lines, *peers, top="keep_alive = 1")
+    node.write(*lines, *peers, top=f"keep_alive = {keep_alive_s}")
     node.start()
     node.config = load(str(node.file)).config
     node.via = [f"127.0.0.1:{port}" for port in node.ports[:2]]
@@ -65,18 +65,20 @@ async def test_private_servers_change_their_secret_and_introduce_each_others_cli
 
 @asynchronous
 async def test_a_server_is_not_ready_until_it_has_the_cache(make_node):
+    """A server that misses a few keep-alives is not waited for, so they must outlast a stall."""
+
     def cached(node):
         identities = control.ask(node.config, "status")["identities"]
         return min(each["gauges"]["cache_packets"] for each in identities)
 
     a, b = nodes = make_node(), make_node()
-    start(a, nodes)
+    start(a, nodes, keep_alive_s=10)
     async with await connect(a, publish_per_minute=0) as net:
         room = await net.subcluster(KEY)
         for _ in range(600):
             await room.emit("note", os.urandom(500))
         await room.flush()
-    start(b, nodes)
+    start(b, nodes, keep_alive_s=10)
     assert "cache_syncing" in b.http("/readyz?strict")[1]
     eventually(lambda: not conditions(b), "conditions")
     assert cached(b) == 600
