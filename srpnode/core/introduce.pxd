@@ -215,13 +215,17 @@ cdef inline uint32_t enough_introductions(State *s, const Packet *join) noexcept
         return members - 1
     return max(most // 3, <uint32_t>1)
 
-cdef inline bint meets_by_pong(const srp.Peer *joiner, const srp.Peer *member) noexcept nogil:
-    """Whether the joiner hears of the member only by a pong, which names no cluster.
+cdef inline bint is_reference(const srp.Peer *p) noexcept nogil:
+    """All our releases send cookies. They keep their relayed members by themselves."""
+    return p.cookie == srp.NO_COOKIE and not p.has_traits and p.traits == 0
 
-    This is so if the joiner is behind a hard NAT and pings a member behind an easy one.
+cdef inline bint meets_by_pong(const srp.Peer *p, const srp.Peer *other) noexcept nogil:
+    """Whether a peer hears of another only by a pong, which names no cluster.
+
+    This is so if it is behind a hard NAT, and pings a peer behind an easy one.
     """
-    return srp.nat_is_hard(joiner.nat_type) and not srp.nat_is_hard(member.nat_type) \
-        and srp.nat_lets_address_in(member.nat_type)
+    return srp.nat_is_hard(p.nat_type) and not srp.nat_is_hard(other.nat_type) \
+        and srp.nat_lets_address_in(other.nat_type)
 
 cdef inline void bridge(State *s, Packet *join, srp.Peer *other,
                         bint is_whole) noexcept nogil:
@@ -300,6 +304,10 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
         if is_member and meets_by_pong(joiner, other):
             echo_later(s, join, joiner, other, ECHO_US)
             echo_later(s, join, joiner, other, SLOW_ECHO_US)
+        # The joiner repeats its join after a second, but only to a few of its peers.
+        if meets_by_pong(other, joiner) and is_reference(other) \
+                and membership.has_joined(s, other, join):
+            echo_later(s, join, other, joiner, SLOW_ECHO_US)
         if is_member and joined_before:
             echo_later(s, join, joiner, other, ECHO_US)
             echo_later(s, join, other, joiner, ECHO_US)

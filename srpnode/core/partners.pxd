@@ -14,6 +14,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from srpnode.core cimport counters, dedup, introduce, membership, output, presence, rate, renewal
 from srpnode.core cimport selection, srp, state, validation, whole_room
 from srpnode.core.client cimport punch
+from srpnode.core.introduce cimport is_reference
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -21,10 +22,6 @@ cdef enum:
     FORGETS_KEEP_ALIVES = 2     # a reference peer has removed a silent partner after this time
     PAST_DEADLINE_MS = 1
     MOVED_US = 250000           # between the first two pings of an introduced reference peer
-
-cdef inline bint is_reference(const srp.Peer *p) noexcept nogil:
-    """All our releases send cookies. They keep their relayed members by themselves."""
-    return p.cookie == srp.NO_COOKIE and not p.has_traits and p.traits == 0
 
 cdef inline bint has_only_relay(const State *s, const srp.Peer *a,
                                 const srp.Peer *b) noexcept nogil:

@@ -279,6 +279,20 @@ def test_a_joiner_behind_a_hard_nat_hears_of_an_easy_member_by_a_join() -> None:
     assert again.frame["packet_id"] != echo.frame["packet_id"]  # a client takes each once
 
 
+@pytest.mark.parametrize("nat_type", [31, 15])
+def test_a_reference_member_behind_a_hard_nat_hears_of_an_easy_joiner(nat_type: int) -> None:
+    world = World()
+    member = world.connect(Peer("198.51.100.8", nat_type=5, subcluster=SUB))
+    world.connect(Peer("198.51.101.8", nat_type=5, subcluster=SUB, cookie=77))  # one of ours
+    world.connect(Peer("198.51.102.8", nat_type=5, subcluster=named("other")))
+    joiner = world.connect(Peer("198.51.103.8", nat_type=nat_type, subcluster=SUB))
+    world.send(joiner, joiner.join())
+    (echo,) = only(world.advance(5), codec.JOIN)
+    assert echo.to == member.endpoint
+    assert echo.message["requesterPeerId"] == joiner.peer_id.hex()
+    assert (echo.frame["hops"], echo.frame["subcluster_id"]) == (16, SUB)
+
+
 def test_a_joiner_of_a_second_subcluster_and_its_members_hear_of_each_other_by_joins() -> None:
     world = World()
     member = world.connect(Peer("198.51.100.8", subcluster=named("two")))
