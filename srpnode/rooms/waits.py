@@ -61,6 +61,8 @@ class Waits:
         poll_s = STOP_POLL_S if stop else math.inf
         if isinstance(stop, RingingStop):
             alarm, poll_s = stop.alarm, math.inf
+        if self._server.log.connection:  # otherwise the work does so when it asks for one
+            self._server.log.note_call()
         task = asyncio.create_task(work)
         task.add_done_callback(lambda _: alarm.ring())
         self._alarms.add(alarm)

@@ -91,6 +91,8 @@ class Link:
                 self.phase = "dialling"
             case "call":
                 self._called_s = now_s
+                if self.phase == "connected":  # the storage of the next service may work
+                    self._stay_s = _grow("storage", 0)
                 if self._is_refused and is_idle and self.has_history is not False:
                     self.phase = "rechecking"
             case "unlisted" if not self.is_expected:  # /srp/peers offers no history

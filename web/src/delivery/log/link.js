@@ -85,6 +85,7 @@ export class Link {
       if (this.phase === 'paused') this.phase = 'dialling'
     } else if (event === 'call') {
       this.#calledMs = nowMs
+      if (this.phase === 'connected') this.#stayMs = grow('storage', 0) // the next service may work
       if (this.#isRefused && isIdle && this.hasHistory !== false) this.phase = 'rechecking'
     } else if (event === 'roamed') {
       if (this.history !== 'absent') this.#pauseMs = 0
