@@ -213,6 +213,7 @@ class Wiring:
                 return
             if rooms := list(self.rooms.present) if self.rooms.joined else [NO_ROOM]:
                 room = rooms[greetings % len(rooms)]
+                self.publisher.awaits_node |= self.status.info is None
                 for address, port in self._saved_peers:
                     self.core.connect((address, port), self.me.cluster_id, room)
                 greetings += 1
@@ -309,6 +310,7 @@ class Wiring:
 
     def _on_node(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:
         self.bootstrap.note(peer_id, answers, max_datagram)
+        self.publisher.awaits_node &= not answers
         self.connectivity.refresh()
         self.status.on_nodes(bool(self.bootstrap.answering))
 

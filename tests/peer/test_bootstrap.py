@@ -122,20 +122,23 @@ async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_
         stack.callback(os.kill, server.pid, signal.SIGCONT)
 
         net = await world.peer(peers=peers, state=tmp_path)
-        await meet(await net.subcluster(KEY), there)
+        here = await net.subcluster(KEY)
+        await meet(here, there)
         await net.ready(DEADLINE_S)
 
         assert not net.online
         assert [row["indexed"] for row in net.peers() if row["validated"]] == [False]
 
-        elsewhere = await net.subcluster(bytes(32))
-        await elsewhere.emit("note", b"for a room that the saved peer is not in")
+        heard = []
+        there.on("note", heard.append)
+        await here.emit("note", b"also for members that come after the outage")
+        await eventually(lambda: heard, "the event")
         with pytest.raises(StalledError):
-            await elsewhere.flush(2)
+            await here.flush(2)
 
         os.kill(server.pid, signal.SIGCONT)
         await eventually(lambda: net.online, "the server")
-        await elsewhere.flush(DEADLINE_S)
+        await here.flush(DEADLINE_S)
         await eventually(lambda: net.info.nat_type == 31, "the NAT type that two nodes find")
 
 

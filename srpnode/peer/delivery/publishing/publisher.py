@@ -104,6 +104,7 @@ class Publisher:
         self.appender = Appender(channels.history, outbox, self._on_appended, self._on_limit)
         self.policy = GossipPolicy(channels.history, self.appender)
         self.disk = OutboxSync(context.state)
+        self.awaits_node = False  # only saved peers have answered, and they may leave before it
         self._context = context
         self._history = channels.history
         self._gossip = channels.gossip
@@ -259,6 +260,8 @@ class Publisher:
 
     def confirm(self, packet_id: bytes) -> None:
         """Another peer has a packet."""
+        if self.awaits_node and not self._history.is_used:
+            return
         before = self._gossip.receipts
         entry = self._gossip.confirm(packet_id)
         if not self._history.is_used or (entry and self.policy.need(entry.room) >= Need.UNKNOWN):
