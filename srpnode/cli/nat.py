@@ -20,6 +20,7 @@ from srpnode.peer.transport import netcheck
 from srpnode.peer.transport.probe import SIZES
 from srpnode.peer.transport.status import has_one_reflector
 
+SECOND_ADDRESS_S = 1.0
 # A NAT type has two bits for the mapping, then three for the firewall.
 MAPPINGS = {3: "the same for all peers", 1: "another for each peer"}
 FIREWALLS = {
@@ -96,6 +97,11 @@ async def _discover(via: Sequence[Via], clock: Clock) -> dict[str, Any]:
     cluster_id = Encryption.create_cluster_id()
     async with opened(via, clock, cluster_id, tcp_fallback=False, history=False) as net:
         net.on("#error", lambda _: None)  # NAT discovery needs no token
+        if len(via) == 1 and not isinstance(via[0], str):
+            try:  # a single name may have several addresses
+                await net.wait_for_nodes(SECOND_ADDRESS_S, nodes=2)
+            except NetworkError:
+                return _unknown(ONE_PEER)
         info = await net.discover(clock.left_s())
     return _unknown(ONE_PEER) if has_one_reflector(info) else describe(info)
 

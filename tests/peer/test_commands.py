@@ -282,7 +282,7 @@ class TestBadInput:
     def test_one_peer_is_enough_except_for_the_nat_type(self, node: Introducer) -> None:
         via = "--via", node.entries[0].endpoint
         assert run("publish", "e", "x", *WHERE, *via).returncode == 0
-        done = run("nat", "--timeout=10", *via)
+        done = run("nat", "--timeout=1h", *via)  # no second peer can appear, so it does not wait
         assert done.returncode == 1
         assert "name a second one" in done.stdout.decode()
 
