@@ -5,7 +5,7 @@ import contextlib
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Any
 
 from rich.columns import Columns
@@ -82,13 +82,26 @@ def _health(figures: Figures) -> Iterator[RenderableType]:
 
 
 def applications(figures: Figures) -> Iterator[RenderableType]:
-    """Usage of each application at history and at each identity, if the node has named any.
+    """For `top`: the usage of each application at history and at each identity.
 
     A client of join() may use history alone. An identity that it never reaches then has no row.
     """
+    rows = _at_history(figures)
+    rows += _at_identities(figures, omit_unused={row[0] for row in rows})
+    rows.sort(key=lambda row: (row[0] == OTHER, row[0]))
+    return _usage(">clients", ">size", rows)
+
+
+def _usage(who: str, what: str, rows: list[tuple[str, ...]]) -> Iterator[RenderableType]:
+    if rows:
+        yield ""
+        yield table("application", "at", who, what, ">in", ">out", ">dropped", rows=rows)
+
+
+def _at_history(figures: Figures) -> list[tuple[str, ...]]:
     history = figures_of(figures)
     stored = history["applications"] if history else {}
-    rows = [
+    return [
         (
             name,
             "history",
@@ -101,8 +114,10 @@ def applications(figures: Figures) -> Iterator[RenderableType]:
         for name, usage in stored.items()
         if "clients" in usage  # an older service does not tell
     ]
-    at_history = {row[0] for row in rows}
-    rows += [
+
+
+def _at_identities(figures: Figures, omit_unused: Container[str] = ()) -> list[tuple[str, ...]]:
+    return [
         (
             name,
             identity["name"],
@@ -114,12 +129,8 @@ def applications(figures: Figures) -> Iterator[RenderableType]:
         )
         for identity in figures["identities"]
         for name, usage in identity.get("applications", {}).items()
-        if name not in at_history or any(usage.values())
+        if name not in omit_unused or any(usage.values())
     ]
-    if rows:
-        rows.sort(key=lambda row: (row[0] == OTHER, row[0]))
-        yield ""
-        yield table("application", "at", ">clients", ">size", ">in", ">out", ">dropped", rows=rows)
 
 
 def _used(value: int, limit: int, unit: str = "") -> str:
@@ -212,7 +223,8 @@ def _history(history: Figures) -> Iterator[RenderableType]:
 def status(figures: Figures) -> Group:
     """The text of `srpnode status --all`."""
     parts = [part for identity in figures["identities"] for part in _identity(identity)]
-    parts += applications(figures)
+    parts += _usage(">peers", ">cache", _at_identities(figures))
+    parts += _usage(">clients", ">size", _at_history(figures))
     return Group(
         headline(figures),
         *_health(figures),
