@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path, PurePosixPath
-from typing import BinaryIO
+from typing import BinaryIO, cast
 
 from srpnode.config.schema import DEFAULT_STATE_DIR
 from srpnode.errors import OperatorError
@@ -96,9 +96,8 @@ def _choose_folder(path: Path) -> str:
 
 def _refuse_repacked(file: BinaryIO | gzip.GzipFile, path: Path) -> None:
     members: list[tarfile.TarInfo] = []
-    file.seek(0)
     malformed = contextlib.suppress(*tarball.MALFORMED, MemoryError, RecursionError)
-    with malformed, tarfile.open(fileobj=file, mode="r:") as tar:
+    with malformed, tarball.open_headers(cast(BinaryIO, file)) as tar:
         members += islice(tar, tarball.MEMBERS_MAX)
     is_first = any(at.name == FORMAT and at.offset_data == tarfile.BLOCKSIZE for at in members)
     if is_first and not any(member.isdir() for member in members):

@@ -14,6 +14,7 @@ import subprocess
 import tarfile
 import tempfile
 import time
+import tracemalloc
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
@@ -364,6 +365,24 @@ def test_a_gzipped_backup_gets_every_check(old, new, file):
         assert "damaged" in new.fail("restore", file)
 
     assert not list(new.path.iterdir())
+
+
+@pytest.mark.parametrize("intact_bytes", [0, 2 * tarfile.BLOCKSIZE])
+def test_a_forged_long_name_is_not_read_into_memory(old, new, file, intact_bytes):
+    old.succeed("backup", file)
+    header = tarfile.TarInfo("name")
+    header.type, header.size = tarfile.GNUTYPE_LONGNAME, 32_000_000
+    forged = file.read_bytes()[:intact_bytes] + header.tobuf() + bytes(header.size)
+    file.write_bytes(gzip.compress(forged, 1))
+
+    tracemalloc.start()
+    try:
+        new.fail("restore", file)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert peak_bytes < header.size / 2
 
 
 def test_unpacking_stops_before_the_disk_is_full(old, new, file, monkeypatch):

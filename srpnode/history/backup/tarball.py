@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import islice
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO, NamedTuple, cast
 
 from srpnode.core.logwire import LogError
 from srpnode.errors import OperatorError
@@ -28,6 +28,7 @@ SUMS = "SHA256SUMS"
 END = bytes(2 * tarfile.BLOCKSIZE)
 MEMBERS_MAX = 4_096
 FILES_BYTES_MAX = 64_000_000  # of all members but the history, because they are read into memory
+HEADERS_BYTES_MAX = MEMBERS_MAX * 4_096
 CHUNK_BYTES = 1 << 20
 DAMAGED = "the backup is damaged or incomplete; copy it again, or use an earlier one"
 NO_BACKUP = (
@@ -91,6 +92,28 @@ class Writer:
         self._file.write(bytes(-self._file.tell() % tarfile.BLOCKSIZE))
 
 
+class _Headers:
+    """Limits what tarfile reads, because it loads a long name of any size into memory."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self.seek = file.seek
+        self.tell = file.tell
+        self._file = file
+        self._left_bytes = HEADERS_BYTES_MAX
+
+    def read(self, size: int) -> bytes:
+        if not 0 <= size <= self._left_bytes:
+            raise ValueError("the headers are too large")
+        self._left_bytes -= size
+        return self._file.read(size)
+
+
+def open_headers(file: BinaryIO) -> tarfile.TarFile:
+    """For listing the members of any tar archive. Raises one of MALFORMED."""
+    file.seek(0)
+    return tarfile.open(fileobj=cast(BinaryIO, _Headers(file)), mode="r:")
+
+
 def is_backup(file: BinaryIO) -> bool:
     """Looks only at the start."""
     start = os.pread(file.fileno(), tarfile.BLOCKSIZE + len(MAGIC), 0)
@@ -134,8 +157,7 @@ def _list_members(file: BinaryIO) -> dict[str, tarfile.TarInfo]:
     line = os.pread(file.fileno(), len(FIRST_LINE), tarfile.BLOCKSIZE)
     if line != FIRST_LINE and line[len(MAGIC) : -1].isdigit():
         raise OperatorError("the backup has a newer format; upgrade srpnode")
-    file.seek(0)
-    with tarfile.open(fileobj=file, mode="r:") as tar:
+    with open_headers(file) as tar:
         members = list(islice(tar, MEMBERS_MAX))
         has_end = os.pread(file.fileno(), len(END), tar.offset) == END
     by_name = {each.name: each for each in members if each.isreg() and each.size >= 0}
