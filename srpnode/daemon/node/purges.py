@@ -3,6 +3,7 @@
 import errno
 import time
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 from srpnode.config.applications import cache_retention_s, cluster_id, retention_s
@@ -11,7 +12,6 @@ from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.worker import Worker
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
-from srpnode.daemon.state.handover import End
 from srpnode.errors import OperatorError
 from srpnode.process import journal
 from srpnode.process.journal import Journal
@@ -20,6 +20,12 @@ from srpnode.process.units import amount
 SWEEP_MAX_S = 60  # as often as history expires
 WALK_S = 5.0  # for the caches of all identities, because other commands wait
 AGE_MAX_S = 2**32 - 1
+
+
+def _end_s(retentions: dict[bytes, int], record: CacheRecord) -> int:
+    """When a purged packet would have left the cache, at the latest."""
+    found = (seconds for cluster, seconds in retentions.items() if cluster in record.datagram)
+    return record.expires_s + max(found, default=0)
 
 
 class Purges:
@@ -43,12 +49,14 @@ class Purges:
         self._log.write(journal.REMOVED, f"purged {amount(size, 'B')} of the history of {where}")
         problem = ""
         deadline_s = time.monotonic() + WALK_S
-        may_be_cached = age_s < self._cached_s(cluster)
+        retentions = self._list_retentions()
+        end_s = partial(_end_s, retentions)
+        may_be_cached = age_s < max(self._identities.config.cache.ttl, retentions.get(cluster, 0))
         workers = self._identities.workers if may_be_cached else ()
         for worker in workers:
             records = self._find(worker, cluster, room, age_s, deadline_s)
             try:
-                self._identities.handover.keep_purged(worker.name, records, self._make_end())
+                self._identities.handover.keep_purged(worker.name, records, end_s)
             except OSError as error:
                 problem = str(error.strerror)
             except OperatorError:
@@ -57,7 +65,7 @@ class Purges:
 
     def expire(self) -> None:
         """Applies each retention that is shorter than the time in the cache."""
-        self._identities.handover.expire_purged(self._make_end())
+        self._identities.handover.expire_purged(partial(_end_s, self._list_retentions()))
         config = self._identities.config
         now_s = time.monotonic()
         swept_s = {}
@@ -78,19 +86,6 @@ class Purges:
             for application in self._identities.config.application
             if (seconds := cache_retention_s(application))
         }
-
-    def _cached_s(self, cluster: bytes) -> int:
-        return max(self._identities.config.cache.ttl, self._list_retentions().get(cluster, 0))
-
-    def _make_end(self) -> End:
-        retentions = self._list_retentions().items()
-        return lambda record: (
-            record.expires_s
-            + max(
-                (seconds for cluster, seconds in retentions if cluster in record.datagram),
-                default=0,
-            )
-        )
 
     def _find(
         self, worker: Worker, cluster: bytes, room: bytes | None, age_s: int, deadline_s: float

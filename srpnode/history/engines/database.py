@@ -29,6 +29,7 @@ from srpnode.history.engine import EngineError
 
 APPLICATION_ID = 0x5352504C
 VERSION = 1
+READER, WRITER, SEARCHER = range(3)  # the connections
 CHECK_S = 2.0  # in a file too large to check in this time, damage shows when it is read
 SETTLE_S = 5.0  # `mv` or `cp` may still be at work
 BUSY_S = 5.0  # the longest wait for another process's commit
@@ -91,7 +92,7 @@ class Database:
         """`on_leave` is called when a moved file is given up."""
         self.path = path
         self._on_leave = on_leave
-        self._connections: list[sqlite3.Connection] = []  # the reader, writer and searcher
+        self._connections: list[sqlite3.Connection] = []  # empty unless the file is open
         self._real_path = path  # without links, as of the last open()
         self._inodes: object = None  # of the open file and its write-ahead log
         self._found: object = None  # what was last seen at the path of a moved file
@@ -125,7 +126,7 @@ class Database:
             await self._flusher
         self._thread.shutdown()
         if self._connections:
-            self._connections[2].interrupt()  # its caller was cancelled
+            self._connections[SEARCHER].interrupt()  # its caller was cancelled
         self._search_thread.shutdown()
         while self._connections:
             self._connections.pop().close()
@@ -133,14 +134,14 @@ class Database:
     def select(self, query: str, *values: object) -> Iterator[Any]:
         self._check_usable()
         try:
-            yield from self._connections[0].execute(query, values)
+            yield from self._connections[READER].execute(query, values)
         except sqlite3.Error as error:
             raise self._explain(error) from None
 
     async def search(self, query: str, *values: object) -> list[Any]:
         """For a query that grows with the history. It holds up neither the caller nor commits."""
         self._check_usable()
-        db = self._connections[2]
+        db = self._connections[SEARCHER]
         return await self._run(lambda: db.execute(query, values).fetchall(), self._search_thread)
 
     async def write(self, change: Callable[[sqlite3.Connection], Result]) -> Result:
@@ -157,14 +158,14 @@ class Database:
     async def read_version(self) -> tuple[int, int]:
         """It changes when another process commits, or when our commit has an unknown outcome."""
         self._check_usable()
-        writer = self._connections[1]
+        writer = self._connections[WRITER]
         ((version,),) = await self._run(lambda: writer.execute("PRAGMA data_version").fetchall())
         return version, self._failures
 
     async def truncate_wal(self) -> bool:
         """Empties the write-ahead log, which keeps deleted rows. False if a reader prevents it."""
         self._check_usable()
-        writer = self._connections[1]
+        writer = self._connections[WRITER]
         return await self._run(lambda: self._truncate_wal(writer))
 
     async def audit(self, is_consistent: Callable[[sqlite3.Connection], bool]) -> None:
@@ -230,7 +231,7 @@ class Database:
     def _commit(self, writes: list[Write]) -> list[Any]:
         self._check_usable()
         self._check_place()
-        with self._exclude_others(), self._connections[1] as writer:
+        with self._exclude_others(), self._connections[WRITER] as writer:
             writer.execute("BEGIN IMMEDIATE")
             results: list[Any] = []
             for change, alike in groupby(writes, itemgetter(0)):
