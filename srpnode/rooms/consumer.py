@@ -205,7 +205,7 @@ class Consumer:
         job = self._job
         timeout_s = job.timeout_s if job.stops_at_end else None
         try:
-            result = await self._waits.run(work, timeout_s, job.stop)
+            result = await self._waits.run(work, timeout_s, job.stop, is_call=job.stops_at_end)
         except ClosedError:
             raise EndedError from None
         self._turn_end_s = monotonic() + TURN_S

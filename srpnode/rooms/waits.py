@@ -53,15 +53,23 @@ class Waits:
         self._wake()
 
     async def run(
-        self, work: Coroutine[Any, Any, T], timeout_s: float | None, stop: Stop | None = None
+        self,
+        work: Coroutine[Any, Any, T],
+        timeout_s: float | None,
+        stop: Stop | None = None,
+        *,
+        is_call: bool = True,
     ) -> T:
-        """Raises NoHistoryError, StalledError, and ClosedError, also for `stop`."""
+        """Raises NoHistoryError, StalledError, and ClosedError, also for `stop`.
+
+        is_call: False for a listener, which waits anew after each reconnection.
+        """
         end_s = math.inf if timeout_s is None else monotonic() + timeout_s
         alarm = Alarm()
         poll_s = STOP_POLL_S if stop else math.inf
         if isinstance(stop, RingingStop):
             alarm, poll_s = stop.alarm, math.inf
-        if self._server.log.connection:  # otherwise the work does so when it asks for one
+        if is_call and self._server.log.connection:  # without one, the work notes the call
             self._server.log.note_call()
         task = asyncio.create_task(work)
         task.add_done_callback(lambda _: alarm.ring())

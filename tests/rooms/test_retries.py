@@ -254,6 +254,20 @@ async def test_a_full_disk_costs_little_and_its_end_is_noticed_soon(world, traff
     assert world.service.status()["events"]["appended"] == 1
 
 
+@simulated
+async def test_a_waiting_consumer_does_not_hasten_the_changeovers(world):
+    room = await join(world, "camera")
+    consuming = asyncio.create_task(room.consume("photo", lambda _: None))
+    await asyncio.sleep(1)
+    with fill_disk():
+        await room.queue("photo", b"")
+        await asyncio.sleep(300)
+
+        assert not consuming.done()
+        assert 3 < room.client.network.counters()["history_disconnects"] < 10
+    consuming.cancel()
+
+
 @pytest.mark.long
 @simulated
 async def test_a_call_ends_the_pause_if_probes_miss_the_full_disk(world, traffic):
