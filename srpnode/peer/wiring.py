@@ -196,7 +196,7 @@ class Wiring:
         start("UDP flows", flows.run)
         start("TCP fallback", partial(self.fallback.run, self.core, flows))
         if self.lan:
-            start("LAN discovery", partial(self.lan.run, self.status.on_lan))
+            start("LAN discovery", partial(self.lan.run, self._on_lan))
         if self.bootstrap.entries or self.bootstrap.services:
             start("offline warning", self._warn_of_silence)
             start("known peers", self._greet_if_alone)
@@ -313,6 +313,10 @@ class Wiring:
         self.publisher.awaits_node &= not answers
         self.connectivity.refresh()
         self.status.on_nodes(bool(self.bootstrap.answering))
+
+    def _on_lan(self, address: str, port: int) -> None:
+        self.publisher.awaits_node = False  # a LAN works without a node, so its members confirm
+        self.status.on_lan(address, port)
 
     def _on_listing(self, service: Service) -> None:
         self.log.note_announcement(service.url, "log" in (service.listing or {}))

@@ -106,8 +106,18 @@ async def test_the_network_report_waits_for_a_late_second_node(new_world, node, 
         assert len({reflector.peer for reflector in (await discovery).reflectors}) == 2
 
 
+@pytest.mark.parametrize("lan", [False, True])
 @asynchronous
-async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_path):
+async def test_a_saved_member_replaces_a_dead_server(
+    new_world, start_node, tmp_path, monkeypatch, lan
+):
+    lan_is_up = asyncio.Event()
+
+    async def start_late(_, on_ready):
+        await lan_is_up.wait()
+        on_ready("127.0.0.1", 9)
+
+    monkeypatch.setattr("srpnode.peer.transport.lan.Lan.run", start_late)
     server = start_node()
     peers = [entry.endpoint for entry in server.entries]
     async with AsyncExitStack() as stack:
@@ -121,7 +131,7 @@ async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_
         os.kill(server.pid, signal.SIGSTOP)
         stack.callback(os.kill, server.pid, signal.SIGCONT)
 
-        net = await world.peer(peers=peers, state=tmp_path)
+        net = await world.peer(peers=peers, state=tmp_path, lan=lan)
         here = await net.subcluster(KEY)
         await meet(here, there)
         await net.ready(DEADLINE_S)
@@ -135,6 +145,9 @@ async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_
         await eventually(lambda: heard, "the event")
         with pytest.raises(StalledError):
             await here.flush(2)
+        if lan:  # its members confirm without a node
+            lan_is_up.set()
+            await here.flush(DEADLINE_S)
 
         os.kill(server.pid, signal.SIGCONT)
         await eventually(lambda: net.online, "the server")
