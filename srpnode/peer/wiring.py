@@ -205,6 +205,7 @@ class Wiring:
         """Until a node answers, saved peers are the only way in. Each round names another room.
 
         A greeting shows our address, so none is sent if every joined room lacks presence.
+        At a fixed port, members also reach us without one, so they confirm as in any outage.
         """
         greetings = 0
         while self._saved_peers and greetings < GREETINGS:
@@ -213,7 +214,8 @@ class Wiring:
                 return
             if rooms := list(self.rooms.present) if self.rooms.joined else [NO_ROOM]:
                 room = rooms[greetings % len(rooms)]
-                self.publisher.awaits_node |= self.status.info is None
+                if self.status.info is None and int(self._options["port"]) == 0:
+                    self.publisher.awaits_node = True
                 for address, port in self._saved_peers:
                     self.core.connect((address, port), self.me.cluster_id, room)
                 greetings += 1

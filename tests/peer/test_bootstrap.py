@@ -11,6 +11,7 @@ import pytest
 
 from srpnode import StalledError, UnreachableError, find_peers
 from tests.support.base.coroutines import asynchronous
+from tests.support.base.ports import free_ports
 from tests.support.base.waiting import DEADLINE_S, EXPIRING_S
 from tests.support.base.waiting import eventually_async as eventually
 
@@ -106,10 +107,10 @@ async def test_the_network_report_waits_for_a_late_second_node(new_world, node, 
         assert len({reflector.peer for reflector in (await discovery).reflectors}) == 2
 
 
-@pytest.mark.parametrize("lan", [False, True])
+@pytest.mark.parametrize(("lan", "has_fixed_port"), [(False, False), (True, False), (False, True)])
 @asynchronous
 async def test_a_saved_member_replaces_a_dead_server(
-    new_world, start_node, tmp_path, monkeypatch, lan
+    new_world, start_node, tmp_path, monkeypatch, lan, has_fixed_port
 ):
     lan_is_up = asyncio.Event()
 
@@ -131,7 +132,8 @@ async def test_a_saved_member_replaces_a_dead_server(
         os.kill(server.pid, signal.SIGSTOP)
         stack.callback(os.kill, server.pid, signal.SIGCONT)
 
-        net = await world.peer(peers=peers, state=tmp_path, lan=lan)
+        port = free_ports(1)[0] if has_fixed_port else 0
+        net = await world.peer(peers=peers, state=tmp_path, lan=lan, port=port)
         here = await net.subcluster(KEY)
         await meet(here, there)
         await net.ready(DEADLINE_S)
@@ -143,10 +145,11 @@ async def test_a_saved_member_replaces_a_dead_server(
         there.on("note", heard.append)
         await here.emit("note", b"also for members that come after the outage")
         await eventually(lambda: heard, "the event")
-        with pytest.raises(StalledError):
-            await here.flush(2)
-        if lan:  # its members confirm without a node
-            lan_is_up.set()
+        if not has_fixed_port:
+            with pytest.raises(StalledError):
+                await here.flush(2)
+        lan_is_up.set()
+        if lan or has_fixed_port:  # then members confirm without a node
             await here.flush(DEADLINE_S)
 
         os.kill(server.pid, signal.SIGCONT)
