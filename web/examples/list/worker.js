@@ -20,6 +20,9 @@ const FILES = [
 const SCOPE = self.registration.scope // starts the name of each cache, as paths share an origin
 const INDEX = `${SCOPE} index` // has the name of a release for NEWEST, and for each page's ID
 const NEWEST = 'newest'
+const OPENING_MS = 10_000
+
+const opening = new Set() // IDs of new pages, which Firefox finds only once they run
 
 const lookUp = async key => (await caches.match(key, { cacheName: INDEX }))?.text()
 const note = async (key, release) => (await caches.open(INDEX)).put(key, new Response(release))
@@ -54,7 +57,8 @@ async function prune() {
   const needed = [INDEX]
   for (const { url } of await index.keys()) {
     const key = url.split('/').pop()
-    if (key === NEWEST || (await self.clients.get(key))) needed.push(await lookUp(key))
+    const isNeeded = key === NEWEST || opening.has(key) || (await self.clients.get(key))
+    if (isNeeded) needed.push(await lookUp(key))
     else await index.delete(key)
   }
   const ours = (await caches.keys()).filter(name => name.split(' ')[0] === SCOPE)
@@ -77,6 +81,8 @@ async function respond(event) {
   const release = await chooseRelease(event)
   if (!release) return fetch(request)
   if (resultingClientId) {
+    opening.add(resultingClientId)
+    setTimeout(() => opening.delete(resultingClientId), OPENING_MS)
     await note(resultingClientId, release).catch(() => {}) // a full disk
     // If an update has finished meanwhile, prune() may have missed this note.
     if (release !== (await chooseRelease(event))) return respond(event)
