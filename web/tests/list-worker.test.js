@@ -1,4 +1,4 @@
-/** An order of events in the list's service worker that tests/browser/test_list.py cannot force. */
+/** Orders of events in the list's service worker that tests/browser/test_list.py cannot force. */
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
@@ -6,11 +6,14 @@ import { test } from 'node:test'
 import { runInNewContext } from 'node:vm'
 
 const CODE = readFileSync(new URL('../examples/list/worker.js', import.meta.url), 'utf8')
+const NAVIGATION = { request: { url: './', mode: 'navigate' }, resultingClientId: 'page' }
+const SCRIPT = { request: { url: 'page.js' }, clientId: 'page' }
 
 /** Each file's text is `world.release`. The Cache API awaits `world.before()` for a change. */
-function startWorker(world) {
+function startWorker(world, findClient = async () => ({})) {
   const stored = new Map()
   const listeners = {}
+  const timers = []
   const open = files => ({
     addAll: async requests => requests.forEach(({ url }) => files.set(url, world.release)),
     keys: async () => [...files.keys()].map(url => ({ url })),
@@ -42,10 +45,12 @@ function startWorker(world) {
     },
     fetch: async () => new Response(world.release),
     navigator: { locks: { request: (name, work) => work() } },
-    self: { registration: { scope: '/' }, clients: { get: async () => ({}) }, skipWaiting() {} },
+    self: { registration: { scope: '/' }, clients: { get: findClient }, skipWaiting() {} },
+    setTimeout: callback => timers.push(callback),
     addEventListener: (type, listener) => (listeners[type] = listener)
   })
   return {
+    fireTimers: () => timers.splice(0).forEach(callback => callback()),
     run: type => new Promise(waitUntil => listeners[type]({ waitUntil })),
     load: event =>
       new Promise(respondWith => listeners.fetch({ ...event, respondWith, waitUntil() {} }))
@@ -72,11 +77,26 @@ test('a page that opens while its release is being pruned gets one release', asy
     })
   }
 
-  const navigation = { request: { url: './', mode: 'navigate' }, resultingClientId: 'page' }
-  const page = await worker.load(navigation)
+  const page = await worker.load(NAVIGATION)
   finishPruning()
   await pruning
-  const script = await worker.load({ request: { url: 'page.js' }, clientId: 'page' })
+  const script = await worker.load(SCRIPT)
 
   assert.deepEqual([await page.text(), await script.text()], ['new', 'new'])
+})
+
+test('a page that the browser does not find yet keeps its release for a while', async () => {
+  const world = { release: 'old', before() {} }
+  const worker = startWorker(world, async () => undefined)
+  await worker.run('install')
+  await worker.load(NAVIGATION)
+  world.release = 'new'
+
+  await worker.run('message')
+  const early = await worker.load(SCRIPT)
+  worker.fireTimers()
+  await worker.run('message')
+  const late = await worker.load(SCRIPT)
+
+  assert.deepEqual([await early.text(), await late.text()], ['old', 'new'])
 })
