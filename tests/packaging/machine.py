@@ -98,7 +98,9 @@ class Machine:
             time.sleep(0.2)
         raise AssertionError("the machine did not boot in time")
 
-    def run(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, *words: str, check: bool = True, deadline_s: float = DEADLINE_S
+    ) -> subprocess.CompletedProcess[str]:
         """Runs a command inside, as root."""
         done = subprocess.run(
             [
@@ -113,7 +115,7 @@ class Machine:
             ],
             capture_output=True,
             text=True,
-            timeout=DEADLINE_S,
+            timeout=deadline_s,
         )
         if check and done.returncode != 0:
             journal = self.run("journalctl", "--no-pager", "--lines=30", check=False).stdout

@@ -33,6 +33,7 @@ BACKUP = "/root/second-disk.tar"  # other tests leave a srpnode.tar on the share
 PRIVATE = f"private_network = true\n{HISTORY}"
 CLEAN_UP = f"""umount {OWN}; rm -rf {OWN} {BACKUP}; umount /mnt/data; rm -r /mnt/data
 : >/etc/fstab; systemctl daemon-reload"""
+GIGABYTE_S = 1500  # its backup takes 40 CPU seconds and its restore 80, beside all other tests
 PEAK = """import resource, subprocess, sys
 subprocess.run(sys.argv[1:], check=True)
 print(1024 * resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"""
@@ -219,14 +220,15 @@ def test_a_gigabyte_starts_moves_and_is_restored_twice_within_200_mb(tmp_path_fa
         started_s = int(show(machine, "ExecMainStartTimestampMonotonic", "srpnode-http")) / 1e6
         print(f"an event was stored {time.monotonic() - started_s:.1f} s after the start")
         move_by_the_manual(machine)
-        machine.run("srpnode", "backup", "/var/tmp/srpnode.tar")
+        machine.run("srpnode", "backup", "/var/tmp/srpnode.tar", deadline_s=GIGABYTE_S)
         systemctl(machine, "stop", "srpnode")
         machine.run("sh", "-ec", f"rm {OWN}/history.sqlite*")
 
         peaks = []
         for expected in (count + 2, 0):
             restore = "srpnode", "restore", "/var/tmp/srpnode.tar", "--json"
-            said, _, peak = machine.run("python3", "-c", PEAK, *restore).stdout.rpartition("}")
+            done = machine.run("python3", "-c", PEAK, *restore, deadline_s=GIGABYTE_S)
+            said, _, peak = done.stdout.rpartition("}")
             print(f"the restore took {int(peak) // 10**6} MB")
             assert json.loads(said + "}")["imported"] == expected
             peaks.append(int(peak))
