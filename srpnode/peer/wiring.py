@@ -72,6 +72,7 @@ if TYPE_CHECKING:
 
 GREETING_S = 3.0  # between two greetings of saved peers; the nodes get that long to answer first
 GREETINGS = 20
+MEMBERS_FIRST_S = 30.0  # at a fixed port: the default time between two heartbeats of a member
 NO_ROOM = bytes(32)
 PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one endpoint
 
@@ -205,8 +206,11 @@ class Wiring:
         """Until a node answers, saved peers are the only way in. Each round names another room.
 
         A greeting shows our address, so none is sent if every joined room lacks presence.
-        At a fixed port, members also reach us without one, so they confirm as in any outage.
+        Members that still know our fixed port connect by themselves, and confirm events as in any
+        outage. If none has, our events stay in the outbox until a node answers.
         """
+        if self._saved_peers and int(self._options["port"]) != 0:
+            await asyncio.sleep(MEMBERS_FIRST_S)
         greetings = 0
         while self._saved_peers and greetings < GREETINGS:
             await asyncio.sleep(GREETING_S)
@@ -214,8 +218,9 @@ class Wiring:
                 return
             if rooms := list(self.rooms.present) if self.rooms.joined else [NO_ROOM]:
                 room = rooms[greetings % len(rooms)]
-                if self.status.info is None and int(self._options["port"]) == 0:
-                    self.publisher.awaits_node = True
+                if greetings == 0 and self.status.info is None:
+                    is_known = any(row["connected"] for row in self.core.peers())
+                    self.publisher.awaits_node = not is_known
                 for address, port in self._saved_peers:
                     self.core.connect((address, port), self.me.cluster_id, room)
                 greetings += 1

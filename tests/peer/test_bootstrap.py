@@ -107,11 +107,15 @@ async def test_the_network_report_waits_for_a_late_second_node(new_world, node, 
         assert len({reflector.peer for reflector in (await discovery).reflectors}) == 2
 
 
-@pytest.mark.parametrize(("lan", "has_fixed_port"), [(False, False), (True, False), (False, True)])
+@pytest.mark.parametrize("case", ["any port", "lan", "same port", "unknown port"])
 @asynchronous
 async def test_a_saved_member_replaces_a_dead_server(
-    new_world, start_node, tmp_path, monkeypatch, lan, has_fixed_port
+    new_world, start_node, tmp_path, monkeypatch, case
 ):
+    old_port, new_port = free_ports(2)
+    port = {"same port": old_port, "unknown port": new_port}.get(case, 0)
+    first_s = DEADLINE_S if case == "same port" else 1
+    monkeypatch.setattr("srpnode.peer.wiring.MEMBERS_FIRST_S", first_s)
     lan_is_up = asyncio.Event()
 
     async def start_late(_, on_ready):
@@ -125,15 +129,15 @@ async def test_a_saved_member_replaces_a_dead_server(
         world = new_world(stack)
         member = await world.peer(peers=peers)
         there = await member.subcluster(KEY)
-        before = await world.peer(peers=peers, state=tmp_path)
+        device = {"peers": peers, "state": tmp_path, "address": world.net.host()}
+        before = await world.peer(**device, port=old_port)
         await meet(await before.subcluster(KEY), there)
         await eventually(lambda: member.peer_id in str(before.peers()), "a direct path")
         await before.close()
         os.kill(server.pid, signal.SIGSTOP)
         stack.callback(os.kill, server.pid, signal.SIGCONT)
 
-        port = free_ports(1)[0] if has_fixed_port else 0
-        net = await world.peer(peers=peers, state=tmp_path, lan=lan, port=port)
+        net = await world.peer(**device, lan=case == "lan", port=port)
         here = await net.subcluster(KEY)
         await meet(here, there)
         await net.ready(DEADLINE_S)
@@ -145,11 +149,11 @@ async def test_a_saved_member_replaces_a_dead_server(
         there.on("note", heard.append)
         await here.emit("note", b"also for members that come after the outage")
         await eventually(lambda: heard, "the event")
-        if not has_fixed_port:
+        if case != "same port":
             with pytest.raises(StalledError):
                 await here.flush(2)
         lan_is_up.set()
-        if lan or has_fixed_port:  # then members confirm without a node
+        if case in ("lan", "same port"):  # then members confirm without a node
             await here.flush(DEADLINE_S)
 
         os.kill(server.pid, signal.SIGCONT)
