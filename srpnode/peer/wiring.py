@@ -72,7 +72,7 @@ if TYPE_CHECKING:
 
 GREETING_S = 3.0  # between two greetings of saved peers; the nodes get that long to answer first
 GREETINGS = 20
-MEMBERS_FIRST_S = 30.0  # at a fixed port: the default time between two heartbeats of a member
+MEMBERS_FIRST_S = 60.0  # at a fixed port: two default keep-alives, as a member may skip a heartbeat
 NO_ROOM = bytes(32)
 PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one endpoint
 
@@ -210,7 +210,7 @@ class Wiring:
         outage. If none has, our events stay in the outbox until a node answers.
         """
         if self._saved_peers and int(self._options["port"]) != 0:
-            await asyncio.sleep(MEMBERS_FIRST_S)
+            await self.bootstrap.pause(MEMBERS_FIRST_S, lambda: bool(self.bootstrap.answering))
         greetings = 0
         while self._saved_peers and greetings < GREETINGS:
             await asyncio.sleep(GREETING_S)
