@@ -72,6 +72,7 @@ WITH_PUSH = Release("1b3b3803")  # 0.5.0
 WITH_JOIN = Release("39a8fc41")  # 0.6.0
 WITH_VALUES = Release("60119392")  # 0.7.0
 WITH_COPIES = Release("872731ae")  # 0.8.0
+WITH_RETENTION = Release("d1e1d25e")  # 0.9.0
 RELEASES = [
     BEST_EFFORT,
     WITHOUT_HISTORY,
@@ -81,6 +82,7 @@ RELEASES = [
     WITH_JOIN,
     WITH_VALUES,
     WITH_COPIES,
+    WITH_RETENTION,
 ]
 OLDEST = RELEASES[0]
 NEWEST = RELEASES[-1]
