@@ -1,7 +1,12 @@
 // The module that applications import. It sends only to the peers that the application names, and to those introduced to it.
 process.env.JSREF_NETS ??= '0.0.0.0/0'
+process.env.SRPNODE_REFERENCE ??= '0.5.4'
 const { api, events, makeDgram, Encryption, sha256 } = await import('../load.mjs')
 
-const network = options => api(options, events, makeDgram({ address: '0.0.0.0' }))
+function refusePublicServers (peer) {
+  if (!peer.config.peers) throw new Error('Pass the output of `srpnode info --json` as `peers`.')
+}
+
+const network = options => api(options, events, makeDgram({ address: '0.0.0.0', onPeer: refusePublicServers }))
 
 export { network, Encryption, sha256 }
