@@ -4,8 +4,9 @@ To record a release, use a complete build, since `make released` omits the simul
 
     PYTHONPATH=RELEASE python -P tests/compat/surface.py tests/compat/released/COMMIT [WEB]
 
-This writes COMMIT.txt, and COMMIT.toml with every configuration key. WEB is the release's web/
-folder. The script must work with every release, so it imports nothing from the other tests.
+This writes COMMIT.txt with the facts that no other release in that folder has, and COMMIT.toml with
+every configuration key. WEB is the release's web/ folder.
+The script must work with every release, so it imports nothing from the other tests.
 It listens on 127.0.0.1, at the seven ports in SRPNODE_PORTS or else from 13531.
 """
 
@@ -331,7 +332,14 @@ def collect(web, is_recording):
             node = os.environ.get("SRPNODE_NODE", "node")
             url = f"http://127.0.0.1:{HTTP_PORT}"
             facts.update(output(node, script, web, entries, url).splitlines())
-    return "".join(f"{fact}\n" for fact in sorted({*facts, *state_files()}))
+    return {*facts, *state_files()}
+
+
+def write_facts(file, facts):
+    """Leaves out the facts that the other releases have recorded."""
+    others = (path for path in file.parent.glob("*.txt") if path != file)
+    known = {fact for path in others for fact in path.read_text().splitlines()}
+    file.write_text("".join(f"{fact}\n" for fact in sorted(facts - known)))
 
 
 def main(target, web=""):
@@ -340,9 +348,9 @@ def main(target, web=""):
     with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
         facts = collect(web, is_recording=target != "-")
         if target == "-":
-            print(facts, end="")
+            print(*sorted(facts), sep="\n")
         else:
-            file.with_suffix(".txt").write_text(facts)
+            write_facts(file.with_suffix(".txt"), facts)
             file.with_suffix(".toml").write_text(full_configuration())
 
 

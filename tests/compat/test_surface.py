@@ -1,4 +1,8 @@
-"""Everything that a release offered is still there. The snapshots in released/ never change."""
+"""Everything that a release offered is still there.
+
+released/COMMIT.txt has the facts that a release added to those of all earlier releases, and
+COMMIT.toml has all its configuration keys. No fact may leave these files.
+"""
 
 import subprocess
 import sys
