@@ -3,7 +3,9 @@
     DIALLING, RECHECKING --accepted--> CONNECTED --storage_failed, for a while--> LEAVING
     any phase --outage, refused, lacking, off--> PAUSED --due--> DIALLING
     PAUSED, DIALLING --call, after an old refusal--> RECHECKING, in which calls wait for the result
-    DIALLING, RECHECKING stay while client.py dials again with a renewed token, which is no event
+
+If a service refuses a token that client.py can renew, client.py dials again and reports no event.
+The phase then stays DIALLING or RECHECKING.
 
 Invariants, which tests/policy/link.json checks here and in link.js:
   - Attempts never end, and take the URLs in turn. Only an idle client dials slowly when refused.
@@ -14,22 +16,54 @@ import math
 from collections.abc import Callable
 from typing import Literal
 
-Phase = Literal["dialling", "rechecking", "connected", "leaving", "paused"]
-# expected: an earlier run had it. missing: all services deny it since. unlikely: none has shown it.
-History = Literal["unknown", "expected", "present", "missing", "unlikely", "absent"]
-Ending = Literal["outage", "refused", "lacking", "off"]  # the last two are kinds of no_history
+Phase = Literal[
+    "dialling",  # An attempt to connect is under way.
+    "rechecking",  # The attempt tests an old refusal, so calls wait for it instead of failing.
+    "connected",  # A service has accepted the client.
+    "leaving",  # The service's storage keeps failing, so the client closes and tries the next one.
+    "paused",  # The client waits until the next attempt is due.
+]
+History = Literal[
+    "unknown",  # The client has not learned yet whether the application has history.
+    "expected",  # An earlier run had history, and no service has confirmed or denied it since.
+    "present",  # The application has had history, and at least one service may still have it.
+    "missing",  # The application has had history, but all services now lack its setting.
+    "unlikely",  # One service or an earlier run found no history, and the other attempts failed.
+    "absent",  # All services lack history, and the client never had it or the operator says "off".
+]
+Ending = Literal[
+    "outage",  # The service is unreachable, or has failed in a way that may pass.
+    "refused",  # The service does not admit this client, for example because of its token.
+    "lacking",  # The service has no history setting for the application.
+    "off",  # The service's configuration states history = "off".
+]
 Event = Ending | Literal["accepted", "storage_failed", "due", "call", "unlisted"]
 
-PAUSES_S = {  # the first, the factor and the step by which each next one grows, and the longest
+# Each row is (first pause, factor, step, longest pause). A pause is the one before it, times the
+# factor, plus the step.
+PAUSES_S = {
+    # Short pauses let a client return within seconds after a restart of the server.
     "outage": (0.25, 1, 0.25, 5),
-    "refused": (0.25, 1, 0.25, 30),  # each attempt costs a TLS handshake
-    "absent": (2, 1.07, 0, 600),  # the operator may turn history on
-    "storage": (9, 1.5, 0, 3600),  # on a connection whose storage fails, before the next is tried
+    # A refusal can last for days, and each attempt costs a TLS handshake.
+    "refused": (0.25, 1, 0.25, 30),
+    # The client keeps asking, because the operator may turn history on.
+    "absent": (2, 1.07, 0, 600),
+    # This is the stay: how long a client keeps a connection whose storage fails, before it tries
+    # the next service. The stay grows, because each new connection opens every room again.
+    "storage": (9, 1.5, 0, 3600),
 }
-JITTER_MAX_S = 2.5  # shortens a pause, by at most half
-LASTING_S = 5  # after such a connection, the pauses start afresh
-BUSY_S = 30  # after a call, for which a refusal has the pauses of an outage
-CALM_S = 300  # beyond the stay, without a failure of the storage: the next one is new
+# A pause is shortened at random by up to this time, and by at most half, so that the clients of a
+# restarted server do not all dial at once.
+JITTER_MAX_S = 2.5
+# Only a connection that has lasted this long resets the pauses. Otherwise a service that accepts
+# and then fails would be dialled four times a second.
+LASTING_S = 5
+# For this long after a call, a refused client dials as often as in an outage, so that the call
+# does not wait half a minute for a refusal that has ended.
+BUSY_S = 30
+# Once the storage has worked for the stay plus this time, the stay is reset. Otherwise an old
+# fault could keep the client at a failing service for an hour.
+CALM_S = 300
 
 
 def _grow(row: str, pause_s: float) -> float:
@@ -43,9 +77,10 @@ class Link:
     ) -> None:
         self.phase: Phase = "dialling"
         self.history: History = "expected" if had_history else "unknown"
-        self.lacking: dict[str, bool] = {}  # since the last connection: URLs, and if they said off
+        # The URLs that have lacked history since the last connection, and whether each said "off".
+        self.lacking: dict[str, bool] = {}
         self.turn = 0  # counts the endings
-        self.pause_s = 0.0  # the last one, as the table has it
+        self.pause_s = 0.0  # the last pause, before its limit for calls and its jitter
         self.due_s = -math.inf  # the end of the pause
         self._urls = urls
         self._had_history = had_history
@@ -53,7 +88,7 @@ class Link:
         self._is_refused = False
         self._connected_s = math.inf
         self._called_s = -math.inf
-        self._failed_s = -math.inf  # the storage
+        self._failed_s = -math.inf  # when the storage last failed
         self._stay_s = _grow("storage", 0)
 
     @property

@@ -4,23 +4,44 @@
  *   dialling, rechecking --accepted--> connected --storage_failed, for a while--> leaving
  *   any phase --outage, refused, lacking, off--> paused --due--> dialling
  *   paused, dialling --call, after an old refusal--> rechecking, in which calls wait for the result
- *   dialling, rechecking stay while client.js dials again with a renewed token, which is no event
  *
- * link.py is its twin, with the invariants and the meaning of each value of `history`.
+ * If a service refuses a token that client.js can renew, client.js dials again and reports no
+ * event. The phase then stays dialling or rechecking.
+ *
+ * link.py is its twin, with the invariants and the meaning of each phase, ending and value of
+ * `history`. Two events exist only here: 'roamed' restarts the pauses after a change of network,
+ * and 'listed' brings the URLs of the services that offer history.
  */
 
-/** The first, the factor and the step by which each next one grows, and the longest. */
+/**
+ * Each row is [first pause, factor, step, longest pause]. A pause is the one before it, times the
+ * factor, plus the step.
+ */
 const PAUSES_MS = {
+  // Short pauses let a client return within seconds after a restart of the server.
   outage: [250, 1, 250, 5000],
-  refused: [250, 1, 250, 30_000], // each attempt costs a TLS handshake
-  absent: [600_000, 1, 0, 600_000], // Python uses the next row, which would cost every visitor
-  off: [2000, 1.07, 0, 600_000], // the operator may turn history on again
-  storage: [9000, 1.5, 0, 3_600_000] // on a connection whose storage fails, before the next
+  // A refusal can last for days, and each attempt costs a TLS handshake.
+  refused: [250, 1, 250, 30_000],
+  // Python uses the next row here. In a page, every visitor would make those early attempts.
+  absent: [600_000, 1, 0, 600_000],
+  // The operator has turned history off, and may soon turn it on again.
+  off: [2000, 1.07, 0, 600_000],
+  // This is the stay: how long a client keeps a connection whose storage fails, before it tries
+  // the next service. The stay grows, because each new connection opens every room again.
+  storage: [9000, 1.5, 0, 3_600_000]
 }
-const JITTER_MAX_MS = 2500 // shortens a pause, by at most half
-const LASTING_MS = 5000 // after such a connection, the pauses start afresh
-const BUSY_MS = 30_000 // after a call, for which a refusal has the pauses of an outage
-const CALM_MS = 300_000 // beyond the stay, without a failure of the storage: the next one is new
+// A pause is shortened at random by up to this time, and by at most half, so that the clients of a
+// restarted server do not all dial at once.
+const JITTER_MAX_MS = 2500
+// Only a connection that has lasted this long resets the pauses. Otherwise a service that accepts
+// and then fails would be dialled four times a second.
+const LASTING_MS = 5000
+// For this long after a call, a refused client dials as often as in an outage, so that the call
+// does not wait half a minute for a refusal that has ended.
+const BUSY_MS = 30_000
+// Once the storage has worked for the stay plus this time, the stay is reset. Otherwise an old
+// fault could keep the client at a failing service for an hour.
+const CALM_MS = 300_000
 
 /** @type {(row: keyof typeof PAUSES_MS, pauseMs: number) => number} */
 function grow(row, pauseMs) {
@@ -34,12 +55,13 @@ export class Link {
   urls = /** @type {string[]} */ ([])
   turn = 0 // counts the endings
   dueMs = -Infinity // the end of the pause
-  #lacking = new Map() // since the last connection: URLs, and whether they said off
-  #pauseMs = 0 // the last one, as the table has it
+  // The URLs that have lacked history since the last connection, and whether each said "off".
+  #lacking = new Map()
+  #pauseMs = 0 // the last pause, before its limit for calls and its jitter
   #isRefused = false
   #connectedMs = Infinity
   #calledMs = -Infinity
-  #failedMs = -Infinity // the storage
+  #failedMs = -Infinity // when the storage last failed
   #stayMs = grow('storage', 0)
 
   /** @param {boolean | null} hadHistory */
