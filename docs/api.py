@@ -15,7 +15,7 @@ INTRODUCTION = """# Python API
 
 [Rooms and events](../guide/rooms.md) shows how the parts fit together.
 `srpnode.sync` has `join`, `connect`, `Room` and `Client` with the same calls, but without `await`.
-A duration is a number of seconds or a text such as `"30s"`.
+A duration is a number of seconds or a string such as `"30s"`.
 The lower layer has the same [built-in events](javascript-api.md#built-in-events) as srpnode.js."""
 FIRST_OF_JOIN = ("join", "connect", "ClientOptions", "create_secret", "Room", "Client", "Event")
 FIRST = ("network", "Options", "Network", "Subcluster", "Peer", "Message")

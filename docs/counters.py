@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from srpnode.compat import OLD_COUNTERS, RETIRED_COUNTERS
+from srpnode.compat import OLD_COUNTERS
 from srpnode.daemon.health.compat import OLD_METRICS, OLD_UDP
 from srpnode.daemon.health.metrics import METRICS
 from srpnode.service.counts import COUNTERS
@@ -38,7 +38,7 @@ def describe_header(path: str) -> str:
 
 def describe_deprecated() -> str:
     names = {name: successor for name, (_, _, successor) in OLD_METRICS.items()}
-    aliases = {**names, **OLD_COUNTERS, **OLD_UDP, **dict.fromkeys(RETIRED_COUNTERS)}
+    aliases = {**names, **OLD_COUNTERS, **OLD_UDP}
     rows = [(old, f"`{new}`") for old, new in aliases.items() if new]
     retired = ", ".join(f"`{old}`" for old, new in aliases.items() if not new)
     return f"{table('deprecated | use', rows)}\n\nOn a node, these are always 0: {retired}."

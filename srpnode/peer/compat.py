@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from types import ModuleType
 from typing import Any, cast
 
-from srpnode.compat import OLD_COUNTERS, OLD_PEER_KEYS, add_aliases, add_retired
+from srpnode.compat import OLD_COUNTERS, OLD_PEER_KEYS, add_aliases
 from srpnode.peer.errors import NoPeersError
 from srpnode.peer.options import NO_PEERS, Options, complete
 
@@ -14,7 +14,7 @@ OLD_CLIENT_COUNTERS = {**OLD_COUNTERS, "drop_attempt_budget": "drop_probe_budget
 
 
 def add_old_counters(counters: Mapping[str, int]) -> dict[str, int]:
-    return add_aliases(add_retired(counters), OLD_CLIENT_COUNTERS)
+    return add_aliases(counters, OLD_CLIENT_COUNTERS)
 
 
 def add_old_peer_keys(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:

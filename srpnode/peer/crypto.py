@@ -89,7 +89,7 @@ class Encryption:
 
     @staticmethod
     def create_key_pair(seed: str | bytes | None = None) -> KeyPair:
-        """An Ed25519 key pair from 32 bytes, or from the BLAKE2b of a text.
+        """An Ed25519 key pair from 32 bytes, or from the BLAKE2b of a string.
 
         Never use the seed of a room's key, or that key itself: each member could derive this pair.
 

@@ -226,7 +226,7 @@ class Subcluster(Emitter):
         another peer has it; flush() waits for that. emit() waits at most for the event's turn at
         the publish rate, so it also returns while offline.
 
-        value      bytes, a text, or a value for JSON
+        value      bytes, a string, or a value for JSON
         ttl_s      how long peers keep it, at most and by default six hours. If it is given, it also
                    limits the time in the outbox, but not in history
         timeout_s  how long to wait while the outbox is full and nothing is confirmed

@@ -1,4 +1,4 @@
-"""The node's log: structured entries in the journal, readable lines on a terminal.
+"""The log of each server process: structured entries in the journal, plain lines on a terminal.
 
 Each kind of event has its own MESSAGE_ID. So `journalctl MESSAGE_ID=…` finds it after its text has
 changed. Events that any peer can cause are limited to one line a minute for each kind and source.

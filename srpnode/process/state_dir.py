@@ -1,4 +1,4 @@
-"""The state directory: locks it for one node, and replaces files atomically."""
+"""The state directory of a server process: creates and locks it, and replaces files atomically."""
 
 import contextlib
 import errno

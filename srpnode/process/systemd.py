@@ -1,4 +1,4 @@
-"""Messages to systemd: state of the node, watchdog, and sockets to keep during a restart.
+"""A server process's messages to systemd: its state, the watchdog, and descriptors to keep.
 
 Without systemd these functions do nothing.
 """

@@ -169,7 +169,7 @@ async def find_peers(
 ) -> list[dict[str, Any]]:
     """Pings all endpoints. Returns {"address", "port", "peerId"} for each peer that responds.
 
-    Waits at most timeout_s. Raises NoPeersError for a text that is not HOST[:PORT], and
+    Waits at most timeout_s. Raises NoPeersError for a string that is not HOST[:PORT], and
     UnreachableError if fewer than two peers respond. One response is enough for a single
     endpoint. network() needs no such list: given names, it keeps looking them up.
     """

@@ -86,7 +86,7 @@ export class Encryption {
   }
 
   /**
-   * An Ed25519 key pair from 32 bytes, or from the BLAKE2b of a text. Never use the seed of a
+   * An Ed25519 key pair from 32 bytes, or from the BLAKE2b of a string. Never use the seed of a
    * room's key, or that key itself: each member could derive this pair.
    * @param {Seed} [seed]
    * @returns {Promise<KeyPair>}
