@@ -317,12 +317,13 @@ class Wiring:
 
     def _on_node(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:
         self.bootstrap.note(peer_id, answers, max_datagram)
-        self.publisher.awaits_node &= not answers
+        if answers:
+            self.publisher.stop_awaiting_node()
         self.connectivity.refresh()
         self.status.on_nodes(bool(self.bootstrap.answering))
 
     def _on_lan(self, address: str, port: int) -> None:
-        self.publisher.awaits_node = False  # a LAN works without a node, so its members confirm
+        self.publisher.stop_awaiting_node()  # a LAN works without a node, so its members confirm
         self.status.on_lan(address, port)
 
     def _on_listing(self, service: Service) -> None:

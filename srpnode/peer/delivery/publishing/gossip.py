@@ -68,6 +68,7 @@ class Gossip:
         self._queues: list[OrderedDict[Entry, None]] = [OrderedDict(), OrderedDict()]  # by is_large
         self._was_large = True  # the last new packet
         self._in_flight: OrderedDict[bytes, tuple[Entry, int, float]] = OrderedDict()
+        self._paused: OrderedDict[bytes, tuple[Entry, int, float]] = OrderedDict()
         self._answered_s: list[float] = []  # when the packets of the latest receipts were sent
         self._retry_s = RETRY_S
         self._overdue_s = -math.inf  # packets sent until then are repeated
@@ -95,6 +96,18 @@ class Gossip:
         self._queues[entry.is_large].pop(entry, None)
         for packet_id in entry.ids[: entry.sent]:
             self._in_flight.pop(packet_id, None)
+            self._paused.pop(packet_id, None)
+
+    def pause(self, packet_id: bytes) -> None:
+        """Stops repeating a packet until resume(). Its event stays unconfirmed."""
+        if packet_id in self._in_flight:
+            self._paused[packet_id] = self._in_flight.pop(packet_id)
+
+    def resume(self) -> None:
+        """Repeats the paused packets before all others. They need no new turn in the pace."""
+        if self._paused:
+            self._in_flight = self._paused | self._in_flight
+            self._paused.clear()
 
     def confirm(self, packet_id: bytes) -> Entry | None:
         """Another peer has a packet. Returns and removes the event that this completes."""

@@ -36,6 +36,8 @@ Invariants:
        wait alone never makes flush() fail.
     6. The log gets a room's events in the order of emit(), except that later ones pass an event
        without `keeps_place`.
+    7. Without history, a receipt confirms nothing while `awaits_node` is set. It only pauses the
+       repeats of its packet, and they resume as soon as receipts count again.
 """
 
 from __future__ import annotations
@@ -140,6 +142,10 @@ class Publisher:
         uploads = self._history.connection.upload_ticks if self._history.connection else 0
         return self.outbox.confirmations, self._gossip.receipts, uploads
 
+    @property
+    def _keeps_for_node(self) -> bool:
+        return self.awaits_node and not self._history.is_used
+
     def explain_stall(self) -> str:
         needs = (self.policy.need(entry.room) for entry in self.copies.entries)
         if not self.outbox.entries and Need.CERTAIN in needs:
@@ -147,6 +153,8 @@ class Publisher:
         needs_log = any(entry.is_log_only for entry in self.outbox.entries)
         if needs_log and not self._history.urls:
             return "they need history: pass the server's URL as peers, without history=False"
+        if self._keeps_for_node and self.outbox.entries:
+            return "the events wait for the server, which has not answered since this peer started"
         if not (self._history.is_used or needs_log) or not self.outbox.entries:
             return "check the network"
         return str(
@@ -260,7 +268,9 @@ class Publisher:
 
     def confirm(self, packet_id: bytes) -> None:
         """Another peer has a packet."""
-        if self.awaits_node and not self._history.is_used:
+        if self._keeps_for_node:
+            self._gossip.pause(packet_id)
+            self._alarm.ring()
             return
         before = self._gossip.receipts
         entry = self._gossip.confirm(packet_id)
@@ -272,6 +282,10 @@ class Publisher:
                 self._finish(entry)
         self._alarm.ring()
 
+    def stop_awaiting_node(self) -> None:
+        self.awaits_node = False
+        self._alarm.ring()
+
     async def run(self) -> None:
         self._follow_log()  # a restored snapshot fails here if the client has no history
         while True:
@@ -281,6 +295,8 @@ class Publisher:
             for entry in self.copies.expire(now_s):
                 self._skip_gossip(entry, "their time to live ended")
             self._start_gossip(now_s)
+            if not self._keeps_for_node:
+                self._gossip.resume()
             for entry, index in self._gossip.transmit(now_s):
                 self._send(entry, index)
             self._warn_if_throttled()
