@@ -24,11 +24,16 @@ only_applications = true
 name = "chat"
 cluster = "srpnode chat"
 """
+TOKENS = "[access]\nrequire_token = true\n"
+HELLO = """[[application]]
+name = "hello"
+history = "30d"
+"""
 
 
 @pytest.fixture
-def visitors(laboratory):
-    """The node's URL, and two pages. The proxy gives page and service one origin."""
+def visitors(laboratory, config, browsers):
+    """The node's URL, and a page in each browser. The proxy gives page and service one origin."""
 
     def under_a_path(snippet):
         moved = snippet.replace("location /srp/", "location /node/srp/")
@@ -36,12 +41,12 @@ def visitors(laboratory):
         return f"{moved} location / {{ proxy_pass {driver.origin}; }}"
 
     with contextlib.ExitStack() as stack:
-        site = stack.enter_context(Site(ONLY_CHAT))
+        site = stack.enter_context(Site(config))
         driver = stack.enter_context(WebServer(HERE, "127.0.39.1", list, port=0))
         front = stack.enter_context(running("nginx", site.port, edit=under_a_path))
         trusted = {front.url.removeprefix("https://"): front.certificate}
-        pages = [driver.page(name) for name in ("alice", "bob")]
-        for page, kind in zip(pages, ("chromium", PARTNER), strict=True):
+        pages = [driver.page(name) for name in ("alice", "bob")[: len(browsers)]]
+        for page, kind in zip(pages, browsers, strict=True):
             url = f"{front.url}/tests/visitor.html?name={page.name}"
             stack.callback(Browser(kind, HERE, url, "", trusted).close)
         for page in pages:
@@ -53,13 +58,14 @@ def see(page, text):
     poll(lambda: text in page.request("text"), text)
 
 
+@pytest.mark.parametrize(("config", "browsers"), [(ONLY_CHAT, ["chromium", PARTNER])], ids=["chat"])
 def test_the_start_page_connects_two_tabs_chat_and_a_refused_page_says_why(visitors):
     url, (alice, bob) = visitors
 
     alice.request("visit", url=f"{url}/srp/", **{"as": ""})
     bob.request("visit", url=f"{url}/srp/examples/chat.html#100%", **{"as": "bob"})
     see(alice, "connected by")
-    see(alice, "Off for srpnode messenger: the messenger does not work")
+    see(alice, "off for hello")
     assert (
         alice.request("property", selector="#checks li:last-child b", name="innerText") == "limited"
     )
@@ -82,8 +88,25 @@ def test_the_start_page_connects_two_tabs_chat_and_a_refused_page_says_why(visit
 
     alice.request("visit", url=f"{url}/srp/examples/chat.html#100%25", **{"as": "alice"})
     see(alice, "bob is here")
+    see(alice, "no history for “srpnode chat”")
     alice.request("type", selector="#say input", text="good morning")
     see(bob, "good morning")
 
     alice.request("visit", url=f"{url}/srp/examples/files.html#lobby", **{"as": "alice"})
     see(alice, "does not serve this cluster")
+
+
+@pytest.mark.parametrize("browsers", [["chromium"]], ids=["chromium"])
+@pytest.mark.parametrize(
+    ("config", "history"),
+    [(HELLO, "on for hello"), (TOKENS + HELLO, "not checked without a token")],
+    ids=["open", "tokens"],
+)
+def test_the_server_of_the_tutorial_raises_no_alarm(visitors, history):
+    url, (alice,) = visitors
+
+    alice.request("visit", url=f"{url}/srp/", **{"as": ""})
+
+    see(alice, history)
+    poll(lambda: "checking" not in alice.request("text"), "all checks")
+    assert alice.request("property", selector="#checks .alarm", name="innerText") == ""

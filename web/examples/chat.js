@@ -2,9 +2,10 @@
 
 import { DeliveryError, compareMessages } from '../dist/srpnode.js'
 import { keepAboveKeyboard } from './keyboard.js'
-import { enter, visitor } from './room.js'
+import { enter, explainRetention, visitor } from './room.js'
 import { Unsent, createLine } from './unsent.js'
 
+const CLUSTER = 'srpnode chat'
 const PAGE_MESSAGES = 50
 const NEAR_PX = 100
 const RETRY_MS = 5000
@@ -13,7 +14,7 @@ const WHISPER = /^\/(\S+)\s+(.*)/s
 const talk = document.getElementById('talk')
 const scroller = talk.closest('main')
 const say = /** @type {HTMLFormElement} */ (document.getElementById('say'))
-const { room, nameOf } = await enter('srpnode chat', PAGE_MESSAGES)
+const { room, nameOf } = await enter(CLUSTER, PAGE_MESSAGES)
 const announced = new Set() // members
 const shown = [] // {message, said, line}, in the order that every member sees
 const pending = new Set() // {event, value, line}: our lines that nobody has confirmed yet
@@ -75,6 +76,7 @@ room.history('said').forEach(showSaid)
 room.on('#synced', loadOlder)
 scroller.onscroll = loadOlder
 keepAboveKeyboard(scroller)
+explainRetention(room, CLUSTER)
 
 room.on('#join', peer => {
   peer.on('whisper', message => show('', `${nameOf(peer)}, to you alone`, String(message)))

@@ -13,6 +13,7 @@ import { keepAboveKeyboard } from './keyboard.js'
 import {
   chooseRoom,
   createKey,
+  explainRetention,
   halt,
   isRandom,
   showError,
@@ -127,5 +128,6 @@ addEventListener('beforeunload', event => provider.saved || event.preventDefault
 
 await provider.connect()
 const { redraw: clearError } = showMembers(provider.room.network, provider.room)
+explainRetention(provider.room, 'srpnode yjs')
 provider.on('status', ({ connected }) => connected && clearError())
 provider.on('saved', ({ saved }) => saved && clearError())

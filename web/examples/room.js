@@ -10,6 +10,7 @@ const ANIMALS = 'Badger Crane Falcon Gecko Heron Ibis Koala Lynx Otter Panda Rob
 
 const $ = id => document.getElementById(id)
 const isHosted = origin === 'null' // in a frame of host/, without address, storage and server
+const isOnServer = /\/srp\/examples\/[^/]*$/.test(location.pathname)
 
 /**
  * For what a visitor can do without: a browser may block storage, and a link may be malformed.
@@ -114,7 +115,7 @@ async function askForKey() {
 
 /** On another web server than the node's, peers.json holds the node's URL or its entries. */
 export async function findPeers() {
-  if (/\/srp\/examples\/[^/]*$/.test(location.pathname)) return new URL('..', location.href).href
+  if (isOnServer) return new URL('..', location.href).href
   try {
     return await (await fetch('peers.json')).json()
   } catch (cause) {
@@ -141,6 +142,18 @@ export function showNotice(...content) {
   const notice = Object.assign(document.createElement('p'), { className: 'notice' })
   notice.append(...content)
   $('notices').append(notice)
+}
+
+/**
+ * Tells the visitors of a server's own examples if the room has no history.
+ * @param {import('srpnode').Subcluster} room
+ * @param {string} cluster
+ */
+export async function explainRetention(room, cluster) {
+  if (!isOnServer) return
+  if (room.hasHistory === null) await room.once('#history', Infinity).catch(() => {})
+  if (room.hasHistory !== false) return
+  showNotice(`Text lasts only a few hours here: this server has no history for “${cluster}”.`)
 }
 
 /** The error's advice matters if we were refused, or have never been online. */

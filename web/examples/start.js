@@ -9,13 +9,10 @@ const TRANSPORTS = {
   tcp: 'WebRTC over TCP; UDP did not get through',
   websocket: 'WebSocket, the last resort; WebRTC did not get through'
 }
-// The examples' applications, and what each loses without history.
-const WITHOUT_HISTORY = {
-  hello: 'the team chat, the shopping list and the programs for Node.js and Python do not work',
-  'srpnode messenger': 'the messenger does not work',
-  'srpnode yjs': 'the editor keeps its text for a few hours',
-  'srpnode chat': "the lower layer's chat keeps its lines for a few hours"
-}
+const NO_HISTORY =
+  'off for `hello`, which the team chat, the shopping list and the programs for Node.js and ' +
+  'Python need. To try them, set `history` in an `[[application]]` with that `name`.'
+const NEEDS_TOKEN = 'the server requires an access token, which this page and its examples lack'
 
 /** The server works, but its configuration limits the examples. */
 class Limitation extends Error {}
@@ -43,7 +40,7 @@ async function check(title, step) {
   line.append(text, mark)
   document.getElementById('checks').append(line)
   try {
-    detail.textContent = await step()
+    showText(detail, await step())
     mark.textContent = 'OK'
     mark.className = 'good'
   } catch (error) {
@@ -51,7 +48,7 @@ async function check(title, step) {
     showText(detail, error.message)
     detail.classList.toggle('alarm', hasFailed)
     mark.textContent = hasFailed ? 'failed' : 'limited'
-    mark.className = 'faint alarm'
+    mark.className = hasFailed ? 'faint alarm' : 'faint'
   }
 }
 
@@ -103,22 +100,19 @@ async function checkNode() {
   try {
     await net.ready(TIMEOUT_MS)
     return `connected by ${TRANSPORTS[net.transport]}`
+  } catch (error) {
+    throw error.code === 'token_missing' ? new Limitation(NEEDS_TOKEN) : error
   } finally {
     net.close()
   }
 }
 
-/** History is set for each application, so this asks as each example does. */
+/** The first programs use `hello`. Examples with another cluster report their own history. */
 async function checkHistory() {
   const { log } = await get('peers')
-  const names = Object.keys(WITHOUT_HISTORY)
-  const answers = await Promise.all(names.map(name => log && hasHistory(name)))
-  const off = names.filter((_, i) => !answers[i])
-  if (!off.length) return 'on for all examples'
-  if (off.includes('hello')) offerLowerLayer()
-  const effects = off.map(name => `Off for \`${name}\`: ${WITHOUT_HISTORY[name]}.`)
-  const remedy = 'On the server, set `history` in an `[[application]]` with that `cluster`.'
-  throw new Limitation([...effects, remedy].join(' '))
+  if (log && (await hasHistory('hello'))) return 'on for `hello`'
+  offerLowerLayer()
+  throw new Limitation(NO_HISTORY)
 }
 
 /** The events of join() need history, and those of network() do not. */
@@ -137,6 +131,8 @@ async function hasHistory(cluster) {
     const refused = room.once('#error', TIMEOUT_MS).then(error => Promise.reject(error))
     refused.catch(() => {})
     return room.hasHistory ?? (await Promise.race([room.once('#history', TIMEOUT_MS), refused]))
+  } catch (error) {
+    throw error.reason === 'token_missing' ? new Limitation('not checked without a token') : error
   } finally {
     net.close()
   }
