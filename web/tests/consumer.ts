@@ -49,7 +49,7 @@ room.on('#join', joined => joined.json())
 // @ts-expect-error a Message is no Peer
 room.on('said', message => message.flush())
 // @ts-expect-error an event may have no author
-history[0].author.length
+history[0]!.author.length
 // @ts-expect-error a best-effort peer may have no key
 peer.publicKey.length
 // @ts-expect-error clusterId is required

@@ -13,7 +13,7 @@ const said: RoomEvent<Chat, 'said'> = await room.send('said', { text: 'hi' }, { 
 await room.queue('rang')
 room.onStatus(({ code }: Status) => code === 'quota')
 room.on(['said', 'photo'], event => (event.name === 'said' ? event.data.text : event.data.length))
-const view = room.watch('said', (events: WatchedEvent<Chat, 'said'>[]) => events[0].pending)
+const view = room.watch('said', (events: WatchedEvent<Chat, 'said'>[]) => events[0]?.pending)
 const isComplete: boolean = (await view.older(20)).complete && (await room.latest('rang')).complete
 const after: string = await room.consume('said', ({ time }) => time.getTime(), {
     after: said.cursor
@@ -59,6 +59,6 @@ await room.send('said')
 // @ts-expect-error a misspelt field
 await room.consume('said', event => event.data.txet)
 // @ts-expect-error an unsent event has no cursor
-room.watch('said', events => events[0].cursor.length)
+room.watch('said', events => events[0]!.cursor.length)
 // @ts-expect-error a misspelt option
 await connect('https://node.example.org', 'chat', { stat: 'folder' })

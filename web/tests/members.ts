@@ -12,7 +12,7 @@ const room = await join<Shop>('node.example.org', 'shop', 'secret')
 declare let first: Member<Shop['presence']>
 
 room.setPresence({ name: 'Ada' })
-room.onMembers(members => (first = members[0]))
+room.onMembers(members => (first = members[0] ?? first))
 room.onBroadcast(['moved', 'waved'], each => each.name === 'moved' && each.data[1].toFixed())
 room.handle('add', async ({ data, signal }) => (signal.aborted ? 0 : data.length))
 room.handle('reset', () => {})

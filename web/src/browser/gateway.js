@@ -82,7 +82,7 @@ export class GatewayLink {
   address = ''
   port = 0
   natType = 0
-  /** @type {Link['transport']} */
+  /** @type {NonNullable<Link['transport']>} */
   transport = 'udp'
   isBehindGateway = true
   receive = (_from, _datagram) => {}
