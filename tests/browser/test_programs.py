@@ -9,6 +9,7 @@ import pytest
 
 from tests.browser.scripts import SUBCLUSTER
 from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients.manual import blocks
 from tools.node import WEB, web_dir
 from tools.node import node as nodejs
 
@@ -16,6 +17,12 @@ pytestmark = pytest.mark.full
 
 DOCS = WEB.parent / "docs"
 KEY = "5be1c09a7d43f6e28c7b10d94fa3e6c2"
+AFTER_SCHEMA = """
+declare const server: string, secret: string
+await sameRoom.send('said', { text: 'hello' })
+// @ts-expect-error the schema has no such name
+await sameRoom.send('siad', { text: 'hello' })
+"""
 
 
 @pytest.fixture
@@ -62,6 +69,22 @@ def test_the_reference_names_every_export():
         DOCS / "guide/browser.md"
     ).read_text()
     assert [name for name in names if name not in text] == []
+
+
+@pytest.mark.parametrize(
+    "target",
+    [{"module": "nodenext"}, {"module": "preserve", "customConditions": ["browser"]}],
+    ids=["node", "bundler"],
+)
+def test_the_schema_of_the_reference_passes_the_strictest_type_check(tmp_path, target):
+    (sample,) = blocks("docs/reference/javascript-api.md", "ts", "Types")
+    (tmp_path / "node_modules").mkdir()
+    (tmp_path / "node_modules/srpnode").symlink_to(web_dir())
+    (tmp_path / "sample.mts").write_text(sample + AFTER_SCHEMA)
+    project = {"extends": f"{WEB}/tests/tsconfig.json", "files": ["sample.mts"]}
+    (tmp_path / "tsconfig.json").write_text(json.dumps(project | {"compilerOptions": target}))
+
+    subprocess.run([nodejs(), WEB / "node_modules/.bin/tsc"], cwd=tmp_path, check=True)
 
 
 @pytest.mark.parametrize("size", [18, pytest.param(30, marks=pytest.mark.long)])

@@ -30,7 +30,7 @@
  * @property {Data} data
  * @property {string} id  the same for every reader, and for a repeat
  * @property {string} author  the proven ID of the client that sent it
- * @property {Date} time  by the author's clock, which nobody verifies
+ * @property {Date} time  set by the author, and not verified; a page follows the server's clock
  * @property {Cursor} cursor  its place in the room's history; null until it is stored there
  */
 
