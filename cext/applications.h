@@ -40,13 +40,25 @@ static inline uint8_t srp_application_cell(const srp_applications *t, const uint
     return cell;
 }
 
+/* The slot for a field that holds no id of 32 bytes. The field starts with its length.
+ * If it were inlined, its buffer would add a stack check to each relayed datagram. */
+__attribute__((noinline, unused)) static uint8_t
+srp_application_of_short_id(const srp_applications *t, const uint8_t *field)
+{
+    const srp_span id = {2, (uint16_t)(field[0] << 8 | field[1])};
+    uint8_t padded[32];
+    if (id.len > 32 || srp_is_unset(field, id)) return SRP_OTHER;
+    srp_pad_id(padded, field + id.at, id.len);
+    return t->index[srp_application_cell(t, padded)];
+}
+
 /* The slot of a datagram, which need not be valid. The cluster ID is its first field. */
 static inline uint8_t srp_application_of(const srp_applications *t, const uint8_t *data,
                                          uint32_t size)
 {
     if (size < SRP_FIELDS_OFFSET + 2u + 32u) return SRP_OTHER;
     const uint8_t *field = data + SRP_FIELDS_OFFSET;
-    if (field[0] != 0 || field[1] != 32) return SRP_OTHER;
+    if (field[0] != 0 || field[1] != 32) return srp_application_of_short_id(t, field);
     return t->index[srp_application_cell(t, field + 2)];
 }
 

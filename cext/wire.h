@@ -115,12 +115,23 @@ static inline void srp_clear(void *at, size_t bytes)
     }
 }
 
-/* Ids of peers, clusters and packets have 32 bytes. */
+/* Ids of peers and packets have 32 bytes. */
 static inline bool srp_is_same_id(const uint8_t a[32], const uint8_t b[32])
 {
     return memcmp(a, b, 32) == 0;
 }
 static inline void srp_copy_id(uint8_t to[32], const uint8_t id[32]) { memcpy(to, id, 32); }
+
+/* A cluster id has 1 to 32 bytes. Rules and applications see it padded with zeros. */
+static inline void srp_pad_id(uint8_t to[32], const uint8_t *id, uint32_t len)
+{
+    if (len == 32) { /* a constant size needs no call */
+        srp_copy_id(to, id);
+        return;
+    }
+    memset(to, 0, 32);
+    memcpy(to, id, len);
+}
 
 /* Whether the field is unset: empty, or one zero byte. */
 static inline bool srp_is_unset(const uint8_t *data, srp_span s)

@@ -47,12 +47,11 @@ cdef inline bint is_prefix_allowed(const Rules *rules, const srp.Endpoint *at) n
 
 cdef inline bint matches_cluster_rule(const State *s, const Packet *packet,
                                       uint32_t i) noexcept nogil:
-    """A short ID also matches a subcluster, because the list of peers shows both kinds alike."""
-    cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
+    """A short rule also matches a subcluster, because the list of peers shows both kinds alike."""
     cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
     if not s.rules.cluster_is_short[i]:
-        return srp.is_same_id(s.rules.cluster[i], packet.data + c.at)
-    return srp.memcmp(s.rules.cluster[i], packet.data + c.at, SHORT_ID_BYTES) == 0 \
+        return srp.is_same_id(s.rules.cluster[i], packet.named)
+    return srp.memcmp(s.rules.cluster[i], packet.named, SHORT_ID_BYTES) == 0 \
         or (u.len == 32 and srp.memcmp(s.rules.cluster[i], packet.data + u.at, SHORT_ID_BYTES) == 0)
 
 cdef inline bint is_allowed_unless_listed(const State *s, const Packet *packet) noexcept nogil:
@@ -70,13 +69,15 @@ cdef inline uint64_t confinement_of(const State *s, const srp.Peer *p) noexcept 
 
 cdef inline bint is_outside_issuer(const State *s, const srp.Peer *p,
                                    const Packet *packet) noexcept nogil:
-    """Whether a peer's token is confined to other clusters than the packet's."""
-    cdef srp.Span id = packet.frame.field[srp.CLUSTER_ID]
+    """Whether a peer's token is confined to other clusters than the packet's.
+
+    The packet must have passed membership.find_clusters().
+    """
     cdef uint64_t left = confinement_of(s, p)
     cdef uint32_t i = 0
     while left != 0:
-        if left & 1 and id.len == 32 \
-                and srp.is_same_id(s.access.settings.cluster[i], packet.data + id.at):
+        if left & 1 and packet.cluster != 0 \
+                and srp.is_same_id(s.access.settings.cluster[i], packet.named):
             return False
         left >>= 1
         i += 1

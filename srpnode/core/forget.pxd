@@ -21,7 +21,11 @@ ctypedef struct Question:
 
 cdef inline bint has_id(const uint8_t *data, const srp.Frame *frame, uint32_t field,
                         const uint8_t *id) noexcept nogil:
-    return frame.field[field].len == 32 and srp.memcmp(data + frame.field[field].at, id, 32) == 0
+    """Whether a field holds this ID, perhaps without its trailing zeros."""
+    cdef srp.Span span = frame.field[field]
+    cdef uint8_t padded[32]
+    srp.pad_id(padded, data + span.at, span.len)
+    return not srp.is_unset(data, span) and srp.is_same_id(padded, id)
 
 cdef inline bint is_meant(State *s, uint32_t entry, const Question *q) noexcept nogil:
     cdef uint8_t data[srp.DATAGRAM_MAX]

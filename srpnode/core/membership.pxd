@@ -2,6 +2,9 @@
 
 A node learns it from joins. A peer of an application also learns it from connection pings and
 introductions, but only for subclusters that it has joined itself.
+
+A node serves cluster IDs of 1 to 32 bytes. IDs that differ only in trailing zeros are one cluster,
+so rules and quotas cannot be evaded. Their subclusters differ, as they do for the peers.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
@@ -36,7 +39,10 @@ cdef inline Subscription *subscription_of(State *s, const Packet *packet) noexce
     return find_subscription(s, packet.data + c.at, packet.data + u.at)
 
 cdef inline void find_clusters(State *s, Packet *packet) noexcept nogil:
-    """Sets the hashes of a packet's cluster and subcluster, unless the last packet had the same."""
+    """Sets the hashes of a packet's cluster and subcluster, unless the last packet had the same.
+
+    If the packet has a cluster, packet.named then starts with its padded ID.
+    """
     cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
     cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
     cdef const uint8_t *ids = packet.data + c.at
@@ -45,16 +51,17 @@ cdef inline void find_clusters(State *s, Packet *packet) noexcept nogil:
         return
     packet.cluster = 0
     packet.subcluster = 0
-    if c.len != 32:
+    if c.len != 32 and (s.is_client or srp.is_unset(packet.data, c)):
         return  # the next packet computes its own
-    packet.cluster = srp.cluster_key(&s.peers, ids, 32, NULL, 0)
-    if not srp.is_unset(packet.data, u):
-        packet.subcluster = srp.cluster_key(&s.peers, ids, 32, packet.data + u.at, u.len)
     if both:
         srp.memcpy(packet.named, ids, sizeof(packet.named))
     else:
-        # Matches no later packet, because there is a length byte between the two ids.
-        srp.memset(packet.named, 0, sizeof(packet.named))
+        srp.pad_id(packet.named, ids, c.len)
+        # Matches no later packet, because the length between the two ids is zero.
+        srp.memset(packet.named + 32, 0, 2)
+    packet.cluster = srp.cluster_key(&s.peers, packet.named, 32, NULL, 0)
+    if not srp.is_unset(packet.data, u):
+        packet.subcluster = srp.cluster_key(&s.peers, ids, c.len, packet.data + u.at, u.len)
 
 cdef inline bint read_kept(State *s, Packet *packet, srp.Peer *sender, uint8_t *data,
                            uint32_t size) noexcept nogil:
@@ -119,7 +126,7 @@ cdef inline void add_by_join(State *s, Packet *packet) noexcept nogil:
     cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
     if packet.sender.flags & srp.PEER_INDEXED:
         return
-    add(s, packet.sender, packet.cluster, packet.data + c.at, 32)
+    add(s, packet.sender, packet.cluster, packet.data + c.at, c.len)
     if packet.subcluster != 0:
         add(s, packet.sender, packet.subcluster, packet.data + u.at, u.len)
 

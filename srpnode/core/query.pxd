@@ -1,8 +1,8 @@
 """Queries: questions for packets, and their answers, which go back the way of the question."""
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, counters, dedup, events, output, publish, selection, srp
-from srpnode.core cimport state, traits, validation
+from srpnode.core cimport admission, counters, dedup, events, membership, output, publish
+from srpnode.core cimport selection, srp, state, traits, validation
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -71,9 +71,7 @@ cdef inline bint answer(State *s, Packet *question) noexcept nogil:
         entry = next_twin(&s.cache, question.message.wanted_id, entry)
         if entry == srp.NONE:
             break
-        found.data = copy
-        if srp.store_copy(&s.cache, entry, copy) != 0 \
-                and srp.decode(copy, s.cache.entry[entry].size, &found.frame) == srp.OK \
+        if membership.read_kept(s, &found, NULL, copy, srp.store_copy(&s.cache, entry, copy)) \
                 and not admission.is_outside_issuer(s, question.sender, &found):
             output.copy_packet(&w, &found)
             output.copy_field(&w, srp.USR3, question)
