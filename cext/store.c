@@ -143,30 +143,79 @@ static bool is_usual_for_nodes(const srp_store *s, const srp_share *address, uin
            address->weight * nodes + 2u * blocks <= blocks * nodes;
 }
 
+/* The key of an address's share in one heap. */
+static uint64_t address_key(const srp_store *s, uint32_t heap, uint32_t address)
+{
+    return srp_hash_word(&s->key, (uint64_t)heap << 32 | address);
+}
+
+/* The oldest packet in the largest room of an address. */
+static uint32_t first_to_go(const srp_store *s, const srp_share *address)
+{
+    return s->rooms.share[address->largest].oldest;
+}
+
+typedef struct usage {
+    const srp_share *address; /* NULL: the heap is empty */
+    uint32_t weight;
+} usage;
+
+/* The address that uses most in a heap. */
+static usage largest_usage(const srp_store *s, uint32_t heap, uint32_t blocks)
+{
+    if (s->largest[heap] == SRP_NONE) return (usage){NULL, 0};
+    const srp_share *all = s->addresses.share, *top = &all[s->largest[heap]];
+    if (!is_usual_for_nodes(s, top, blocks)) return (usage){top, top->weight};
+    usage most = {top, s->rooms.share[top->largest].weight}; /* each room counts on its own */
+    for (unsigned side = 0; side < 2; side++)
+        if (top->child[side] != SRP_NONE && all[top->child[side]].weight > most.weight)
+            most = (usage){&all[top->child[side]], all[top->child[side]].weight};
+    return most;
+}
+
+/* Whether a packet comes from one address, but is charged to another one. packet: may be NULL */
+static bool is_at_expense_of(const srp_store *s, const srp_arrival *packet, const srp_share *payer)
+{
+    if (!packet || packet->address == SRP_UNKNOWN_ADDRESS || packet->address == payer->address)
+        return false;
+    const srp_share *room = srp_store_room(s, packet->room);
+    return room && &s->addresses.share[room->parent] == payer;
+}
+
+/* The packet to evict from an address that has too many current packets. Its retained packets go
+ * first. But a flood that others cause in its name costs only those of the flooded room. */
+static uint32_t flood_victim(const srp_store *s, const srp_share *payer, const srp_arrival *packet)
+{
+    const srp_share *room = &s->rooms.share[payer->largest];
+    const srp_share *retained = srp_store_room(s, srp_retained_room(room->key));
+    if (retained) return retained->oldest;
+    if (payer->address == SRP_UNKNOWN_ADDRESS || is_at_expense_of(s, packet, payer))
+        return room->oldest;
+    const uint64_t key = address_key(s, SRP_RETAINED_HEAPS + payer->parent, payer->address);
+    const uint32_t at = srp_find_share(&s->addresses, key);
+    return at != SRP_NONE ? first_to_go(s, &s->addresses.share[at]) : room->oldest;
+}
+
 /* The packet to evict from a reservation, or with NULL from the shared cache. Among small shares,
  * age decides. Otherwise thousands of old rooms would leave a new one only a few packets.
  * Retained packets give way to current ones, unless those are a flood. */
-static uint32_t fair_victim(const srp_store *s, const srp_application *a)
+static uint32_t fair_victim(const srp_store *s, const srp_application *a, const srp_arrival *packet)
 {
-    const uint32_t at = s->largest[a ? a - s->applications->slot : SRP_OTHER];
-    if (at == SRP_NONE) return SRP_NONE;
-    const srp_share *all = s->addresses.share, *top = &all[at];
-    if (s->keeps_near) return distant_packet(s, top->largest);
+    const uint32_t heap = a ? (uint32_t)(a - s->applications->slot) : SRP_OTHER;
     const uint32_t blocks = a ? a->blocks_max : s->blocks - s->reserved_blocks;
-    uint32_t room = top->largest, weight = top->weight;
-    if (is_usual_for_nodes(s, top, blocks)) { /* each of these rooms counts on its own */
-        weight = s->rooms.share[room].weight;
-        for (unsigned side = 0; side < 2; side++)
-            if (top->child[side] != SRP_NONE && all[top->child[side]].weight > weight) {
-                weight = all[top->child[side]].weight;
-                room = all[top->child[side]].largest;
-            }
-    }
-    const uint32_t oldest = a ? a->oldest : s->oldest, own = s->rooms.share[room].oldest;
-    if (weight <= blocks / SMALL_PART) return oldest;
-    const srp_share *retained = srp_store_room(s, srp_retained_room(srp_store_room_of(s, own)));
-    if (retained) return retained->oldest;
-    return weight > blocks / LARGE_PART || srp_store_is_current(s, oldest) ? own : oldest;
+    const uint32_t oldest = a ? a->oldest : s->oldest;
+    if (oldest == SRP_NONE) return SRP_NONE;
+    if (s->keeps_near && s->largest[heap] != SRP_NONE)
+        return distant_packet(s, s->addresses.share[s->largest[heap]].largest);
+    const usage current = largest_usage(s, heap, blocks);
+    const usage retained = largest_usage(s, SRP_RETAINED_HEAPS + heap, blocks);
+    if (!retained.address)
+        return current.weight > blocks / SMALL_PART ? first_to_go(s, current.address) : oldest;
+    if (current.weight > blocks / LARGE_PART && current.weight > retained.weight)
+        return flood_victim(s, current.address, packet);
+    if (retained.weight > blocks / SMALL_PART || srp_store_is_current(s, oldest))
+        return first_to_go(s, retained.address);
+    return oldest;
 }
 
 /* The application in this slot if it has a reservation, else NULL. */
@@ -193,19 +242,20 @@ static uint32_t entries_reserved(const srp_application *a)
     return entries_for((uint64_t)a->blocks_max * SRP_BLOCK) - 1u;
 }
 
-/* The packet to evict so that more fits into a reservation, or with NULL into the shared cache. */
-static uint32_t make_room(const srp_store *s, const srp_application *a, uint32_t blocks,
-                          uint32_t packets)
+/* The packet to evict so that a new one fits into a reservation, or with NULL into the shared
+ * cache. Without a new packet, it makes the present ones fit. */
+static uint32_t make_room(const srp_store *s, const srp_application *a, const srp_arrival *packet)
 {
+    const uint32_t blocks = packet ? blocks_of(packet->size) : 0, packets = packet ? 1 : 0;
     if (a) {
         bool fits =
             a->blocks + blocks <= a->blocks_max && a->packets + packets <= entries_reserved(a);
-        return fits ? SRP_NONE : fair_victim(s, a);
+        return fits ? SRP_NONE : fair_victim(s, a, packet);
     }
     if (s->blocks_used + s->unused_blocks + blocks <= s->blocks &&
         s->held + s->unused_entries + packets <= s->entries)
         return SRP_NONE;
-    return fair_victim(s, NULL);
+    return fair_victim(s, NULL, packet);
 }
 
 /* The entry to remove from a full chain before a new one: an id without a packet, or the packet
@@ -241,7 +291,7 @@ uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet)
     if (victim == SRP_REFUSED || (victim != SRP_NONE && srp_store_holds(s, victim))) return victim;
     if (victim != SRP_NONE) srp_store_remove(s, victim);
     if (s->count >= s->entries && s->seen_oldest != SRP_NONE) srp_store_remove(s, s->seen_oldest);
-    return make_room(s, own, blocks_of(packet->size), 1);
+    return make_room(s, own, packet);
 }
 
 /* --- rooms --- */
@@ -265,13 +315,14 @@ static inline void weigh_room(srp_store *s, uint32_t room, int32_t change)
 static void charge_room(srp_store *s, const srp_entry *x, uint32_t address)
 {
     const uint32_t slot = reservation(s, x->slot) ? x->slot : SRP_OTHER;
-    const uint64_t key = srp_hash_word(&s->key, (uint64_t)slot << 32 | address);
+    const uint32_t heap = x->phase == SRP_CURRENT ? slot : SRP_RETAINED_HEAPS + slot;
+    const uint64_t key = address_key(s, heap, address);
     const int32_t weight = (int32_t)s->rooms.share[x->room].weight;
     if (weight != 0) weigh_room(s, x->room, -weight);
     uint32_t at = srp_find_share(&s->addresses, key);
     if (at == SRP_NONE) at = srp_add_share(&s->addresses, key);
     s->addresses.share[at].address = address;
-    s->addresses.share[at].parent = slot;
+    s->addresses.share[at].parent = heap;
     s->rooms.share[x->room].parent = at;
     if (weight != 0) weigh_room(s, x->room, weight);
 }
@@ -509,8 +560,8 @@ void srp_store_retain(srp_store *s, uint32_t e)
     const uint64_t room = srp_store_room_of(s, e);
     const uint32_t payer = srp_store_payer(s, e);
     remove_from_room(s, e);
-    append_to_room(s, e, srp_retained_room(room), payer);
     s->entry[e].phase = SRP_FADING;
+    append_to_room(s, e, srp_retained_room(room), payer);
 }
 
 void srp_store_hide(srp_store *s, uint32_t e)
@@ -622,7 +673,7 @@ uint32_t srp_store_reserve(srp_store *s, srp_applications *t)
         if (x->phase == SRP_RETAINED) x->expires_s = x->arrived_s + x->retention_s;
     }
     for (uint32_t slot = 0; slot <= t->count; slot++)
-        for (uint32_t e; (e = make_room(s, reservation(s, slot), 0, 0)) != SRP_NONE;)
+        for (uint32_t e; (e = make_room(s, reservation(s, slot), NULL)) != SRP_NONE;)
             srp_store_forget(s, e);
     return held - s->held;
 }

@@ -18,7 +18,8 @@
  * they evict only each other, by the same rule.
  *
  * An application may also retain its packets after their expiry (core/retention.pxd). These form a
- * room of their own beside the current packets, and are evicted first. */
+ * room of their own beside the current packets, and are evicted first. So that they are found at
+ * once, an address has one share for its current packets and one for its retained packets. */
 #ifndef SRP_STORE_H
 #define SRP_STORE_H
 
@@ -39,6 +40,9 @@
 #define SRP_REFUSED (SRP_NONE - 1u) /* no place for this id */
 
 enum { SRP_SUMMARY_LEVELS = 5 }; /* most levels of bucket hashes that are kept: 16, 256, … */
+
+/* Each reservation has a heap of addresses for current packets, and one for retained packets. */
+enum { SRP_RETAINED_HEAPS = SRP_APPLICATION_SLOTS, SRP_HEAPS = 2 * SRP_APPLICATION_SLOTS };
 
 /* The kind of an entry: a packet, or the id of a removed packet. */
 enum { SRP_HELD = 1, SRP_SEEN = 2 };
@@ -76,9 +80,9 @@ typedef struct srp_range {
 typedef struct srp_store {
     srp_key key;
     srp_shares rooms, addresses;
-    uint32_t largest[SRP_APPLICATION_SLOTS]; /* the heap of addresses of each reservation */
-    srp_applications *applications;          /* NULL: there are none */
-    uint32_t unused_blocks, unused_entries;  /* reserved, but still free */
+    uint32_t largest[SRP_HEAPS];            /* the root of each heap of addresses */
+    srp_applications *applications;         /* NULL: there are none */
+    uint32_t unused_blocks, unused_entries; /* reserved, but still free */
     uint32_t reserved_blocks;
     uint32_t other_nodes; /* that relay packets to this one; the owner keeps it up to date */
     srp_entry *entry;
@@ -151,7 +155,7 @@ typedef struct srp_arrival {
     uint64_t room; /* a secret hash */
 } srp_arrival;
 /* The packet to remove before a new one. SRP_NONE: there is room. SRP_REFUSED: the cache must
- * refuse the new packet. Reads only id, content, data and size. */
+ * refuse the new packet. Reads neither its hops nor its times. */
 uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet);
 /* Inserts an unknown packet, after srp_store_victim() has returned SRP_NONE. */
 uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet);

@@ -11,7 +11,7 @@
         if (!(x)) abort();                                                                         \
     } while (0)
 
-enum { ADDRESSES = 6, SIZE_MAX_BYTES = 1421, KEPT = 4096 };
+enum { ADDRESSES = 6, SIZE_MAX_BYTES = 1421, KEPT = 4096, RETENTION_S = 500 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -62,6 +62,12 @@ static void give_way(world *w, uint32_t e)
     check_bytes(w, e);
     srp_store_forget(&w->store, e);
     CHECK(!srp_store_holds(&w->store, e));
+}
+
+static void retain(world *w, uint32_t e)
+{
+    srp_store_retain(&w->store, e);
+    w->store.entry[e].expires_s = w->now_s + RETENTION_S;
 }
 
 /* hops / 16: one of two contents with the same id. */
@@ -205,7 +211,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
             w.now_s += c == 255 ? 100000u : c % 40u;
             while ((e = srp_store_expired(&w.store, w.now_s, &looks)) != SRP_NONE) {
                 CHECK((int32_t)(w.store.entry[e].expires_s - w.now_s) <= 0);
-                if (srp_store_holds(&w.store, e))
+                if (a & 1 && srp_store_is_current(&w.store, e))
+                    retain(&w, e);
+                else if (srp_store_holds(&w.store, e))
                     take_out(&w, e);
                 else
                     srp_store_remove(&w.store, e);

@@ -104,6 +104,8 @@ cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
     arrival.content = <uint32_t>(packet.content >> 32)
     arrival.data = packet.data
     arrival.size = <uint16_t>packet.frame.size
+    arrival.room = membership.room_of(packet)
+    arrival.address = payer
     s.cache.other_nodes = s.bootstrap.configured
     while True:
         victim = srp.store_victim(&s.cache, &arrival)
@@ -118,8 +120,6 @@ cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
         else:
             srp.store_forget(&s.cache, victim)
     arrival.hops = packet.frame.hops
-    arrival.room = membership.room_of(packet)
-    arrival.address = payer
     arrival.arrived_s = s.now.s
     arrival.expires_s = expiry_s(s, packet)
     s.counter[counters.CACHE_INSERTED] += 1

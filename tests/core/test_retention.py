@@ -313,3 +313,93 @@ def test_a_busy_room_gives_up_its_own_retained_packets_first():
     evicted = 92 - len(host.held("cluster"))
     assert 0 < evicted < 20
     assert host.held("cluster") == quiet + old[evicted:] + current
+
+
+RESERVED = Application("cluster", cache_retention="7d", cache_bytes=250_000)
+FRESH = named("fresh room")
+
+
+def fill_from_one_address(host, rooms=20):
+    """Retains packets of the usual publisher, in rooms that are each smaller than a busy one."""
+    for number in range(rooms):
+        publish(host, 300 // rooms, named(f"room {number}"), size=1000)
+    wait(host, DAY)
+    return host.held("cluster")
+
+
+def lost(host, ids, cluster="cluster"):
+    return len(set(ids) - set(host.held(cluster)))
+
+
+@pytest.mark.parametrize("change", [None, "reload", "restart"])
+@pytest.mark.parametrize("application", [WEEK, RESERVED], ids=["shared", "reserved"])
+@pytest.mark.parametrize("rooms", [1, 20])
+def test_an_address_loses_its_retained_packets_before_its_current_ones(rooms, application, change):
+    host = Host(application)
+    old = fill_from_one_address(host, rooms)
+    if change == "reload":
+        host.configure(Application("new", cache_bytes=2000), application)
+    elif change == "restart":
+        host = restarted(host, application)
+        host.published = 1000
+
+    current = publish(host, 180, FRESH, size=1000)
+
+    assert lost(host, current) == 0
+    assert lost(host, old) > 150
+
+
+def test_that_holds_across_applications_and_while_others_publish():
+    host = Host(WEEK)
+    fill_from_one_address(host)
+    current = host.publish("unnamed", 130)
+    host.publisher = Peer("192.0.2.1", cluster=None)
+    current += host.publish("unnamed", 50, subcluster_id=FRESH)
+    assert lost(host, current, "unnamed") == 0
+    inside.check(host.node)
+
+
+def test_a_smaller_reservation_keeps_the_current_packets():
+    host = Host(RESERVED)
+    fill_from_one_address(host)
+    current = publish(host, 70, FRESH, size=1000)
+    host.configure(Application("cluster", cache_retention="7d", cache_bytes=100_000))
+    assert lost(host, current) == 0
+
+
+def test_retained_packets_go_first_even_if_a_current_one_is_older():
+    host = Host(WEEK)
+    (renewed,) = publish(host, 1)
+    for number in range(200):
+        host.publisher = Peer(f"198.18.{number}.1", cluster=None)
+        publish(host, 1, named(f"room {number}"), size=1000)
+    wait(host, 5 * HOUR)
+    offer_again(host, renewed)
+    wait(host, 2 * HOUR)
+
+    current = [renewed]
+    for number in range(100):
+        host.publisher = Peer(f"198.19.{number}.1", cluster=None)
+        current += publish(host, 1, named(f"new room {number}"), size=1000)
+
+    assert host.count("cache_ejected") > 0
+    assert lost(host, current) == 0
+
+
+def test_a_flood_into_one_room_of_an_address_leaves_most_of_its_other_rooms():
+    host = Host(WEEK)
+    old = fill_from_one_address(host)
+    publish(host, 1, FRESH)
+    host.publisher = Peer("192.0.2.1", cluster=None)
+    publish(host, 1000, FRESH, size=1000)
+    assert lost(host, old) < 0.55 * len(old)
+
+
+def test_a_flood_through_another_node_leaves_most_packets_that_came_that_way():
+    linked = Peer("203.0.113.6", cluster=None)
+    host = Host(WEEK, siblings=(linked,), introducer_per_minute=0)
+    host.publisher = linked
+    old = fill_from_one_address(host)
+    host.advance(60)
+    host.publish("unnamed", 1000)
+    assert 0 < lost(host, old) < 0.55 * len(old)
