@@ -1,4 +1,4 @@
-"""A short form of bench/reference.py: ten keep-alives of reference peers that need the relay."""
+"""Ten keep-alives of reference peers that need the relay, in real time behind kernel NATs."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -6,31 +6,32 @@ from contextlib import AsyncExitStack
 import pytest
 
 from tests.support.lab.introducers import introducers
-from tests.support.lab.nat import NatKind
-from tests.support.lab.population import Habits, Population, count
+from tests.support.lab.model.outcome import count
+from tests.support.lab.model.populations import SYMMETRIC, Member, Population
+from tests.support.lab.population import Homes
 from tests.support.lab.world import World
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 
 KEEP_ALIVE_S = 4
+PAIR = Population([Member(SYMMETRIC)] * 2, every_s=1, length_s=10 * KEEP_ALIVE_S, arrival_s=2)
 
 
-async def talk(kinds):
+async def talk():
     async with AsyncExitStack() as stack:
         world = stack.enter_context(World())
         node = introducers("srpnode", world, KEEP_ALIVE_S)
         stack.push_async_callback(node.stop)
-        entries = await node.fresh()
-        population = await stack.enter_async_context(Population(world, KEEP_ALIVE_S, seed=1))
-        for kind in kinds:
-            population.add(kind, "room", entries)
-        await population.talk(Habits(10, message_every=0.25, publish_every=2), is_patient=True)
-        return count(population.list_pairs())
+        homes = await stack.enter_async_context(
+            Homes(world, await node.fresh(), PAIR, KEEP_ALIVE_S)
+        )
+        return await homes.talk(seed=1, is_patient=True)
 
 
 def test_peers_behind_symmetric_nats_lose_nothing_in_ten_keep_alives():
-    outcome = asyncio.run(talk([NatKind.SYMMETRIC] * 2))
+    run = asyncio.run(talk())
 
-    assert (outcome.messages, outcome.publishes) == (80, 10)
-    assert (outcome.lost_messages, outcome.lost_publishes) == (0, 0)
-    assert (outcome.forgotten, outcome.repeats) == (0, 0)
+    outcome = count([run])
+    assert outcome.messages >= 60  # those of the first ten seconds do not count
+    assert (outcome.lost_messages, outcome.lost_publishes, outcome.repeats) == (0, 0, 0)
+    assert [journal.forgotten for journal in run.journals] == [[], []]

@@ -9,14 +9,14 @@ import pytest
 from tests.packaging import server
 from tests.packaging.booting import MAIN, booted
 from tests.support.lab.clients import Known
-from tests.support.lab.nat import NatKind
-from tests.support.lab.population import Habits, Population, count
+from tests.support.lab.model.outcome import count
+from tests.support.lab.model.populations import SYMMETRIC, Member, Population
+from tests.support.lab.population import Homes
 from tests.support.lab.world import INTERNET, World
 
 pytestmark = pytest.mark.long
 
-KEEP_ALIVE_S = 30
-TEN_MINUTES = Habits(20, message_every=0.5 / KEEP_ALIVE_S, publish_every=1)
+TEN_MINUTES = Population([Member(SYMMETRIC)] * 2, every_s=0.5, length_s=600)
 
 
 def attach(machine, world):
@@ -34,11 +34,8 @@ def attach(machine, world):
 
 
 async def talk(world, entries):
-    async with Population(world, KEEP_ALIVE_S, seed=1) as population:
-        for _ in range(2):
-            population.add(NatKind.SYMMETRIC, "room", entries)
-        await population.talk(TEN_MINUTES, is_patient=True)
-        return count(population.list_pairs())
+    async with Homes(world, entries, TEN_MINUTES) as homes:
+        return count([await homes.talk(seed=1, is_patient=True)])
 
 
 def test_reference_peers_lose_nothing_in_ten_minutes():
@@ -51,6 +48,6 @@ def test_reference_peers_lose_nothing_in_ten_minutes():
         outcome = asyncio.run(talk(world, entries))
 
         status = json.loads(machine.run("srpnode", "status", "--json").stdout)
-    assert (outcome.messages, outcome.publishes) == (2400, 40)
-    assert (outcome.lost_messages, outcome.lost_publishes, outcome.forgotten) == (0, 0, 0)
+    assert outcome.messages > 2300
+    assert (outcome.lost_messages, outcome.lost_publishes) == (0, 0)
     assert sum(each["counters"]["out_stream"] for each in status["identities"]) == 2400

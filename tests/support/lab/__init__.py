@@ -15,6 +15,7 @@ clients       peers under test: one more kind of client is one more entry there
 introducers   the indexed peers that the clients know
 pairing       two clients behind two NATs with the same introducers, and sessions of both
 attempt       one try: both become ready, meet and talk; what it showed
-population    many reference peers that talk for minutes, and what they lose
+model         populations of reference peers in virtual time, and what they lose
+population    such a population behind the kernel's NATs
 scene         servers and applications (talker) with default settings, names and clocks
 """

@@ -26,16 +26,11 @@ CHOICES = ("reference", "srpnode", "srpnode-one-address", "reference-one-address
 
 
 class Introducers(ABC):
-    """Two indexed peers in a world. `fresh` starts them anew, with nothing but their IDs.
-
-    Before that, `namespace` and `addresses` can be changed, and `linked` set to the entries of
-    another server.
-    """
+    """Two indexed peers in a world. `fresh` starts them anew, with nothing but their IDs."""
 
     def __init__(self, world: World, addresses: Sequence[str]) -> None:
         self.namespace: Namespace = world.introducers
         self.addresses = addresses
-        self.linked: Sequence[Known] = ()
 
     @abstractmethod
     async def fresh(self) -> list[Known]:
@@ -82,7 +77,7 @@ class ReferenceIntroducers(Introducers):
             speaker.forget(self._run)
         known = list(map(Known, self.addresses, PORTS, self._peer_ids))
         self._run = speaker.listen(self._events.put_nowait)
-        entries = {"listen": as_entries(known), "linked": as_entries(self.linked)}
+        entries = {"listen": as_entries(known)}
         await speaker.tell(
             {"do": "start", "id": self._run, "keepAliveMs": self._keep_alive_ms, **entries}
         )
@@ -113,8 +108,6 @@ class SrpnodeIntroducers(Introducers):
         ):
             lines += ["[[listen]]", f'name = "{name}"', f'address = "{address}"']
             lines += [f"port = {port}", f"probe_port = {probe_port}"]
-        for other in self.linked:
-            lines += ["[[peer]]", f'address = "{other.address}"', f"port = {other.port}"]
         lines += ["[metrics]", 'listen = ""']
         lines += ["[control]", f'socket = "{self._directory.name}/control.sock"']
         return "\n".join(lines) + "\n"

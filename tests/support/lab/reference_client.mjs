@@ -2,7 +2,7 @@
 //
 // start {introducers: [{address, port, peerId}], cluster, subcluster, keepAliveMs?, address?, peerId?}
 //   -> up {peerId}, ready {natType, address, port}, then for each peer met: join {peerId, address, port, proxy}
-// send {text, to?}   to one or every peer met, through the streams of the API -> at the others: message {peerId, text, address, port},
+// send {text}   to every peer met, through the streams of the API -> at the others: message {peerId, text, address, port},
 //               where address and port are those of the datagram's source, so of the proxy if there is one
 // publish {text}   -> at the others: published {text}
 // and at any time: forgot {peerId}
@@ -36,7 +36,7 @@ serve({
     const clusterId = await Encryption.createClusterId(cluster)
     const sharedKey = await Encryption.createSharedKey(subcluster)
     const signingKeys = await Encryption.createKeyPair()
-    const options = { peerId, clusterId, signingKeys, worker: false, ...(keepAliveMs ? { keepalive: keepAliveMs } : {}) }
+    const options = { peerId, clusterId, signingKeys, sharedKey, worker: false, ...(keepAliveMs ? { keepalive: keepAliveMs } : {}) }
     const bus = run.bus = await api(options, events, dgram)
     tell(id, 'up', { peerId })
 
@@ -44,10 +44,12 @@ serve({
     bus.on('#error', error => tell(id, 'error', { what: String(error) }))
     bus.on('#stream', async (packet, from, port, address) => {
       const scid = Buffer.from(packet.subclusterId).toString('base64')
-      const opened = await run.peer.open(packet.message, scid)
+      const opened = run.peer.encryption.open(packet.message, scid)
       tell(id, 'message', { peerId: from.peerId, text: Buffer.from(opened).toString(), address, port })
     })
-    bus.on('#disconnection', peers => peers.forEach(({ peerId }) => tell(id, 'forgot', { peerId })))
+    const onForgotten = peers => peers.forEach(({ peerId }) => tell(id, 'forgot', { peerId }))
+    bus.on('#disconnection', onForgotten)
+    run.peer.onDisconnect = onForgotten // 0.5.4 fires no event
     run.sub = await bus.subcluster({ sharedKey })
     run.sub.on(PUBLISHED, text => tell(id, 'published', { text: text.toString() }))
     run.sub.on('#join', ({ peerId, _peer }) => {
@@ -56,22 +58,20 @@ serve({
     })
   },
 
-  async send (id, { text, to }) {
-    for (const peer of runs.get(id).sub.peers.values()) {
-      if (to === undefined || to === peer.peerId) await peer.emit(EVENT, text)
-    }
+  async send (id, { text }) {
+    for (const peer of runs.get(id).sub.peers.values()) await peer.emit(EVENT, text)
   },
 
   async publish (id, { text }) {
-    await runs.get(id).sub.emit(PUBLISHED, text)
+    await runs.get(id).bus.emit(PUBLISHED, text) // sub.emit() of 0.5.4 spoils events
   },
 
   async stop (id) {
-    const { bus, sockets } = runs.get(id)
+    const { peer, sockets } = runs.get(id)
     runs.delete(id)
-    bus?.close()
+    peer?.close()
     for (const socket of sockets) {
-      try { socket.close() } catch {} // bus.close() has closed two of them
+      try { socket.close() } catch {} // the peer has closed one or two of them
     }
     tell(id, 'stopped')
   }

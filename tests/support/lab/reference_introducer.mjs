@@ -1,7 +1,7 @@
 // Unmodified reference peers as introducers (indexed peers).
 //
-// start {listen: [{address, port, peerId}], linked: […], keepAliveMs}
-//        -> up, when all listen; they know each other and the linked ones, as siblings of one network do
+// start {listen: [{address, port, peerId}], keepAliveMs}
+//        -> up, when all listen; they know each other, as siblings of one network do
 // stop   -> stopped
 import { makeDgram, Peer, RemotePeer } from '../../reference/load.mjs'
 import { serve, tell } from './speak.mjs'
@@ -9,10 +9,10 @@ import { serve, tell } from './speak.mjs'
 const runs = new Map()
 
 serve({
-  async start (id, { listen, linked, keepAliveMs }) {
+  async start (id, { listen, keepAliveMs }) {
     const peers = listen.map(({ address, port, peerId }) => {
       const peer = new Peer({ peerId, address, port, natType: 31, indexed: true, keepalive: keepAliveMs }, makeDgram({ address }))
-      peer.peers = [...listen, ...linked].filter(o => o.peerId !== peerId)
+      peer.peers = listen.filter(o => o.peerId !== peerId)
         .map(o => new RemotePeer({ ...o, natType: 31, indexed: true }, peer))
       peer.onConnection = () => {} // without it an introducer never starts a sync
       return peer

@@ -22,6 +22,7 @@ from tools.node import node, reference_dir
 
 Event = dict[str, Any]
 CLOSE_S: Final = 5.0
+VERSIONS: Final = "0.5.4", "0.6.0-rc.8"  # the values of SRPNODE_REFERENCE
 
 UNRESTRICTED: Final = 31
 ADDR_RESTRICTED: Final = 15

@@ -1,0 +1,17 @@
+"""Unmodified reference peers against the node's core or their own introducers, in virtual time.
+
+The peers run in Node.js, where their clock, random numbers, sockets and ciphers are replaced. The
+NATs are modelled, and no socket is opened. A seed repeats a run exactly, also on a busy machine.
+
+populations   who takes part, behind which NAT, and what happens to them
+runner        runs a population, and steps the node's core on request of main.mjs
+outcome       counts what a run has lost
+
+main.mjs      one run: the members arrive and talk
+member.mjs    an application of the reference peer
+servers.mjs   the two kinds of server
+network.mjs   hosts, NATs and sockets
+clock.mjs     virtual time
+standins.mjs  seeded random numbers, ciphers that cost nothing, and faster built-ins
+pipe.mjs      the connection to the runner
+"""

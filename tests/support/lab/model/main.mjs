@@ -1,0 +1,87 @@
+/** Runs the populations that runner.py asks for, one after the other, and returns the journals. */
+
+import { Clock } from './clock.mjs'
+import { Member } from './member.mjs'
+import { Host } from './network.mjs'
+import { ask } from './pipe.mjs'
+import * as servers from './servers.mjs'
+import { seed, uniform } from './standins.mjs'
+
+const LINE_DELAY_MS = 10
+const SERVER_START_MS = 3000
+const ARRIVAL_MIN_MS = 500
+const LAST_MESSAGE_MS = 10_000
+const TURNS_PER_PUBLISH = 4
+
+const errors = new Set()
+
+async function arrive(world, population, settings) {
+  const members = []
+  for (const { nat, rooms } of population.members) {
+    const shared = population.shares_address ? members[0]?.host : null
+    const host = shared ?? new Host(world, `198.18.${members.length}.1`, nat, LINE_DELAY_MS)
+    const member = new Member(host, rooms, settings)
+    members.push(member)
+    await member.start()
+    await world.clock.pass(uniform(ARRIVAL_MIN_MS, 1000 * population.arrival_s))
+  }
+  return members
+}
+
+function planDisruptions(clock, disruptions, members) {
+  for (const { kind, member, earliest_s, latest_s } of disruptions) {
+    clock.at(clock.ms + 1000 * uniform(earliest_s, latest_s), () => {
+      members[member][kind]()
+      return true
+    })
+  }
+}
+
+async function talk(clock, { length_s, every_s }, members) {
+  for (let turn = 0; turn < length_s / every_s; turn++) {
+    for (const [index, member] of members.entries()) {
+      const publishes = (turn - index) % TURNS_PER_PUBLISH === 0
+      for (const room of member.journal.rooms) {
+        await member.say('send', room)
+        if (publishes) await member.say('publish', room)
+      }
+      await clock.pass((1000 * every_s) / members.length)
+    }
+  }
+  await clock.pass(LAST_MESSAGE_MS)
+}
+
+async function run({ population, server, habit, seed: number }) {
+  seed(String(number))
+  errors.clear()
+  // The peer's rate limits follow the minutes of the calendar.
+  const clock = new Clock(uniform(1e6, 2e6))
+  Date.now = () => clock.wallMs
+  const world = { clock, hosts: new Map(), mappingMs: 1000 * population.mapping_s }
+
+  const { hosts, entries } = await servers[server](world)
+  await clock.pass(SERVER_START_MS)
+  const members = await arrive(world, population, { entries, cluster: population.cluster, habit })
+  const startMs = clock.ms
+  planDisruptions(clock, population.disruptions, members)
+  await talk(clock, population, members)
+  await new Promise(setImmediate) // Node.js now reports the unhandled rejections
+
+  return {
+    start_ms: startMs,
+    journals: members.map(member => member.report()),
+    server_bytes: hosts.reduce((sum, host) => sum + host.sentBytes, 0),
+    errors: [...errors]
+  }
+}
+
+process.on('unhandledRejection', error => errors.add(String(error)))
+console.warn = (...words) => errors.add(words.join(' '))
+
+try {
+  let request = ask('result', null)
+  for (;;) request = ask('result', await run(request))
+} catch (error) {
+  console.error(error)
+  process.exit(1)
+}

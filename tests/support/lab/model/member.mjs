@@ -1,0 +1,120 @@
+/** An application of the reference peer, which keeps a journal of what it sent and received. */
+
+import { api, events, Encryption, sha256 } from '../../../reference/load.mjs'
+import { Program } from './network.mjs'
+import { randomId } from './standins.mjs'
+
+const EVENT = 'said'
+const RESTART_MS = 1500
+const SLEEP_MS = 90_000
+const AsyncFunction = (async () => {}).constructor
+
+export class Member {
+  #settings
+  #program
+  #rooms = new Map()
+
+  /** `settings` is { entries, cluster, habit }. outcome.py describes the journal. */
+  constructor(host, rooms, settings) {
+    this.host = host
+    this.clock = host.clock
+    this.#settings = settings
+    this.journal = {
+      peer_id: randomId(),
+      rooms,
+      ready_ms: this.clock.ms,
+      absences: [],
+      sent: [],
+      received: [],
+      joins: [],
+      forgotten: []
+    }
+  }
+
+  async start() {
+    const { entries, cluster } = this.#settings
+    const options = {
+      peers: entries.map(entry => ({ ...entry, clusters: {} })),
+      worker: false,
+      peerId: this.journal.peer_id,
+      clusterId: await (cluster
+        ? Encryption.createClusterId(cluster)
+        : sha256('population', { bytes: true })),
+      signingKeys: await Encryption.createKeyPair()
+    }
+    const isFirstStart = !this.#program
+    this.#program = new Program(this.host)
+    const peer = await api(options, events, this.#program)
+    if (isFirstStart) peer.once('#ready', () => (this.journal.ready_ms = this.clock.ms))
+
+    const onForgotten = ([other]) => this.journal.forgotten.push([this.clock.ms, other?.peerId])
+    peer.on('#disconnection', onForgotten)
+    this.#program.peer.onDisconnect = onForgotten // 0.5.4 fires no event
+    for (const name of this.journal.rooms) await this.#join(name, peer, options)
+  }
+
+  async #join(name, peer, options) {
+    const { journal, clock } = this
+    const sharedKey = await Encryption.createSharedKey(name)
+    const room = await peer.subcluster({ sharedKey })
+    room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
+    await room.on(EVENT, value => journal.received.push(String(value)))
+
+    const scope = { peer, room, sharedKey, options, Encryption, sha256, ...this.#program.timers }
+    const habit = new AsyncFunction(...Object.keys(scope), this.#settings.habit)
+    this.#rooms.set(name, {
+      async send(event, value) {
+        for (const other of room.peers.values()) await other.emit(event, value)
+      },
+      // In 0.5.4, room.emit() seals an event once more for each member, which spoils it.
+      publish(event, value) {
+        options.sharedKey = sharedKey
+        return peer.emit(event, value)
+      },
+      ...(await habit(...Object.values(scope)))
+    })
+  }
+
+  /** `way` is 'send', for a direct message to each member of the room, or 'publish'. */
+  async say(way, name) {
+    if (this.host.isAsleep) return
+    const { sent, peer_id: peerId } = this.journal
+    const text = `${peerId.slice(0, 8)} ${sent.length}`
+    sent.push([this.clock.ms, way, name, text])
+    await this.#rooms.get(name)[way](EVENT, text)
+  }
+
+  /** The application starts again with the same peer ID, and with new ports. */
+  restart() {
+    this.#noteAbsence(RESTART_MS)
+    this.#program.isAlive = false
+    this.start()
+  }
+
+  /** The router loses its mappings. */
+  reboot() {
+    this.#noteAbsence(0)
+    this.host.forgetFlows()
+  }
+
+  /** The device stops for a while, and wakes without its mappings. */
+  sleep() {
+    this.#noteAbsence(SLEEP_MS)
+    this.host.wakesMs = this.clock.ms + SLEEP_MS
+    this.host.forgetFlows()
+  }
+
+  #noteAbsence(ms) {
+    this.journal.absences.push([this.clock.ms, this.clock.ms + ms])
+  }
+
+  report() {
+    const partners = this.#program.peer.peers.filter(other => !other.indexed)
+    return {
+      ...this.journal,
+      nat: this.host.nat,
+      received_bytes: this.host.receivedBytes,
+      proxies: Object.fromEntries(partners.map(other => [other.peerId, other.proxy?.peerId ?? '']))
+    }
+  }
+}

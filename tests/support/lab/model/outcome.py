@@ -1,0 +1,121 @@
+"""Counts what the members of a run have lost, and describes the losses."""
+
+import itertools
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+# A message counts only if both ends were there for this long before and after it.
+PRESENT_BEFORE_MS = 10_000
+PRESENT_AFTER_MS = 3000
+
+
+@dataclass
+class Journal:
+    """What one member did and saw. The first item of each entry is a time in milliseconds."""
+
+    peer_id: str
+    nat: str
+    rooms: list[str]
+    ready_ms: float  # of its first start; the start itself if it never became ready
+    absences: list[tuple[float, float]] = field(default_factory=list)
+    sent: list[tuple[float, str, str, str]] = field(default_factory=list)  # way, room, text
+    received: list[str] = field(default_factory=list)  # only texts
+    joins: list[tuple[float, str, str]] = field(default_factory=list)  # room, peer ID
+    forgotten: list[tuple[float, str]] = field(default_factory=list)  # peer ID
+    received_bytes: int = 0  # by its address, with IP headers
+    proxies: dict[str, str] = field(default_factory=dict)  # of its partners at the end, by ID
+
+    def is_present(self, at_ms: float) -> bool:
+        absences = [(-math.inf, self.ready_ms), *self.absences]
+        return not any(
+            start - PRESENT_AFTER_MS < at_ms < end + PRESENT_BEFORE_MS for start, end in absences
+        )
+
+
+@dataclass
+class Run:
+    start_ms: float  # when the members began to talk
+    journals: list[Journal]
+    server_bytes: int  # sent, with IP headers
+    errors: list[str] = field(default_factory=list)  # the peers' unhandled rejections and warnings
+    counters: list[dict[str, int]] = field(default_factory=list)  # of the node's identities
+
+
+@dataclass
+class Outcome:
+    """Sums for ordered pairs of members. A message to a member that was never met is lost."""
+
+    messages: int = 0
+    lost_messages: int = 0
+    publishes: int = 0
+    lost_publishes: int = 0
+    repeats: int = 0
+    meetings_s: list[float] = field(default_factory=list)  # infinite if there was none
+
+    @property
+    def lost_percent(self) -> float:
+        """Of the direct messages."""
+        return 100 * self.lost_messages / self.messages
+
+
+def list_copies(sender: Journal, receiver: Journal, way: str) -> list[tuple[float, int]]:
+    """For each message that counts: when it was sent, and how often it arrived."""
+    copies = Counter(receiver.received)
+    return [
+        (at_ms, copies[text])
+        for at_ms, its_way, room, text in sender.sent
+        if its_way == way and room in receiver.rooms
+        if sender.is_present(at_ms) and receiver.is_present(at_ms)
+    ]
+
+
+def time_meetings(member: Journal, other: Journal) -> Iterator[float]:
+    """For each common room, the seconds from when both were ready until the member's `#join`."""
+    ready_ms = max(member.ready_ms, other.ready_ms)
+    for room in sorted({*member.rooms} & {*other.rooms}):
+        joins_ms = (at_ms for at_ms, *join in member.joins if join == [room, other.peer_id])
+        yield max(0, next(joins_ms, math.inf) - ready_ms) / 1000
+
+
+def count(runs: Iterable[Run]) -> Outcome:
+    outcome = Outcome()
+    for run in runs:
+        for sender, receiver in itertools.permutations(run.journals, 2):
+            messages = [copies for _, copies in list_copies(sender, receiver, "send")]
+            publishes = [copies for _, copies in list_copies(sender, receiver, "publish")]
+            outcome.messages += len(messages)
+            outcome.lost_messages += messages.count(0)
+            outcome.publishes += len(publishes)
+            outcome.lost_publishes += publishes.count(0)
+            outcome.repeats += sum(copies > 1 for copies in messages + publishes)
+            outcome.meetings_s += time_meetings(sender, receiver)
+    return outcome
+
+
+def describe(run: Run) -> Iterator[str]:
+    """Lines about each member and its lost direct messages, with the seconds since the start."""
+    numbers = {journal.peer_id: number for number, journal in enumerate(run.journals)}
+
+    def second(at_ms: float) -> int:
+        return round((at_ms - run.start_ms) / 1000)
+
+    for number, member in enumerate(run.journals):
+        absences = [(second(start), second(end)) for start, end in member.absences]
+        forgotten = [f"{numbers.get(other)} at {second(ms)}" for ms, other in member.forgotten]
+        paths = [
+            f"{numbers[other]} via {numbers.get(proxy, 'server')}" if proxy else f"{numbers[other]}"
+            for other, proxy in member.proxies.items()
+            if other in numbers
+        ]
+        yield f"member {number}: NAT {member.nat}, absent {absences}"
+        yield f"  forgot {', '.join(forgotten) or 'nobody'}"
+        yield f"  finally knew {', '.join(paths) or 'nobody'}"
+        for other in run.journals:
+            lost = [second(ms) for ms, copies in list_copies(member, other, "send") if not copies]
+            if lost and other is not member:
+                yield f"  lost {len(lost)} to {numbers[other.peer_id]}, from {lost[0]} to {lost[-1]}"
+    yield from run.errors
+    for counters in run.counters:
+        yield ", ".join(f"{name} {value}" for name, value in counters.items() if value)

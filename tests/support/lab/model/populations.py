@@ -1,0 +1,69 @@
+"""Who takes part in a run, behind which NAT, and what happens to them."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from tests.support.lab.nat import NatKind
+
+
+@dataclass(frozen=True)
+class Member:
+    nat: NatKind
+    rooms: Sequence[str] = ("room",)
+
+
+@dataclass(frozen=True)
+class Disruption:
+    """A method of member.mjs, which is called at a random time after the last arrival."""
+
+    kind: Literal["restart", "reboot", "sleep"]
+    member: int
+    earliest_s: float = 30
+    latest_s: float = 60
+
+
+@dataclass(frozen=True)
+class Population:
+    """The members arrive one after the other, and then talk for `length_s`.
+
+    In each turn, a member sends a direct message to all others of its rooms. In every fourth turn,
+    it also publishes an event.
+    """
+
+    members: Sequence[Member]
+    disruptions: Sequence[Disruption] = ()
+    every_s: float = 5
+    length_s: float = 300
+    arrival_s: float = 12  # the longest pause between two arrivals
+    mapping_s: float = 120  # how long a NAT keeps an idle flow
+    shares_address: bool = False
+    cluster: str = ""  # a name for createClusterId(); without one, the cluster ID is a hash
+
+
+ADDRESS = NatKind.ADDRESS_RESTRICTED
+PORT = NatKind.PORT_RESTRICTED
+SYMMETRIC = NatKind.SYMMETRIC
+MIXED_NATS = PORT, SYMMETRIC, PORT, SYMMETRIC, ADDRESS, PORT
+MIXED = [Member(nat) for nat in MIXED_NATS]
+PAIRS = [
+    Member(nat, [f"room {number}"])
+    for number, first in enumerate([ADDRESS, SYMMETRIC, NatKind.FULL_CONE, PORT, ADDRESS])
+    for nat in (first, SYMMETRIC)
+]
+TWO_ROOMS = "ab", "bc", "cd", "da", "ac", "bd", "ca", "db"
+IN_THREE_ROOMS = [
+    Member(nat, ["all", *rooms]) for nat, rooms in zip(MIXED_NATS * 2, TWO_ROOMS, strict=False)
+]
+
+POPULATIONS = {
+    "homes": Population([Member(PORT)] * 2, cluster="TEST"),
+    "phones": Population([Member(SYMMETRIC)] * 30, every_s=30, arrival_s=3),
+    "office": Population([Member(PORT)] * 8, every_s=10, shares_address=True),
+    "restarts": Population(MIXED, [Disruption("restart", 0), Disruption("restart", 1)]),
+    "pairs": Population(PAIRS),
+    "forgetful": Population(MIXED, every_s=40, mapping_s=30),
+    "phone": Population(MIXED, [Disruption("sleep", 1, earliest_s=20, latest_s=50)]),
+    "reboot": Population(MIXED, [Disruption("reboot", 0), Disruption("reboot", 1)]),
+    "rooms": Population(IN_THREE_ROOMS, every_s=10),
+}

@@ -1,0 +1,124 @@
+"""Runs populations in main.mjs, and steps the node's core for it."""
+
+import dataclasses
+import hashlib
+import json
+import os
+import socket
+import subprocess
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Any, Self
+
+from srpnode.core.node import Node
+from srpnode.net.stepper import Stepper
+from tests.support.lab.model.outcome import Journal, Run
+from tests.support.lab.model.populations import Population
+from tools.node import node, reference_dir
+
+SERVERS = "srpnode", "reference"
+NODE_OPTIONS = "--min-semi-space-size=16", "--single-threaded-gc"  # less CPU time for garbage
+MAIN = Path(__file__).with_name("main.mjs")
+
+
+class Cores:
+    """The two identities of a node."""
+
+    def __init__(self, limits: dict[str, int]) -> None:
+        self.nodes: list[Node] = []
+        self._steppers: list[Stepper] = []
+        self._limits = limits
+
+    def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
+        for own, other in zip(entries, reversed(entries), strict=True):
+            peer_id = bytes.fromhex(own["peerId"])
+            core = Node(
+                peer_id=peer_id,
+                seed=hashlib.sha256(peer_id).digest(),
+                address=int(IPv4Address(own["address"])),
+                port=own["port"],
+                probe_port=own["probePort"],
+                mono_us=mono_us,
+                wall_ms=wall_ms,
+                indexed_peers=[(other["address"], other["port"], bytes.fromhex(other["peerId"]))],
+                **self._limits,
+            )
+            self.nodes.append(core)
+            self._steppers.append(Stepper(core))
+
+    def step(self, identity: int, mono_us: int, wall_ms: int, datagram: list[Any]) -> object:
+        """Returns when the next tick is due, and the datagrams to send."""
+        stepper = self._steppers[identity]
+        stepper.set_time(mono_us, wall_ms)
+        if datagram:
+            stepper.receive(bytes.fromhex(datagram[0]), *datagram[1:])
+        if stepper.due_us() <= mono_us:
+            stepper.tick()
+        output = [(*target, data.hex()) for *target, data in stepper.take_output()]
+        return stepper.due_us(), output
+
+
+class Model:
+    """A process with one version of the reference peer. Its runs do not affect each other."""
+
+    def __init__(self, version: str) -> None:
+        reference_dir()
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            self._pipe = ours.makefile("rwb")
+            self._process = subprocess.Popen(
+                [node(), *NODE_OPTIONS, MAIN, str(theirs.fileno())],
+                pass_fds=[theirs.fileno()],
+                env=os.environ | {"SRPNODE_REFERENCE": version},
+            )
+        self._read()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._process.kill()
+        self._process.wait()
+        self._pipe.close()
+
+    def run(
+        self,
+        population: Population,
+        seed: int,
+        server: str = "srpnode",
+        *,
+        habit: str = "",
+        limits: dict[str, int] | None = None,
+    ) -> Run:
+        """Runs a population once.
+
+        habit    JavaScript that each member runs after it has joined a room. It can use `peer`,
+                 `room`, `sharedKey`, the `options` of network(), Encryption, sha256 and timers.
+                 To talk differently, it returns `send(event, value)` or `publish(event, value)`
+                 in an object.
+        limits   those of the node that differ from the defaults
+        """
+        cores = Cores(limits or {})
+        request = {"server": server, "seed": seed, "habit": habit}
+        self._write(request | {"population": dataclasses.asdict(population)})
+        while True:
+            match self._read():
+                case ["step", *values]:
+                    self._write(cores.step(*values))
+                case ["start", *values]:
+                    cores.start(*values)
+                    self._write(None)
+                case ["result", result]:
+                    journals = [Journal(**journal) for journal in result.pop("journals")]
+                    counters = [core.counters() for core in cores.nodes]
+                    return Run(journals=journals, counters=counters, **result)
+
+    def _write(self, message: object) -> None:
+        self._pipe.write(json.dumps(message).encode() + b"\n")
+        self._pipe.flush()
+
+    def _read(self) -> Any:
+        line = self._pipe.readline()
+        if not line:
+            raise RuntimeError(f"{MAIN.name} has ended; its error is on the standard error stream")
+        return json.loads(line)
