@@ -13,6 +13,7 @@ from srpnode.config import compat, schema, values
 from srpnode.config import load as configuration
 from srpnode.config.keys import entries
 from srpnode.errors import OperatorError
+from srpnode.process import machine
 from srpnode.sim import scenario
 from tests.support.servers.command import srpnode
 
@@ -103,6 +104,22 @@ def test_files_from_windows_are_read(encoding, load):
 def test_a_mistake_is_explained(text, message, load):
     with pytest.raises(OperatorError, match=message):
         load(text)
+
+
+@pytest.mark.parametrize(
+    ("max_bytes", "need"), [("16MB", ""), ("60MB", ""), ("100MB", "600.0 MB"), ("200MB", "1100")]
+)
+def test_check_warns_of_a_cache_that_a_small_machine_cannot_restart(
+    max_bytes, need, file, monkeypatch, capsys
+):
+    monkeypatch.setattr(machine, "memory_bytes", lambda: 470_000_000)  # what 512 MB leave
+    file.write_text(f'cache.max_bytes = "{max_bytes}"')
+
+    assert main(["check", "-c", str(file)]) == 0
+
+    warnings = capsys.readouterr().err
+    assert ("lower cache.max_bytes" in warnings) == bool(need)
+    assert need in warnings
 
 
 @pytest.mark.parametrize(("old", "new"), compat.RENAMED.items())

@@ -43,9 +43,10 @@ def test_a_warning_fails_only_the_strict_check(node):
     assert node.http("/readyz?strict") == (200, "ready\n")
 
 
-def test_an_old_nats_does_not_stop_a_rolling_upgrade():
-    severity, remedy = KINDS["history_unsound"]
-    condition = {"name": "history_unsound", "severity": severity, "text": "", "remedy": remedy}
+@pytest.mark.parametrize("name", ["history_unsound", "memory_short"])
+def test_what_an_upgrade_does_not_change_does_not_stop_it(name):
+    severity, remedy = KINDS[name]
+    condition = {"name": name, "severity": severity, "text": "", "remedy": remedy}
     assert not fails_readiness(condition, is_strict=True)
 
 

@@ -22,6 +22,9 @@ from srpnode.process.units import amount
 CRITICAL = "critical"  # clients are not being served
 WARNING = "warning"
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
+# A full cache with its index and its copy for a restart, as a multiple of cache.max_bytes.
+CACHE_MEMORY_FACTOR = 2.5
+BASE_MEMORY_BYTES = 100_000_000  # the rest of the node, and a minimal operating system
 SETTING_REMEDY = "raise that setting and reload"
 PART_REMEDY = "see journalctl -u srpnode, then systemctl restart {}; disable it only if unused"
 BUSY_REMEDY = (
@@ -38,6 +41,7 @@ ADDRESS_REMEDY = (
     "set advertise to the public address, or set private_network "
     "if clients are local or reach only the HTTP port"
 )
+MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
 # name: (severity, remedy). A cause that needs another remedy brings its own.
@@ -79,7 +83,7 @@ KINDS = {
     "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
     "backup_failed": (WARNING, backup.REMEDY),
-    "memory_short": (WARNING, "lower cache.max_bytes and restart, or give the service more memory"),
+    "memory_short": (WARNING, MEMORY_REMEDY),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
     "cache_full": (WARNING, "raise that setting or use history, if clients miss events"),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
@@ -89,8 +93,9 @@ KINDS = {
 }
 
 # These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
-# always at some limit, an edit alone changes nothing, a server need not run every part, the
-# version of NATS is the same as before the upgrade, and no client depends on a backup.
+# always at some limit, an edit alone changes nothing, a server need not run every part, and no
+# client depends on a backup. The version of NATS and the machine's memory are the same as before
+# the upgrade.
 HARMLESS = (
     "limit_reached",
     "cache_full",
@@ -99,6 +104,7 @@ HARMLESS = (
     "history_unserved",
     "history_unsound",
     "backup_failed",
+    "memory_short",
 )
 
 MISTAKES = {
@@ -139,7 +145,7 @@ class Health:
     def conditions(self, status: Status, config: Config) -> list[Condition]:
         """The active conditions, critical ones first."""
         found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
-        found += [*_addresses(status, config, self.client_addresses), *_memory(config)]
+        found += [*_addresses(status, config, self.client_addresses), *memory(config)]
         found += self._ceilings.observe(status)
         if self.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
@@ -253,12 +259,13 @@ def _addresses(status: Status, config: Config, clients: Sequence[str]) -> Found:
         yield "source_rewritten", text
 
 
-def _memory(config: Config) -> Found:
+def memory(config: Config) -> Found:
     """A cache takes memory only as it fills, so the start does not reveal that it is too large."""
-    needed = 2 * len(config.listen) * config.cache.max_bytes
+    caches_bytes = len(config.listen) * config.cache.max_bytes
+    needed = BASE_MEMORY_BYTES + CACHE_MEMORY_FACTOR * caches_bytes
     limit = machine.memory_bytes()
     if needed > limit:
-        text = f"full caches and their copy for a restart need {amount(needed, 'B')}"
+        text = f"a restart with full caches needs {amount(needed, 'B')} in all"
         yield "memory_short", f"{text}, but the memory limit is {amount(limit, 'B')}"
 
 

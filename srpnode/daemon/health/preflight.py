@@ -15,7 +15,7 @@ from srpnode import parse
 from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
-from srpnode.daemon.health import sandbox
+from srpnode.daemon.health import conditions, sandbox
 from srpnode.daemon.state import blocks, identity, issuers, server_files
 from srpnode.errors import OperatorError
 from srpnode.process import gateway, own_names, service, state_dir
@@ -54,14 +54,15 @@ def find_outages(config: Config) -> list[str]:
 
 
 def find_advice(config: Config) -> list[str]:
-    """Defaults that work, but that an operator who reviews the configuration should change."""
+    """Settings that work, but that an operator who reviews the configuration should change."""
+    advice = [f"{text}; {conditions.MEMORY_REMEDY}" for _, text, *_ in conditions.memory(config)]
     has_history = any(application.history != "off" for application in config.application)
-    if not has_history or config.history.hosts:
-        return []
-    return [
-        "history.hosts: it is empty, so another server that a client contacts can open that "
-        "client's rooms here, and erase those that it owns; list this server's host names"
-    ]
+    if has_history and not config.history.hosts:
+        advice.append(
+            "history.hosts: it is empty, so another server that a client contacts can open that "
+            "client's rooms here, and erase those that it owns; list this server's host names"
+        )
+    return advice
 
 
 def _taken_ports(loaded: Loaded) -> Iterator[str]:
