@@ -7,6 +7,7 @@ import re
 from srpnode import parse
 from srpnode.config.schema import Access, Application, Cache, Config
 from srpnode.config.validate import Validator
+from srpnode.config.values import ID_PATTERN
 from srpnode.errors import OperatorError
 
 OTHER = "other"
@@ -130,6 +131,6 @@ def _check_entry(validator: Validator, config: Config, position: int) -> None:
     is_in = cluster_id(entry).startswith  # a rule may give only the start of an ID
     is_refused = is_in(denied) or (allowed and not is_in(allowed))
     refuse(is_refused, "name", "[access] refuses its cluster; allow it, or remove this entry")
-    if re.fullmatch("[0-9A-Fa-f]{64}", entry.cluster):
+    if re.fullmatch(ID_PATTERN, entry.cluster.lower()):
         reason = "looks like an ID, but is hashed as text; use cluster_id for an ID"
         validator.warn(("application", position, "cluster"), reason)

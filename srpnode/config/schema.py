@@ -87,9 +87,11 @@ class Application:
     name: str = key("", form="name", required=True, example='"chat"')
     """Name in status and metrics. Letters, digits, - and _."""
     cluster: str = key("", derived="the name", example='"srpnode chat"')
-    """The text from which clients derive the cluster ID."""
-    cluster_id: str = key("", derived="SHA-256 of cluster", form="optional_id", example='""')
-    """The cluster ID as 64 hexadecimal digits, instead of cluster."""
+    """The text whose SHA-256 hash clients use as the cluster ID."""
+    cluster_id: str = key("", derived="SHA-256 of cluster", form="cluster_id", example='""')
+    """The cluster ID as 64 hexadecimal digits, instead of cluster. Pad a shorter ID with zeros at
+    its end.
+    """
     peers: int = rate(0, 1_000_000)
     """Peers that may join the cluster."""
     cache_bytes: int = key(0, low=0, high=64_000_000_000, unit="bytes", zero="the shared cache")

@@ -176,6 +176,18 @@ def _cache_retention(text: str) -> str | None:
     return found
 
 
+def _cluster_id(text: str) -> str:
+    try:
+        return text and parse.hex_id(text)
+    except InputError as error:
+        remedy = (
+            "`srpnode peers` shows only 16, so print the ID in the application, with "
+            "Buffer.from(peer.clusterId).toString('hex').padEnd(64, '0'); "
+            "if the ID is the hash of a text, give that text as cluster"
+        )
+        raise LookupError(f"{error}; {remedy}") from None
+
+
 def _engine(text: str) -> str | None:
     if text.strip().lower() == "sqlite":
         return "sqlite"
@@ -206,7 +218,7 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         lambda text: _matching(ID_PATTERN, text.strip().lower()),
         "64 hexadecimal digits, or the first 16",
     ),
-    "optional_id": (lambda text: text and parse.hex_id(text), "64 hexadecimal digits"),
+    "cluster_id": (_cluster_id, "64 hexadecimal digits"),
     "ipv4": (own_address, "an IPv4 address or a host name"),
     "advertise": (
         _advertised_endpoint,

@@ -18,6 +18,7 @@ from srpnode.sim import scenario
 from tests.support.servers.command import srpnode
 
 FILES = sorted(Path(__file__).with_name("inputs").glob("*.toml"))
+CHAT = '[[application]]\nname = "chat"\n'
 
 
 @pytest.fixture
@@ -93,6 +94,9 @@ def test_files_from_windows_are_read(encoding, load):
         ('peer = [{"address": "192.0.2.1"}]', "info --toml"),
         ("\n[log]\nprobe_port = 1", ":3: log.probe_port: unknown key; .* move it to ..listen"),
         ("[[cache]]\nttl = 1", "must be a table"),
+        (f'{CHAT}cluster_id = "674b8505ec85a1af"', "64 hexadecimal digits, not .*peer.clusterId"),
+        (f'{CHAT}cluster_id = "54455354"', r"padEnd\(64, '0'\)"),
+        (f'{CHAT}cluster_id = "my chat"', "give that text as cluster"),
         ("[[pear]]\nport = 1", "nearest known one is peer"),
         ('"\\u001b[2J" = 1', r"\\x1b"),
         ("a = " + "[" * 5000, "not a TOML value"),
@@ -104,6 +108,12 @@ def test_files_from_windows_are_read(encoding, load):
 def test_a_mistake_is_explained(text, message, load):
     with pytest.raises(OperatorError, match=message):
         load(text)
+
+
+@pytest.mark.parametrize("digits", ["674b8505ec85a1af", "674B8505" * 8])
+def test_an_id_in_place_of_a_cluster_text_causes_a_warning(digits, load):
+    (warning,) = load(f'{CHAT}cluster = "{digits}"').warnings
+    assert "use cluster_id" in warning
 
 
 @pytest.mark.parametrize(
