@@ -10,6 +10,8 @@ from srpnode.config.keys import Entry, Key, entries
 from srpnode.config.syntax import PROBLEMS_MAX, Where, dotted
 from srpnode.errors import OperatorError
 
+SIMILARITY_MIN = 0.7  # of a hint; one wrong letter in four gives 0.75
+
 
 class Validator:
     """Fills dataclasses with the values of a document."""
@@ -109,12 +111,21 @@ class Validator:
     def _explain_unknown(self, where: Where) -> str:
         misplaced = [name for name in self._headers if name.rpartition(".")[2] == where[-1]]
         misplaced.sort(key=lambda name: self._headers[name].startswith("[["))  # tables first
-        nearest = misplaced or difflib.get_close_matches(dotted(where).lower(), self._headers, 1, 0)
+        nearest = misplaced or self._find_similar(where)
+        if not nearest:
+            return "unknown key; remove it, or look up its name in the manual"
         text = f"unknown key; the nearest known one is {nearest[0]}"
         if not misplaced:
             return text
         places = (self._headers[name] or "the top of the file" for name in misplaced)
         return f"{text}; move it to {' or '.join(places)}"
+
+    def _find_similar(self, where: Where) -> list[str]:
+        """Compares names without their table, which would make all of its keys look similar."""
+        table = f"{dotted(where[:-1])}." if where[:-1] else ""
+        names = [name.removeprefix(table) for name in self._headers if name.startswith(table)]
+        given = str(where[-1]).lower().replace("-", "_")
+        return [table + name for name in difflib.get_close_matches(given, names, 1, SIMILARITY_MIN)]
 
 
 def _headers(table: type, prefix: str = "", header: str = "") -> Iterator[tuple[str, str]]:

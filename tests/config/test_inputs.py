@@ -110,6 +110,30 @@ def test_a_mistake_is_explained(text, message, load):
         load(text)
 
 
+@pytest.mark.parametrize(
+    ("text", "hint"),
+    [
+        ("keep-alive = 1", "keep_alive"),
+        ("KeepAlive = 1", "keep_alive"),
+        ("log_level = 1", "log.level"),
+        ("limits.max_peers = 1", "limits.peers"),
+        (f"{CHAT}clusterId = 1", "application.cluster_id"),
+        (f"{CHAT}retention = 1", "application.cache_retention"),
+        ("external-ip = 1", ""),
+        ("public_ip = 1", ""),
+        ("verbose = 1", ""),
+        ("cache.size = 1", ""),
+        ("limits.bandwidth = 1", ""),
+        ("web.cert = 1", ""),
+        (f"{CHAT}secret = 1", ""),
+    ],
+)
+def test_an_unknown_key_gets_a_hint_only_if_a_known_one_is_similar(text, hint, load):
+    with pytest.raises(OperatorError, match="unknown key") as caught:
+        load(text)
+    assert str(caught.value).partition("the nearest known one is ")[2] == hint
+
+
 @pytest.mark.parametrize("digits", ["674b8505ec85a1af", "674B8505" * 8])
 def test_an_id_in_place_of_a_cluster_text_causes_a_warning(digits, load):
     (warning,) = load(f'{CHAT}cluster = "{digits}"').warnings
