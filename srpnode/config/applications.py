@@ -8,7 +8,6 @@ from srpnode import parse
 from srpnode.config.schema import Access, Application, Cache, Config
 from srpnode.config.validate import Validator
 from srpnode.config.values import ID_PATTERN
-from srpnode.errors import OperatorError
 
 OTHER = "other"
 APPLICATIONS_MAX = 63  # cext/applications.h
@@ -48,17 +47,13 @@ def cache_bytes_needed(config: Config) -> int:
     return sum(application.cache_bytes for application in config.application) + CACHE_BYTES_MIN
 
 
-def check_reload(running: Config, new: Config) -> None:
-    """Raises OperatorError if the running cache cannot follow a change of [[application]]."""
+def find_reload_obstacle(running: Config, new: Config) -> str:
+    """Why the running cache cannot follow a change of [[application]]. Empty if it can."""
     if cache_bytes_needed(new) > running.cache.max_bytes:
-        problem = "the reservations need the new cache.max_bytes"
-    elif (
-        new.application != running.application and running.cache.max_bytes > RELOAD_CACHE_BYTES_MAX
-    ):
-        problem = "the cache is too large to reassign while serving"
-    else:
-        return
-    raise OperatorError(f"application: {problem}; restart instead of reloading")
+        return "the reservations need the new cache.max_bytes"
+    if new.application != running.application and running.cache.max_bytes > RELOAD_CACHE_BYTES_MAX:
+        return "the cache is too large to reassign while serving"
+    return ""
 
 
 def check(validator: Validator, config: Config) -> None:

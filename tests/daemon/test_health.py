@@ -61,6 +61,26 @@ def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
     assert node.http("/readyz?strict")[0] == 200
 
 
+def remedies(node):
+    return {each["name"]: each["remedy"] for each in node.query("status")["conditions"]}
+
+
+@pytest.mark.parametrize(("running", "wanted"), [("16MB", "60MB"), ("600MB", "600MB")])
+def test_an_edit_that_only_a_restart_can_apply_says_so(running, wanted, make_node):
+    node = make_node()
+    node.write("[cache]", f'max_bytes = "{running}"')
+    node.start()
+    chat = "[[application]]", 'name = "chat"', 'cache_bytes = "50MB"'
+
+    node.write("[cache]", f'max_bytes = "{wanted}"', *chat)
+    assert remedies(node)["reload_pending"].endswith("systemctl restart srpnode")
+    assert srpnode("reload", "-c", str(node.file)).returncode == 1
+    assert remedies(node)["reload_failed"].endswith("systemctl restart srpnode")
+
+    node.write("[cache]", f'max_bytes = "{wanted}"', *chat, "mistake = 1")
+    assert "fix it before any restart" in remedies(node)["reload_failed"]
+
+
 def test_changes_that_are_not_in_effect_are_reported(node):
     node.write(top="keep_alive = 5")
     node.ask("reload")

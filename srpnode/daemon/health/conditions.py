@@ -11,7 +11,7 @@ from typing import Any, TypedDict
 from srpnode import parse
 from srpnode.config.schema import Config
 from srpnode.daemon.health import backup, history, processes
-from srpnode.daemon.health.history import Found
+from srpnode.daemon.health.history import Cause, Found
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.state import identity
 from srpnode.daemon.state.histories import MISSING_REMEDY
@@ -42,6 +42,7 @@ ADDRESS_REMEDY = (
     "if clients are local or reach only the HTTP port"
 )
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
+REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
 # name: (severity, remedy). A cause that needs another remedy brings its own.
@@ -89,7 +90,7 @@ KINDS = {
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
     "restart_pending": (WARNING, "systemctl restart srpnode"),
     "reload_pending": (WARNING, "run `srpnode check`, then systemctl reload srpnode"),
-    "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
+    "reload_failed": (WARNING, REFUSED_REMEDY),
 }
 
 # These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
@@ -133,7 +134,7 @@ class Health:
 
     log: Journal
     stalled: str = ""  # why a loop does not serve
-    pending: Sequence[tuple[str, str]] = ()  # the conditions of pending_config.py
+    pending: Sequence[Cause] = ()  # the conditions of pending_config.py
     metrics_problem: str = ""  # why metrics.listen is not bound
     missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed

@@ -39,7 +39,8 @@ QUOTA_REMEDIES = {
 WRONG_CLOCK_REMEDY = "if the clock is wrong, correct it before then; otherwise wait"
 
 Figures = dict[str, Any]
-Found = Iterator[tuple[str, str] | tuple[str, str, str]]  # name, text, and any remedy of its own
+Cause = tuple[str, str] | tuple[str, str, str]  # name, text, and any remedy of its own
+Found = Iterator[Cause]
 
 
 def figures_of(status: Figures) -> Figures | None:

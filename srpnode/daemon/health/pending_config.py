@@ -4,13 +4,16 @@ import contextlib
 import copy
 import glob
 import os
-from collections.abc import Iterator
 
 from srpnode.config import load as configuration
+from srpnode.config.applications import find_reload_obstacle
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.config.settings import Settings, differences, fixed_at_start
+from srpnode.daemon.health.history import Found
 from srpnode.daemon.health.processes import Part
 from srpnode.errors import OperatorError
+
+RESTART_REMEDY = "run `srpnode check`, then systemctl restart srpnode"
 
 
 class Edits:
@@ -23,6 +26,7 @@ class Edits:
         self._wanted = _settings_of(running)
         self._unapplied: list[str] = []
         self._is_invalid = False
+        self._obstacle = ""  # why only a restart can apply the last valid files
 
     def awaiting_restart(self, processes: dict[str, Part]) -> list[str]:
         """The keys whose value in the last valid files is not the one in use."""
@@ -32,14 +36,15 @@ class Edits:
         )
         return list(dict.fromkeys(key for keys in found for key in keys))
 
-    def conditions(
-        self, processes: dict[str, Part], was_refused: bool
-    ) -> Iterator[tuple[str, str]]:
-        """Name and text of each active condition. `was_refused`: the last reload failed."""
+    def conditions(self, processes: dict[str, Part], was_refused: bool) -> Found:
+        """The active conditions. `was_refused`: the last reload failed."""
         if keys := self.awaiting_restart(processes):
             yield "restart_pending", f"not in effect: {', '.join(keys)}"
-        if was_refused:
-            yield "reload_failed", "the last reload was refused; a restart may fail too"
+        if self._obstacle and not self._is_invalid:
+            name = "reload_failed" if was_refused else "reload_pending"
+            yield name, f"a reload cannot apply the edit, because {self._obstacle}", RESTART_REMEDY
+        elif was_refused:
+            yield "reload_failed", "the last reload was refused"
         elif self._is_invalid:
             yield "reload_pending", "the configuration has an error, so a restart would fail"
         elif self._unapplied:
@@ -59,6 +64,7 @@ class Edits:
             return
         self._is_invalid = False
         self._wanted = _settings_of(wanted)
+        self._obstacle = find_reload_obstacle(running, wanted)
         self._unapplied = configuration.take_over(copy.deepcopy(running), wanted)[0]
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from srpnode.config.applications import check_reload
+from srpnode.config.applications import find_reload_obstacle
 from srpnode.config.schema import Config
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.access import check
@@ -18,6 +18,7 @@ from srpnode.daemon.state import issuers
 from srpnode.daemon.state.handover import Handover
 from srpnode.daemon.state.identity import Identity
 from srpnode.daemon.state.volume import volume_of
+from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
 from srpnode.process import gateway, journal
 from srpnode.process.interfaces import Snapshot
@@ -132,7 +133,8 @@ class Identities:
 
     def apply_policy(self, config: Config, settings: AccessSettings | None = None) -> None:
         """Gives all cores the present limits and rules. Raises OperatorError."""
-        check_reload(self.config, config)
+        if obstacle := find_reload_obstacle(self.config, config):
+            raise OperatorError(f"application: {obstacle}; restart instead of reloading")
         policy = self._policy.effective(config)
         self.access_settings = self._complete(settings or self.access_settings, config)
         for worker in self.workers:
