@@ -1,6 +1,7 @@
 """The command `srpnode status`: whether the server is well, in about ten lines."""
 
 import argparse
+from pathlib import Path
 from typing import Any
 
 from rich.console import Group, RenderableType
@@ -11,6 +12,8 @@ from srpnode.cli.formatting import fields, show
 from srpnode.daemon.commands.info import endpoints
 from srpnode.daemon.health import assessment, backup
 from srpnode.process.units import amount, count
+
+HTTP_SERVICE = Path(__file__).parents[1] / "service/process.py"  # the package srpnode-web has it
 
 Figures = dict[str, Any]
 
@@ -43,7 +46,7 @@ def text(figures: Figures) -> Group:
 
 def _url(figures: Figures) -> str:
     if not figures["http"]:
-        return "none: the HTTP service is not running"
+        return "none: the HTTP service is not running" if HTTP_SERVICE.exists() else ""
     advertised = figures["identities"][0]["address"]
     listen = figures["processes"]["http"]["settings"].get("http.listen")
     try:

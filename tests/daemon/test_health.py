@@ -6,6 +6,8 @@ import socket
 
 import pytest
 
+from srpnode.cli import status
+from srpnode.cli.main import main
 from srpnode.daemon.health.conditions import KINDS, fails_readiness
 from tests.daemon.surroundings import active
 from tests.support.base.waiting import eventually
@@ -59,6 +61,15 @@ def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
     eventually(lambda: active(node) == {"cache_full"}, "the condition")
 
     assert node.http("/readyz?strict")[0] == 200
+
+
+def test_status_misses_the_http_service_only_if_it_is_installed(node, monkeypatch, capsys):
+    main(["status", "-c", str(node.file)])
+    assert "the HTTP service is not running" in capsys.readouterr().out
+
+    monkeypatch.setattr(status, "HTTP_SERVICE", node.directory / "absent")
+    main(["status", "-c", str(node.file)])
+    assert not re.search("URL|HTTP", capsys.readouterr().out)
 
 
 def remedies(node):
