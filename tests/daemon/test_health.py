@@ -8,7 +8,8 @@ import pytest
 
 from srpnode.cli import status
 from srpnode.cli.main import main
-from srpnode.daemon.health.conditions import KINDS, fails_readiness
+from srpnode.config.load import load
+from srpnode.daemon.health.conditions import KINDS, Health, fails_readiness
 from tests.daemon.surroundings import active
 from tests.support.base.waiting import eventually
 from tests.support.servers.command import srpnode
@@ -45,7 +46,7 @@ def test_a_warning_fails_only_the_strict_check(node):
     assert node.http("/readyz?strict") == (200, "ready\n")
 
 
-@pytest.mark.parametrize("name", ["history_unsound", "memory_short"])
+@pytest.mark.parametrize("name", ["history_unsound", "memory_short", "peer_private"])
 def test_what_an_upgrade_does_not_change_does_not_stop_it(name):
     severity, remedy = KINDS[name]
     condition = {"name": name, "severity": severity, "text": "", "remedy": remedy}
@@ -70,6 +71,32 @@ def test_status_misses_the_http_service_only_if_it_is_installed(node, monkeypatc
     monkeypatch.setattr(status, "HTTP_SERVICE", node.directory / "absent")
     main(["status", "-c", str(node.file)])
     assert not re.search("URL|HTTP", capsys.readouterr().out)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "state", "reports"),
+    [
+        ("203.0.113.9", "10.0.0.2", "up", 1),
+        ("203.0.113.9", "100.64.0.2", "up", 1),
+        ("203.0.113.9", "127.0.0.1", "up", 1),
+        ("203.0.113.9", "203.0.113.10", "up", 0),
+        ("203.0.113.9", "fd00::2", "up", 0),
+        ("203.0.113.9", "10.0.0.1", "self", 0),
+        ("203.0.113.9", "", "unresolved", 0),
+        ("10.0.0.1", "10.0.0.2", "up", 0),
+        ("127.0.0.1", "127.0.0.1", "up", 0),
+    ],
+)
+def test_a_private_link_is_reported_once_if_it_carries_no_joins(own, other, state, reports, node):
+    figures = node.query("status")
+    for identity in figures["identities"]:
+        identity["address"] = own
+    row = {"host": "node2.test", "address": other, "state": state}
+    figures["federation"] = [row | {"port": port} for port in (3511, 3512)]
+
+    found = Health(None).conditions(figures, load(str(node.file)).config)
+
+    assert [each["name"] for each in found].count("peer_private") == reports
 
 
 def remedies(node):

@@ -41,6 +41,10 @@ ADDRESS_REMEDY = (
     "set advertise to the public address, or set private_network "
     "if clients are local or reach only the HTTP port"
 )
+PRIVATE_LINK_REMEDY = (
+    "list the public addresses in [[peer]] on all servers, and reload; "
+    "if all clients are in the private network, advertise the private addresses instead"
+)
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
@@ -76,6 +80,7 @@ KINDS = {
     "peer_wrong_address": (WARNING, "set advertise to the address in that server's [[peer]]"),
     "peer_access_differs": (WARNING, "use the same require_token, [[issuer]] and secrets on all"),
     "peer_cloned": (WARNING, CLONED_REMEDY),
+    "peer_private": (WARNING, PRIVATE_LINK_REMEDY),
     "cache_syncing": (WARNING, "wait before you stop another server"),
     "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
     "private_address": (WARNING, ADDRESS_REMEDY),
@@ -95,8 +100,8 @@ KINDS = {
 
 # These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
 # always at some limit, an edit alone changes nothing, a server need not run every part, and no
-# client depends on a backup. The version of NATS and the machine's memory are the same as before
-# the upgrade.
+# client depends on a backup. The version of NATS, the machine's memory and the addresses in
+# [[peer]] are the same as before the upgrade.
 HARMLESS = (
     "limit_reached",
     "cache_full",
@@ -106,6 +111,7 @@ HARMLESS = (
     "history_unsound",
     "backup_failed",
     "memory_short",
+    "peer_private",
 )
 
 MISTAKES = {
@@ -147,6 +153,7 @@ class Health:
         """The active conditions, critical ones first."""
         found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
         found += [*_addresses(status, config, self.client_addresses), *memory(config)]
+        found += _private_links(status)
         found += self._ceilings.observe(status)
         if self.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
@@ -241,6 +248,20 @@ def _peers(status: Status) -> Found:
                 yield "peer_wrong_id", f"{who} has the peer ID {row['peerId'] or 'of this node'}"
             case "excess":
                 yield "too_many_peers", f"{who} is not used, because the table is full"
+
+
+def _private_links(status: Status) -> Found:
+    """A node with a public address exchanges no joins over private IPv4 addresses.
+
+    It sends a join only within the scope of the joiner's address, and refuses a relayed join that
+    names a private address. A link over IPv6 counts as one of the node's own scope.
+    """
+    if any(interfaces.is_private(item["address"]) for item in status["identities"]):
+        return
+    linked = {row["address"] for row in status["federation"] if row["state"] == "up"}
+    for address in sorted(filter(interfaces.is_private, linked)):
+        text = f"{address} is a private address, so that server's peers are not introduced to ours"
+        yield "peer_private", text
 
 
 def _addresses(status: Status, config: Config, clients: Sequence[str]) -> Found:
