@@ -57,7 +57,8 @@ async def import_path(
         file = stack.enter_context(unpacking.open_plain(file, path))
         start = 0
         if tarball.is_backup(file):
-            made = tarball.read(file)
+            with tarball.naming_newer_release(file):
+                made = tarball.read(file)
             if not made.history:
                 raise OperatorError(f"{path} is a backup without history")
             start = made.history_offset

@@ -78,8 +78,9 @@ def open_checked(path: Path, config_path: str | None) -> Iterator[Checked]:
     with path.open("rb") as given, contextlib.ExitStack() as stack:
         try:
             file = stack.enter_context(unpacking.open_plain(given, path))
-            made = tarball.read(file)
-            config, places = _interpret(made, config_path or made.about.configuration or None)
+            with tarball.naming_newer_release(file):
+                made = tarball.read(file)
+                config, places = _interpret(made, config_path or made.about.configuration or None)
         except (OperatorError, ValueError) as error:
             raise OperatorError(f"{path}: {error}") from None
         yield Checked(file, made, config, places)

@@ -21,6 +21,7 @@ from unittest import mock
 
 import pytest
 
+from srpnode import __version__
 from srpnode.cli.main import main
 from srpnode.config.applications import cluster_id
 from srpnode.config.load import load
@@ -447,6 +448,51 @@ def test_a_cut_or_a_flipped_bit_anywhere_is_found_before_any_change(old, new, fi
         assert str(file) in new.fail("restore", file)
 
     assert not list(new.path.iterdir())
+
+
+def relabel(file, release, changes):
+    with tarfile.open(file) as tar:
+        about = json.load(tar.extractfile("about.json")) | {"release": release}
+    forge(file, {"about.json": json.dumps(about).encode(), **changes})
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"FORMAT": b"srpnode backup 2\n"},
+        {"config/srpnode.toml": b"future = 1"},
+        {"state/future.json": b"{}"},
+        {"history.srph": b"srpnode history 2\n"},
+    ],
+    ids=lambda changes: min(changes),
+)
+def test_a_refused_backup_of_a_newer_release_names_it(changes, old, new, file):
+    old.succeed("backup", file)
+    relabel(file, "0.100.0", changes)
+
+    text = new.fail("restore", file)
+
+    assert "srpnode 0.100.0 made this backup" in text
+    assert f"srpnode {__version__} reports" in text
+
+
+def test_an_import_names_the_newer_release_too(old, file):
+    old.succeed("backup", file)
+    relabel(file, "10.0.0rc1", {"FORMAT": b"srpnode backup 2\n"})
+    assert "srpnode 10.0.0rc1 made this backup" in old.fail("history", "import", file)
+
+
+@pytest.mark.parametrize("release", ["0.9.0", __version__, "", None, "99.0.0\x1b[2J"])
+def test_no_other_release_is_blamed_for_a_refusal(release, old, new, file):
+    old.succeed("backup", file)
+    relabel(file, release, {"config/srpnode.toml": b"future = 1"})
+    assert "made this backup" not in new.fail("restore", file)
+
+
+def test_a_readable_backup_of_a_newer_release_is_restored(old, new, file):
+    old.succeed("backup", file)
+    relabel(file, "0.100.0", {})
+    assert "wrote node.toml" in new.succeed("restore", file)
 
 
 def test_other_files_are_told_from_a_backup(old, file, tmp_path):

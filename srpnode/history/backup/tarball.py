@@ -7,13 +7,15 @@ and never where it belongs.
 import hashlib
 import json
 import os
+import re
 import tarfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import BinaryIO, NamedTuple, cast
 
+from srpnode import __version__
 from srpnode.core.logwire import LogError
 from srpnode.errors import OperatorError
 from srpnode.history.backup import archive
@@ -30,6 +32,7 @@ MEMBERS_MAX = 4_096
 FILES_BYTES_MAX = 64_000_000  # of all members but the history, because they are read into memory
 HEADERS_BYTES_MAX = MEMBERS_MAX * 4_096
 CHUNK_BYTES = 1 << 20
+RELEASE = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})[\w.+~-]{0,32}", re.ASCII)
 DAMAGED = "the backup is damaged or incomplete; copy it again, or use an earlier one"
 NO_BACKUP = (
     "this is not a file of `srpnode backup`; "
@@ -128,6 +131,38 @@ def read(file: BinaryIO, *, checks_history: bool = True) -> Backup:
         return _read(file, checks_history)
     except (*MALFORMED, MemoryError, RecursionError):
         raise OperatorError(DAMAGED) from None
+
+
+@contextmanager
+def naming_newer_release(file: BinaryIO) -> Iterator[None]:
+    """Adds the release that made a backup to an OperatorError, if it is newer than this one.
+
+    Its format, files or configuration keys are then the likely cause.
+    """
+    try:
+        yield
+    except OperatorError as error:
+        release = _read_release(file)
+        if _order(release) <= _order(__version__):
+            raise
+        advice = f"srpnode {release} made this backup, so upgrade to that release or a later one"
+        raise OperatorError(f"{advice}; srpnode {__version__} reports: {error}") from None
+
+
+def _read_release(file: BinaryIO) -> str:
+    """Checks nothing else, so it also works for a newer format. Empty if the file names none."""
+    with suppress(*MALFORMED, MemoryError, RecursionError), open_headers(file) as tar:
+        for member in islice(tar, MEMBERS_MAX):
+            if member.name == ABOUT and 0 <= member.size <= FILES_BYTES_MAX:
+                content = os.pread(file.fileno(), member.size, member.offset_data)
+                return str(json.loads(content)["release"])
+    return ""
+
+
+def _order(release: str) -> tuple[int, ...]:
+    """Sorts 0.10.0 after 0.9.0, and any other text first."""
+    found = RELEASE.fullmatch(release)
+    return tuple(map(int, found.groups())) if found else ()
 
 
 def _read(file: BinaryIO, checks_history: bool) -> Backup:
