@@ -70,6 +70,15 @@ class Checked(NamedTuple):
     places: dict[str, Place]
 
 
+class Plan(NamedTuple):
+    """What a restore would write."""
+
+    changes: list[Change]
+    credentials: list[Change]  # files that come from systemd's LoadCredential=
+    targets: list[str]  # all paths that it would write, except those of the configuration
+    has_import: bool
+
+
 @contextlib.contextmanager
 def open_checked(path: Path, config_path: str | None) -> Iterator[Checked]:
     """Changes nothing. Raises OperatorError or OSError."""
@@ -115,52 +124,43 @@ def _interpret(made: Backup, path: str | None) -> tuple[Config, dict[str, Place]
 
 def put_back(checked: Checked, options: Choices) -> tuple[dict[str, Any], list[str]]:
     """Returns what it has done, for --json and for people."""
-    file, made, config, places = checked
-    if not options.config and made.about.configuration not in ("", DEFAULT_FILE):
-        name = shlex.quote(os.path.basename(made.about.configuration))
-        raise OperatorError(f"this server ran from a folder; restore it in one, with -c {name}")
-    path = options.config or DEFAULT_FILE
+    file, made, config, _ = checked
+    path = _choose_path(made, options)
     present = _load_present(options.config)
-    has_import = bool(made.history) and (engine_name(config) == "sqlite" or options.with_history)
     with contextlib.ExitStack() as locks:
         if present:
-            if service.read_status(present.http) or gateway.read_status(present.web):
-                raise OperatorError(RUNNING)
+            _refuse_running(present)
             _lock(locks, present.state_dir)
-        changes = _plan(made, places)
-        credentials = [each for each in changes if server_files.find_lender(each.place.path)]
-        for each in credentials:  # systemd makes these files, so they are no reason to refuse
-            if own_places.find_foreign([each.place.path], path, present, options.allow):
-                changes.remove(each)
-        targets = [change.place.path for change in changes if not change.is_configuration]
-        targets.append(os.path.join(config.state_dir, "lock"))
-        if has_import and engine_name(config) == "sqlite":
-            targets.append(str(database_path(config)))
-        _refuse_foreign(targets, path, present, options.allow)
+        plan = _plan(checked, path, present, options)
+        _refuse_foreign(plan.targets, path, present, options.allow)
         if not options.replace:
-            _refuse_used(changes, config)
+            _refuse_used(plan.changes, config)
         if locations.is_default(path):
-            _make_state_dirs(config, targets)
+            _make_state_dirs(config, plan.targets)
         if not present or os.path.realpath(present.state_dir) != os.path.realpath(config.state_dir):
             _lock(locks, config.state_dir)
-        kept = _apply(changes, is_packaged=locations.is_default(path))
-        lines = [_describe_change(change, kept) for change in changes] or ["no file differs"]
-        written = [change.place.path for change in changes if change.new is not None]
-        figures: dict[str, Any] = {"written": written, "kept": kept}
-        if has_import:
+        kept = _apply(plan.changes, is_packaged=locations.is_default(path))
+        figures, lines = _report_files(plan.changes, kept)
+        if plan.has_import:
             imported, text = _import(config, file, made, lines)
             figures |= imported
             lines.append(text)
         elif made.history:
             lines.append(NOT_IMPORTED)
-    if any(at.advertise != "auto" or at.address != "0.0.0.0" for at in config.listen):
-        lines.append(ADDRESS_NOTE)
-    lines += map(_describe_credential, credentials)
-    if locations.is_default(path) and sandbox.find_user("srpnode"):
-        lines += (f"warning: {each}" for each in sandbox.find_problems(Loaded(config, (path,))))
-        if backup.describe(config.state_dir, is_service=True)["timer"] == "off":
-            lines.append(TIMER_NOTE)
-    return figures, lines
+    return figures, [*lines, *_report_next_steps(config, path, plan)]
+
+
+def _choose_path(made: Backup, options: Choices) -> str:
+    """Where the configuration goes."""
+    if not options.config and made.about.configuration not in ("", DEFAULT_FILE):
+        name = shlex.quote(os.path.basename(made.about.configuration))
+        raise OperatorError(f"this server ran from a folder; restore it in one, with -c {name}")
+    return options.config or DEFAULT_FILE
+
+
+def _refuse_running(present: Config) -> None:
+    if service.read_status(present.http) or gateway.read_status(present.web):
+        raise OperatorError(RUNNING)
 
 
 def _load_present(path: str | None) -> Config | None:
@@ -186,7 +186,22 @@ def _lock(locks: contextlib.ExitStack, directory: str) -> None:
 # --- planning ---
 
 
-def _plan(made: Backup, places: dict[str, Place]) -> list[Change]:
+def _plan(checked: Checked, path: str, present: Config | None, options: Choices) -> Plan:
+    _, made, config, places = checked
+    changes = _find_changes(made, places)
+    credentials = [each for each in changes if server_files.find_lender(each.place.path)]
+    for each in credentials:  # systemd makes these files, so they are no reason to refuse
+        if own_places.find_foreign([each.place.path], path, present, options.allow):
+            changes.remove(each)
+    has_import = bool(made.history) and (engine_name(config) == "sqlite" or options.with_history)
+    targets = [change.place.path for change in changes if not change.is_configuration]
+    targets.append(os.path.join(config.state_dir, "lock"))
+    if has_import and engine_name(config) == "sqlite":
+        targets.append(str(database_path(config)))
+    return Plan(changes, credentials, targets, has_import)
+
+
+def _find_changes(made: Backup, places: dict[str, Place]) -> list[Change]:
     changes = {
         os.path.abspath(at.path): Change(name, at, server_files.read(at.path), made.files[name])
         for name, at in places.items()
@@ -240,12 +255,6 @@ def _make_state_dirs(config: Config, targets: list[str]) -> None:
             store.make_state_dir(path, unit)
 
 
-def _describe_credential(change: Change) -> str:
-    cause = f"{change.place.path} comes from LoadCredential=, which a restore does not set up"
-    command = f"tar -xOf BACKUP {shlex.quote(change.name)}"
-    return f"{cause}; `{command}` prints the secret for the file that this setting names"
-
-
 def _apply(changes: list[Change], is_packaged: bool) -> dict[str, str]:
     """Returns the new names of the replaced files. On a full disk, it replaces none."""
     suffix = time.strftime(".before-restore-%Y%m%dT%H%M%SZ", time.gmtime())
@@ -288,16 +297,6 @@ def _stage(change: Change, is_packaged: bool, cleanup: contextlib.ExitStack) -> 
     return temporary
 
 
-def _describe_change(change: Change, kept: dict[str, str]) -> str:
-    path = change.place.path
-    if path not in kept:
-        return f"wrote {path}"
-    done = (
-        f"replaced {path}" if change.new is not None else f"removed {path}, which the backup lacks"
-    )
-    return f"{done}; the previous file is now {os.path.basename(kept[path])}"
-
-
 def _import(
     config: Config, file: BinaryIO, made: Backup, lines: list[str]
 ) -> tuple[dict[str, Any], str]:
@@ -323,3 +322,39 @@ def _import(
         remedy = "run this again once that is solved"
         failure = f"the files are restored, but not the history: {error}; {remedy}"
         raise OperatorError("\n".join([*lines, failure])) from None
+
+
+# --- reporting ---
+
+
+def _report_files(changes: list[Change], kept: dict[str, str]) -> tuple[dict[str, Any], list[str]]:
+    written = [change.place.path for change in changes if change.new is not None]
+    lines = [_describe_change(change, kept) for change in changes] or ["no file differs"]
+    return {"written": written, "kept": kept}, lines
+
+
+def _report_next_steps(config: Config, path: str, plan: Plan) -> Iterator[str]:
+    """What the operator still has to do."""
+    if any(at.advertise != "auto" or at.address != "0.0.0.0" for at in config.listen):
+        yield ADDRESS_NOTE
+    yield from map(_describe_credential, plan.credentials)
+    if locations.is_default(path) and sandbox.find_user("srpnode"):
+        yield from (f"warning: {each}" for each in sandbox.find_problems(Loaded(config, (path,))))
+        if backup.describe(config.state_dir, is_service=True)["timer"] == "off":
+            yield TIMER_NOTE
+
+
+def _describe_change(change: Change, kept: dict[str, str]) -> str:
+    path = change.place.path
+    if path not in kept:
+        return f"wrote {path}"
+    done = (
+        f"replaced {path}" if change.new is not None else f"removed {path}, which the backup lacks"
+    )
+    return f"{done}; the previous file is now {os.path.basename(kept[path])}"
+
+
+def _describe_credential(change: Change) -> str:
+    cause = f"{change.place.path} comes from LoadCredential=, which a restore does not set up"
+    command = f"tar -xOf BACKUP {shlex.quote(change.name)}"
+    return f"{cause}; `{command}` prints the secret for the file that this setting names"
