@@ -43,7 +43,7 @@ ADDRESS_REMEDY = (
 )
 PRIVATE_LINK_REMEDY = (
     "list the public addresses in [[peer]] on all servers, and reload; "
-    "if all clients are in the private network, advertise the private addresses instead"
+    "if all clients are in that network, advertise the private address and set private_network"
 )
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
