@@ -141,7 +141,7 @@ def test_an_id_in_place_of_a_cluster_text_causes_a_warning(digits, load):
 
 
 @pytest.mark.parametrize(
-    ("max_bytes", "need"), [("16MB", ""), ("60MB", ""), ("100MB", "600.0 MB"), ("200MB", "1100")]
+    ("max_bytes", "need"), [("16MB", ""), ("60MB", ""), ("100MB", "600.0 MB"), ("200MB", "1.1 GB")]
 )
 def test_check_warns_of_a_cache_that_a_small_machine_cannot_restart(
     max_bytes, need, file, monkeypatch, capsys

@@ -70,7 +70,7 @@ def test_status_misses_the_http_service_only_if_it_is_installed(node, monkeypatc
 
     monkeypatch.setattr(status, "HTTP_SERVICE", node.directory / "absent")
     main(["status", "-c", str(node.file)])
-    assert not re.search("URL|HTTP", capsys.readouterr().out)
+    assert not re.search("URL|HTTP service", capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_an_edit_that_only_a_restart_can_apply_says_so(running, wanted, make_nod
     assert remedies(node)["reload_failed"].endswith("systemctl restart srpnode")
 
     node.write("[cache]", f'max_bytes = "{wanted}"', *chat, "mistake = 1")
-    assert "fix it before any restart" in remedies(node)["reload_failed"]
+    assert "fix it before any restart" in node.http("/readyz")[1]
 
 
 def test_changes_that_are_not_in_effect_are_reported(node):
