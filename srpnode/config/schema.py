@@ -87,7 +87,7 @@ class Application:
     name: str = key("", form="name", required=True, example='"chat"')
     """Name in status and metrics. Letters, digits, - and _."""
     cluster: str = key("", derived="the name", example='"srpnode chat"')
-    """The text whose SHA-256 hash clients use as the cluster ID."""
+    """The text from which clients derive the cluster ID, as its SHA-256 hash."""
     cluster_id: str = key("", derived="SHA-256 of cluster", form="cluster_id", example='""')
     """The cluster ID as 64 hexadecimal digits, instead of cluster. Pad a shorter ID with zeros at
     its end.

@@ -99,8 +99,8 @@ KINDS = {
 }
 
 # These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
-# always at some limit, an edit alone changes nothing, a server need not run every part, and no
-# client depends on a backup. The version of NATS, the machine's memory and the addresses in
+# always at some limit, an edit alone changes nothing, and a server need not run every part.
+# No client depends on a backup. The version of NATS, the machine's memory and the addresses in
 # [[peer]] are the same as before the upgrade.
 HARMLESS = (
     "limit_reached",
