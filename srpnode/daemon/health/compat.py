@@ -5,7 +5,7 @@ import socket
 from collections.abc import Iterator
 from typing import Any
 
-from srpnode.compat import OLD_COUNTERS, Aliases, add_aliases, add_retired, read_aliases
+from srpnode.compat import OLD_COUNTERS, Aliases, add_aliases, read_aliases
 
 UDP_GRO = 104
 PACKET_TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
@@ -63,7 +63,7 @@ Sample = tuple[str, float]
 
 def add_old_status(identity: dict[str, Any]) -> dict[str, Any]:
     """Returns the status of an identity with the deprecated keys added."""
-    counters = add_retired(identity["counters"])
+    counters = identity["counters"]
     gauges = identity["gauges"]
     # Renamed counters appear under the old name only, so that sums stay correct.
     elsewhere = {*OLD_COUNTERS.values(), *RECEIVED.values(), *SENT.values()}
@@ -71,7 +71,6 @@ def add_old_status(identity: dict[str, Any]) -> dict[str, Any]:
     old |= read_aliases(counters, OLD_COUNTERS)
     return {
         **identity,
-        "counters": counters,
         "udp": add_aliases(identity["udp"], OLD_UDP),
         "features": {**add_aliases(identity["features"], FEATURES), "gro": _has_gro()},
         "received": read_aliases(counters, RECEIVED),
