@@ -220,9 +220,9 @@ uint64_t srp_cluster_key(const srp_peers *t, const void *cluster, size_t len,
     size_t n = len > 32 ? 32 : len, s = sublen > 32 ? 32 : sublen;
     both[0] = (uint8_t)n;
     memcpy(both + 1, cluster, n);
-    memcpy(both + 1 + n, subcluster ? subcluster : "", subcluster ? s : 0);
-    const uint64_t key = srp_hash(&t->key, both, 1 + n + (subcluster ? s : 0));
-    return subcluster ? key | SRP_ROOM_BIT : key & ~(uint64_t)SRP_ROOM_BIT;
+    if (!subcluster) return srp_hash(&t->key, both, 1 + n) & ~(uint64_t)SRP_ROOM_BIT;
+    memcpy(both + 1 + n, subcluster, s);
+    return srp_hash(&t->key, both, 1 + n + s) | SRP_ROOM_BIT;
 }
 
 uint32_t srp_find_cluster(const srp_peers *t, uint64_t key)
