@@ -181,3 +181,23 @@ test('one machine with many ports leaves room for others', () => {
   assert.ok(prove(page, { address: '198.51.100.9', port: 9000 }, 'b'.repeat(64)))
   assert.ok(page.core.peers.at(NODE))
 })
+
+test('a short cluster ID is not ours, even if ours only adds zeros to it', async () => {
+  const heard = []
+  const note = event => heard.push(event)
+  const page = start({ ready() {}, joined: note, received: note })
+  const { peerId, ...node } = NODE
+  const subclusterId = randomBytes(32)
+  const short = { clusterId: new Uint8Array(4), subclusterId }
+  prove(page, node, peerId)
+  page.core.subscribe(subclusterId)
+  const names = { requesterPeerId: 'b'.repeat(64), responderPeerId: peerId }
+
+  hear(page, node, { ...short, type: INTRO, json: { ...names, ...ATTACKER, natType: 31 } })
+  hear(page, node, { ...short, type: PUBLISH, message: randomBytes(9) })
+  await new Promise(resolve => setTimeout(resolve, 10))
+  assert.deepEqual(heard, [])
+
+  hear(page, node, { subclusterId, type: PUBLISH, message: randomBytes(9) })
+  assert.equal(heard.length, 1)
+})
