@@ -24,7 +24,11 @@ AGE_MAX_S = 2**32 - 1
 
 def _end_s(retentions: dict[bytes, int], record: CacheRecord) -> int:
     """When a purged packet would have left the cache, at the latest."""
-    found = (seconds for cluster, seconds in retentions.items() if cluster in record.datagram)
+    found = (
+        seconds
+        for cluster, seconds in retentions.items()
+        if cluster.rstrip(b"\0") in record.datagram  # a short ID lacks the zeros
+    )
     return record.expires_s + max(found, default=0)
 
 
@@ -96,9 +100,9 @@ class Purges:
         for record in worker.each_cached():
             if time.monotonic() > deadline_s:
                 raise OSError(errno.ETIMEDOUT, "the cache is too large to search")
-            if cluster in record.datagram:
+            if cluster.rstrip(b"\0") in record.datagram:
                 packet = codec.decode(record.datagram)
-                is_here = packet["cluster_id"] == cluster and room in (
+                is_here = packet["cluster_id"].ljust(32, b"\0") == cluster and room in (
                     None,
                     packet["subcluster_id"],
                 )
