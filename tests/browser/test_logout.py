@@ -1,26 +1,21 @@
 """The manual's logout, beside a second tab with an unsent line."""
 
-import asyncio
 import contextlib
-import itertools
 from types import SimpleNamespace
 
-import aiohttp
 import pytest
 
 from srpnode.sync import create_secret, join
+from tests.browser.window import Window
 from tests.support.base import needs
-from tests.support.base.ports import free_port
-from tests.support.clients.evaluator import PAGE, Evaluator
 from tests.support.clients.manual import blocks
-from tests.support.clients.members import THIS_NAMESPACE, serve_on_loopback
-from tests.support.clients.pages import Browser, poll
+from tests.support.clients.members import serve_on_loopback
+from tests.support.clients.pages import poll
 from tests.support.servers.site import Site
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("logout")]
 
 NOWHERE = "http://127.0.0.1:9"
-NUMBERS = itertools.count()
 APPLICATION = """
 my.questions = []
 my.warnings = []
@@ -48,56 +43,6 @@ const url = URL.createObjectURL(new Blob([code], { type: 'text/javascript' }))
 my.worker = new Worker(url, { type: 'module' })
 await new Promise(resolve => (my.worker.onmessage = resolve))
 """
-
-
-class Window:
-    """A browser whose first page opens further ones in frames. Only a real tab can freeze."""
-
-    def __init__(self, kind, server, stack):
-        self._server, self._port = server, free_port()
-        flags = [f"--remote-debugging-port={self._port}"]
-        name, url = self._name_page()
-        stack.callback(Browser(kind, THIS_NAMESPACE, url, flags=flags).close)
-        self.first = self._await_page(name)
-
-    def _name_page(self):
-        name = self._server.page(f"page{next(NUMBERS)}").name
-        return name, f"{self._server.origin}{PAGE}?name={name}"
-
-    def _await_page(self, name):
-        page = self._server.page(name)
-        page.wait(lambda: page.events(name, "loaded"), lambda: "a page")
-        return Evaluator(page)
-
-    def open_frame(self):
-        name, url = self._name_page()
-        self.first("document.body.appendChild(document.createElement('iframe')).src = url", url=url)
-        return self._await_page(name)
-
-    def close_frames(self):
-        self.first("for (const frame of document.querySelectorAll('iframe')) frame.remove()")
-
-    def open_tab(self):
-        """Also returns the function that makes the tab "frozen" or "active"."""
-
-        async def create():
-            address = f"http://127.0.0.1:{self._port}/json/new?{url}"
-            async with aiohttp.request("PUT", address) as response:
-                return (await response.json())["webSocketDebuggerUrl"]
-
-        async def change(state):
-            request = {"id": 1, "method": "Page.setWebLifecycleState", "params": {"state": state}}
-            async with aiohttp.ClientSession() as session, session.ws_connect(tab) as socket:
-                await socket.send_json(request)
-                assert "result" in await socket.receive_json()
-
-        name, url = self._name_page()
-        tab = asyncio.run(create())
-        return self._await_page(name), lambda state: asyncio.run(change(state))
-
-    def has_database(self, part):
-        names = self.first("return (await indexedDB.databases()).map(({ name }) => name)")
-        return any(part in name for name in names)
 
 
 @pytest.fixture(scope="module")

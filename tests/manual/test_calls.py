@@ -40,10 +40,16 @@ signal.pause()
 """
 
 
+def read_samples(language):
+    """A streamed answer needs history, so tests/browser/test_answers.py runs those samples."""
+    streaming = blocks(PAGE, language, "Stream an answer")
+    return "".join(block for block in blocks(PAGE, language) if block not in streaming)
+
+
 def command_of(form):
     if form == "node":
-        return nodejs(), "--input-type=module", "-e", IN_NODEJS + "".join(blocks(PAGE, "js"))
-    code = "".join(blocks(PAGE, "python"))
+        return nodejs(), "--input-type=module", "-e", IN_NODEJS + read_samples("js")
+    code = read_samples("python")
     if form == "asyncio":
         return sys.executable, "-uc", IN_PYTHON + ASYNCIO.format(textwrap.indent(code, "    "))
     return sys.executable, "-uc", IN_PYTHON + BLOCKING.format(re.sub("await |async ", "", code))

@@ -1,6 +1,5 @@
 """The samples of the guide's pages on join() run as programs, beside a second member."""
 
-import queue
 import signal
 import sys
 
@@ -169,18 +168,3 @@ def test_asyncio_sends_side_by_side(room, sample):
         assert (program.finish(), program.log) == (0, "")
 
     assert [event.data["text"] for event in room.latest("said", 9)] == ["one", "two"]
-
-
-@pytest.mark.parametrize("language", ["js"])
-def test_a_streamed_answer_comes_in_pieces_and_is_stored_once(room, sample):
-    pieces = queue.Queue()
-    room.on_broadcast("piece", lambda piece: pieces.put(piece.data["text"]))
-    room.members()
-    answer = "await streamAnswer(room, 7, ['Hel', 'lo'])\nawait room.close()"
-
-    with sample("calls", "Stream an answer", ROOM["js"], answer) as program:
-        assert program.finish() == 0
-
-    assert [pieces.get(timeout=DEADLINE_S) for _ in range(2)] == ["Hel", "lo"]
-    stored = room.latest(["piece", "answer"], 9)
-    assert [event.data for event in stored] == [{"id": 7, "text": "Hello"}]
