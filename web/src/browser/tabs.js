@@ -72,6 +72,7 @@ export const lockNameOf = name => `srpnode lock ${name}`
 export class Tabs {
   id = Array.from({ length: ID_DIGITS }, () => 1 + Math.floor(9 * Math.random())).join('')
   isFirst = false
+  hasYielded = false
   hasIdentity = false
   isClosed = false
   /** @type {IDBDatabase | null} */
@@ -104,11 +105,17 @@ export class Tabs {
     this.post({ type: 'new' })
     this.lock = await Promise.race([locking, yielding])
     this.isFirst = Boolean(this.lock)
-    if (!this.isFirst) locking.then(lock => lock?.close()).catch(() => {})
+    this.hasYielded = !this.isFirst
+    if (this.hasYielded) locking.then(lock => lock?.close()).catch(() => {})
   }
 
+  /**
+   * A request for the lock cannot be withdrawn, and in a frozen tab it blocks all later ones. So a
+   * tab that has yielded in time makes none.
+   */
   async takeLock() {
-    const lock = await withFactory(factory => upgrade(factory, this.lockName, () => !this.isClosed))
+    const isWanted = () => !this.isClosed && !this.hasYielded
+    const lock = await withFactory(factory => upgrade(factory, this.lockName, isWanted))
     if (lock) lock.onversionchange = ({ newVersion }) => newVersion === null && this.removed()
     return lock
   }
