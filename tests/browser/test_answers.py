@@ -145,7 +145,7 @@ def test_an_answer_survives_a_reload_a_frozen_tab_and_a_restart(site, window, wr
 
     with answering(write, site.url, secret, question):
         before_reload = wait_for_more(page, wait_for_more(page))
-        window.reload(page)
+        page = window.reload()
         open_chat(page, site, secret)
         wait_for_more(page, before_reload)
         restart(site)

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 
 import aiohttp
 
@@ -11,6 +12,7 @@ from tests.support.clients.members import THIS_NAMESPACE
 from tests.support.clients.pages import Browser
 
 NUMBERS = itertools.count()
+WITHOUT_ANSWER = "; await new Promise(() => {})"
 
 
 class Window:
@@ -32,11 +34,13 @@ class Window:
         page.wait(lambda: page.events(name, "loaded"), lambda: "a page")
         return Evaluator(page)
 
-    def reload(self, evaluator):
-        page = evaluator.driver
-        loads = len(page.events(page.name, "loaded"))
-        page.send('{"op": "run", "code": "location.reload(); await until(() => false)"}')
-        page.wait(lambda: len(page.events(page.name, "loaded")) > loads, lambda: "a reload")
+    def reload(self):
+        """The page gets a new name, or the last poll of its predecessor could take a request."""
+        name, url = self._name_page()
+        code = f"history.replaceState(null, '', '{url}'); location.reload()"
+        self.first.driver.send(json.dumps({"op": "run", "code": code + WITHOUT_ANSWER}))
+        self.first = self._await_page(name)
+        return self.first
 
     def open_frame(self):
         name, url = self._name_page()

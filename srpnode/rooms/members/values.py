@@ -11,7 +11,7 @@ class Member:
     """Another present member, as it was when this entry was made.
 
     id        its proven ID, as in Event.author
-    device    a text that tells apart the clients with one ID
+    device    a string that tells apart the clients with one ID
     presence  its last value of set_presence(), or None
     """
 
