@@ -6,18 +6,21 @@ import socket
 
 import pytest
 
+from srpnode.config.schema import Application
 from srpnode.core import codec
 from srpnode.daemon.state.handover import read_cache
 from tests.compat.recorded import releases_with
 from tests.compat.stored import stage
 from tests.support.clients.internet import Internet
 from tests.support.clients.release import TODAY
-from tests.support.core.world import Peer, World, named, only
+from tests.support.core.applications import Host
+from tests.support.core.world import SUB, Peer, World, named, only
 from tests.support.servers.running import DEADLINE_S, SRPNODE, Running
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stored")]  # they share fixed endpoints
 LANGUAGES = ["python", "nodejs"]
 LATER_S, EARLIER_S = stage.TIME_S + 3600, stage.TIME_S - 3600
+WEEK_S = 7 * 86_400
 
 
 @pytest.fixture(params=releases_with("key"))
@@ -107,3 +110,28 @@ def test_a_cache_that_was_handed_over_is_served(stored):
     for text in recorded["texts"]:
         sent += world.send(peer, peer.query(named(text), named(f"query {text}"), world.wall_ms))
     assert [each.frame["message"].decode() for each in only(sent, codec.QUERY)] == recorded["texts"]
+
+
+@pytest.mark.parametrize("commit", releases_with("retained"))
+def test_retained_packets_keep_their_age_and_the_members_that_have_had_them(commit):
+    folder = stage.HERE / commit / "retained"
+    recorded = json.loads((folder / "cache.json").read_text())
+    application = Application("cluster", cache_retention="7d")
+    host = Host(application, mono_us=recorded["uptime_s"] * 1_000_000)
+
+    def join(address, peer_id=b""):
+        peer = host.prove(Peer(address, peer_id=peer_id, subcluster=SUB))
+        host.send(peer, peer.join())
+        host.advance(5)
+        return [each.frame["message"].decode() for each in only(peer.received, codec.PUBLISH)]
+
+    with (folder / "cache").open("rb") as file:
+        assert read_cache(host.node, file) == (3, "")
+    assert join("198.51.1.1", bytes.fromhex(recorded["served"])) == []
+    assert join("198.51.2.1") == recorded["texts"]
+    host.pass_time(WEEK_S - recorded["age_s"] - 3600)
+    host.advance(200)
+    assert join("198.51.3.1") == recorded["texts"]
+    host.pass_time(3600)
+    host.advance(200)
+    assert join("198.51.4.1") == []

@@ -2,16 +2,17 @@
 
 import json
 import shutil
+import sqlite3
 import subprocess
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 
 from tests.compat.recorded import releases_with
 from tests.compat.stored import stage
 from tests.support.base.waiting import eventually
-from tests.support.clients.release import TODAY
+from tests.support.clients.release import TODAY, WITH_RETENTION, since
 from tests.support.servers.cluster import Cluster
 
 pytestmark = pytest.mark.full
@@ -243,6 +244,27 @@ def test_local_copies_show_offline_and_then_catch_up(commit, kind, tmp_path):
 
     assert offline == expect(stage.DATA)
     assert online == expect([*stage.DATA, "new"])
+
+
+@pytest.mark.parametrize("writer", since(WITH_RETENTION))
+@pytest.mark.parametrize("kind", ["nodejs", "page"])
+def test_a_list_with_latest_reads_on_from_its_copy(writer, kind, tmp_path):
+    """The server's records are damaged, so a list that ignored its `since` would lack an event."""
+    folder = shutil.copytree(stage.HERE / writer.commit / "copies", tmp_path / "stored")
+    recorded = json.loads((folder / "recorded.json").read_text())
+    with closing(sqlite3.connect(folder / "history.sqlite")) as database, database:
+        database.execute("UPDATE records SET data = zeroblob(size)")
+
+    with (
+        restored_server(folder, "sqlite", kind) as site,
+        stage.open_client(kind, TODAY, folder, recorded["databases"]) as client,
+    ):
+        online = {"time_s": int(time.time()), "server": site.url}
+        sender = stage.Application("python", TODAY, tmp_path)
+        sender.request("work", state=None, send=["new"], **online)
+        shown = client.request("show", state=kind, names=[], synced=True, **online)
+
+    assert shown["latest"] == [stage.DATA[-1], "new"]
 
 
 @pytest.mark.parametrize("commit", releases_with("backup"))

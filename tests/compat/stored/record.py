@@ -17,6 +17,7 @@ from tests.compat.stored import stage
 from tests.compat.stored.record_copies import record_backup, record_copies
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_join import record_join
+from tests.compat.stored.record_retained import record_retained
 from tests.compat.stored.record_rooms import record_compact, record_rooms
 from tests.compat.stored.record_store import record_store, record_unfinished
 from tests.compat.stored.record_values import record_values
@@ -132,6 +133,7 @@ def main(commit):
     record_folders(release, target / "nodejs")
     record_commands(release, target)
     record_cache(release, target)
+    record_retained(release, target / "retained")
     record_page(release, target)
     record_history(release, target / "history")
     record_rooms(release, target / "rooms")
