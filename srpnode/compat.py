@@ -42,9 +42,6 @@ MOVED_MODULES = {
 # Maps an old name to its successor, or to None if the event no longer occurs.
 Aliases = Mapping[str, str | None]
 
-# Released counters of the core whose mechanism is gone. They are reported as 0 everywhere.
-RETIRED_COUNTERS: tuple[str, ...] = ()
-
 # Counters of the core as 0.1.0 named them.
 OLD_COUNTERS: Aliases = {
     "aliases": None,
@@ -82,11 +79,6 @@ def read_aliases(values: Mapping[str, Any], aliases: Aliases) -> dict[str, Any]:
 def add_aliases(values: Mapping[str, Any], aliases: Aliases) -> dict[str, Any]:
     """Returns the values under both their current and their old names."""
     return {**values, **read_aliases(values, aliases)}
-
-
-def add_retired(counters: Mapping[str, int]) -> dict[str, int]:
-    """Returns the counters of a core, including the retired ones."""
-    return {**counters, **dict.fromkeys(RETIRED_COUNTERS, 0)}
 
 
 def forward_classes(old: str, new: str) -> Callable[[str], Any]:
