@@ -145,7 +145,7 @@ ctypedef struct Ranking:
     bint by_age                 # the newest member is best; False: the one heard last
     uint32_t hubs               # number of hubs, which share the members
     uint32_t place              # our position among the hubs
-    uint16_t of_network[512]    # peers seen of each /24 (by hash)
+    uint16_t of_network[NETWORK_CELLS]  # peers seen of each /24 (by hash)
     uint32_t first              # members that were chosen before
     int64_t *scores             # of the others
 
@@ -366,7 +366,7 @@ cdef inline bint limit_networks(State *s, Choice *choice) noexcept nogil:
 
     Further peers of a network stay as long as its budget lasts.
     """
-    cdef uint16_t seen[512]
+    cdef uint16_t seen[NETWORK_CELLS]
     cdef uint32_t i, cell, kept = 0
     cdef srp.Peer *p
     cdef bint is_first, had_more = False

@@ -11,7 +11,6 @@ from srpnode.core.limits cimport Limits
 cdef enum:
     SECOND_US = 1000000
     MINUTE_US = 60000000
-    MAX_INTRODUCTIONS = 64
     POOL_SOCKETS = 256
     TAG_BYTES = 8               # of a member's public key (lookup.pxd)
     ROOMS_MAX = 256             # subscriptions of an application
@@ -73,9 +72,9 @@ ctypedef struct Packet:
     srp.Frame frame
     srp.Message message
     srp.Peer *sender            # NULL: the source is not validated
-    uint64_t cluster            # hash of the cluster id; 0: the packet has none
+    uint64_t cluster            # hash of the padded cluster id; 0: the packet has none
     uint64_t subcluster         # hash of the cluster and subcluster id
-    uint8_t named[66]           # the ids behind these two hashes
+    uint8_t named[66]           # the ids behind these two hashes, with the cluster id padded
     uint64_t content            # fingerprint
     uint32_t entry              # index in the cache
     bint quiet                  # the network of the source publishes little

@@ -267,7 +267,7 @@ def test_something_new_makes_another_join(world: World, change: dict[str, Any]) 
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("cluster", [None, b"", b"x" * 31])
+@pytest.mark.parametrize("cluster", [None, b"", b"\0"])
 def test_a_join_without_a_cluster_is_dropped(world: World, cluster: bytes | None) -> None:
     peer, *_ = world.connect_many(4)
     peer.cluster = cluster
