@@ -26,7 +26,7 @@
     X(peers_address)      /* above `peers_per_address` */                                          \
     X(peers_prefix)       /* above `peers_per_prefix` */                                           \
     X(parking_replaced)   /* a join or ping awaiting address validation was evicted */             \
-    X(cluster_id)         /* join without a 32-byte cluster ID */                                  \
+    X(cluster_id)         /* join without a cluster ID */                                          \
     X(packet_id)          /* publish without a 32-byte packet ID */                                \
     X(stale)              /* the packet is too old, or its deadline has passed */                  \
     X(duplicate)          /* the packet was already handled; normal when relaying */               \
@@ -100,6 +100,7 @@
     X(joins_relayed)      /* joins relayed to other peers */                                       \
     X(joins_known)        /* relayed joins whose origin is already connected */                    \
     X(joins_echoed)       /* joins that tell a reference peer of a member or remind it of one */   \
+    X(relay_pongs)        /* pongs that make a reference peer accept a relayed member */           \
     X(deferred)           /* joins and pings delayed briefly */                                    \
     X(parked)             /* packets queued until their source is validated */                     \
     X(unparked)           /* queued packets released after validation */                           \

@@ -89,6 +89,7 @@ typedef struct srp_peer {
     bool is_rendezvous : 1; /* may ask for our token (proofs.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
+    bool has_join_key : 1;  /* one of its joins had the field "key" (reference.pxd) */
 } srp_peer;
 
 typedef struct srp_member {

@@ -1,9 +1,10 @@
 """Introduces validated peers to each other, and sends deferred joins."""
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 
-from srpnode.core cimport counters, lookup, membership, output, presence, rate, renewal
-from srpnode.core cimport selection, srp, state, traits, validation, verdicts, whole_room
+from srpnode.core cimport counters, lookup, membership, output, presence, rate, reference
+from srpnode.core cimport renewal, selection, srp, state, traits, validation, verdicts, whole_room
 from srpnode.core.client cimport punch
+from srpnode.core.reference cimport is_reference, meets_by_pong
 from srpnode.core.state cimport Choice, Deferred, Packet, State
 
 cdef enum:
@@ -11,11 +12,13 @@ cdef enum:
     OTHERS = 3                  # peers of other clusters for a joiner if there are few members
     ECHO_US = 600000            # time from an introduction to a connection
     SLOW_ECHO_US = 1500000      # the same on a path with long delays or losses
+    FALLBACK_ECHO_US = 3000000  # the same if a reference peer falls back to the relay after 2 s
 
 cdef enum:
     ECHO = 1
     RELAY = 2
     REMIND = 3
+    ASK = 4                     # no join, but a ping
 
 # --- deferred joins ---
 
@@ -97,6 +100,7 @@ ctypedef struct Introduction:
     bint is_rendezvous
     bint hides_private          # one of the two peers is outside our private network
     bint is_whole               # the joiner meets all members that it asks for
+    bint is_further_room        # the joiner may have met the members in another room
     uint8_t time[20]
     uint32_t time_size
     uint8_t *about              # the datagram that describes the joiner; NULL: not written
@@ -108,6 +112,7 @@ cdef inline void start(State *s, Introduction *x, Packet *join, bint is_rendezvo
     x.is_rendezvous = is_rendezvous
     x.hides_private = False
     x.is_whole = False
+    x.is_further_room = False
     x.time_size = srp.write_decimal(s.now.wall_ms, x.time)
     x.about = NULL
 
@@ -125,8 +130,12 @@ cdef inline void describe_hidden(State *s, output.Writer *w, const srp.Peer *p) 
                     srp.ipv4_endpoint(s.me.address, s.me.probe_port))
 
 cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
-                             const srp.Peer *about) noexcept nogil:
-    """Writes an introduction that describes a peer by its validated endpoint."""
+                             const srp.Peer *about, bint is_listed_at_once) noexcept nogil:
+    """Writes an introduction that describes a peer by its validated endpoint.
+
+    is_listed_at_once: claims a hard NAT, so a hard receiver lists the peer as a member before it
+    pings it. The peer is named as its own introducer, so the receiver uses no relay.
+    """
     output.start(w, srp.INTRO)
     output.set_new_id(s, w)
     output.copy_field(w, srp.CLUSTER_ID, x.join)
@@ -141,6 +150,9 @@ cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
     w.message.has |= srp.RESPONDER_PEER_ID | srp.IS_RENDEZVOUS
     w.message.truth = srp.IS_RENDEZVOUS if x.is_rendezvous else 0
     srp.copy_id(w.message.responder_peer_id, s.me.peer_id)
+    if is_listed_at_once:
+        w.message.nat_type = srp.NAT_DEPENDENT | srp.NAT_KNOWN_PORT
+        srp.copy_id(w.message.responder_peer_id, about.id)
     w.draft.hops = x.join.frame.hops + 1
     return output.write(s, w)
 
@@ -150,6 +162,13 @@ cdef inline void send_intro(State *s, srp.Peer *to, const srp.Peer *about, const
     if at != NULL:
         verdicts.mark_intro(s, to, about, at, size)
         output.send(s, to, at, size, output.COMMON)
+
+cdef inline bint would_miss_room(const Introduction *x, const srp.Peer *to,
+                                 const srp.Peer *about) noexcept nogil:
+    """Whether a peer would connect to another, but never learn that it is a member of the room."""
+    return meets_by_pong(to, about) and reference.ignores_joins(to) \
+        and is_reference(about) and not x.hides_private \
+        and not reference.may_use_relay(to, about) and not srp.is_ipv6(about.endpoint.addr)
 
 cdef inline void introduce(State *s, Introduction *x, srp.Peer *joiner,
                            srp.Peer *other) noexcept nogil:
@@ -164,13 +183,16 @@ cdef inline void introduce(State *s, Introduction *x, srp.Peer *joiner,
         state.drop(s, counters.DROP_QUEUE_FULL)
         return
     if x.about == NULL:
-        if not write_intro(s, x, &w, joiner):
+        if not write_intro(s, x, &w, joiner, False):
             return
         x.about = w.data
         x.size = w.size
         output.keep(s, w.size)  # for the next introductions
-    send_intro(s, other, joiner, x.about, x.size)
-    if write_intro(s, x, &w, other):
+    if not would_miss_room(x, other, joiner):
+        send_intro(s, other, joiner, x.about, x.size)
+    elif write_intro(s, x, &w, joiner, True):
+        send_intro(s, other, joiner, w.data, w.size)
+    if write_intro(s, x, &w, other, would_miss_room(x, joiner, other)):
         send_intro(s, joiner, other, w.data, w.size)
         s.counter[counters.INTRODUCTIONS] += 1
         s.counter[counters.RENDEZVOUS] += x.is_rendezvous
@@ -194,38 +216,34 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
 
 cdef inline bint is_worth_meeting(State *s, const srp.Peer *joiner, const srp.Peer *other,
                                   const Packet *join) noexcept nogil:
-    """Only members of one room guess ports, which looks like a port scan and delays others."""
-    return not punch.needs_pool(joiner, other) or membership.has_joined(s, other, join)
+    """Strangers meet only if a few pings connect them.
 
-cdef inline uint32_t enough_introductions(State *s, const Packet *join) noexcept nogil:
+    Guessing ports looks like a port scan and delays others, and two hard NATs need us as a relay.
+    """
+    return not (punch.needs_pool(joiner, other) or reference.are_both_hard(joiner, other)) \
+        or membership.has_joined(s, other, join)
+
+cdef inline uint32_t enough_introductions(State *s, const Packet *join,
+                                          bint is_newcomer) noexcept nogil:
     """The number of members that a joiner is introduced to.
 
     These are all members of a small subcluster, and a third of the limit in a large one, where
     further connections bring little. Ordinary peers introduce few, because indexed peers do it.
-    Peers with sessions list who is present, so for them a small subcluster is twice as large.
+    A small subcluster is twice as large for peers with sessions, which list who is present, and
+    for a new reference peer, which sends direct messages only to members that it has met.
     """
     cdef uint32_t at = srp.find_cluster(&s.peers, join.subcluster)
     cdef uint32_t members = s.peers.cluster[at].members if at != srp.NONE else 0
     cdef uint32_t most = <uint32_t>s.limits.introductions
+    cdef bint needs_all = join.sender.claim == presence.SESSIONS \
+        or (is_newcomer and is_reference(join.sender))
     if s.subscriptions.count != 0:
         return BY_PEERS
     if members <= most + 1:
         return most
-    if join.sender.claim == presence.SESSIONS and members <= 2 * most + 1:
+    if needs_all and members <= 2 * most + 1:
         return members - 1
     return max(most // 3, <uint32_t>1)
-
-cdef inline bint is_reference(const srp.Peer *p) noexcept nogil:
-    """All our releases send cookies. They keep their relayed members by themselves."""
-    return p.cookie == srp.NO_COOKIE and not p.has_traits and p.traits == 0
-
-cdef inline bint meets_by_pong(const srp.Peer *p, const srp.Peer *other) noexcept nogil:
-    """Whether a peer hears of another only by a pong, which names no cluster.
-
-    This is so if it is behind a hard NAT, and pings a peer behind an easy one.
-    """
-    return srp.nat_is_hard(p.nat_type) and not srp.nat_is_hard(other.nat_type) \
-        and srp.nat_lets_address_in(other.nat_type)
 
 cdef inline void bridge(State *s, Packet *join, srp.Peer *other,
                         bint is_whole) noexcept nogil:
@@ -248,24 +266,69 @@ cdef inline bint is_missing(State *s, const Packet *join, const srp.Peer *other)
     return not renewal.lists(join, other.id) and membership.has_joined(s, other, join) \
         and renewal.is_heard(s, other)
 
-cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before,
-                                      Choice *met) noexcept nogil:
+cdef inline bint may_meet(State *s, const Packet *join, const srp.Peer *other) noexcept nogil:
+    """Whether a chosen peer is introduced to a joiner. Members of its room always are."""
+    cdef const srp.Peer *joiner = join.sender
+    if not other.flags & srp.PEER_NAMED:
+        return False
+    if membership.has_joined(s, other, join):
+        return True
+    # A membership of the cluster outlasts the last room.
+    return selection.may_be_introduced(s, other) and not joiner.flags & srp.PEER_METERED \
+        and is_worth_meeting(s, joiner, other, join)
+
+cdef inline void echo_room(State *s, Packet *join, srp.Peer *to, srp.Peer *about) noexcept nogil:
+    """Peers that have met in another room ignore a second introduction, but not a join."""
+    echo_later(s, join, to, about, ECHO_US)
+    if is_reference(to) and reference.may_use_relay(to, about):
+        echo_later(s, join, to, about, FALLBACK_ECHO_US)
+
+cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint is_member,
+                      Choice *met) noexcept nogil:
+    """Introduces a joiner to one chosen peer, and sends the joins that the pair needs as well."""
+    cdef Packet *join = x.join
+    cdef srp.Peer *joiner = join.sender
+    if renewal.is_renewal(join) and not lookup.is_lookup(join):
+        if not is_missing(s, join, other):
+            selection.add(met, other)
+            return
+        renewal.note_lack(joiner)
+    if not may_meet(s, join, other):
+        return
+    if not validation.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr):
+        bridge(s, join, other, x.is_whole)
+        return
+    if not allow_introduction(s, joiner, other, join):
+        return
+    introduce(s, x, joiner, other)
+    if is_member and meets_by_pong(joiner, other):
+        echo_later(s, join, joiner, other, ECHO_US)
+        echo_later(s, join, joiner, other, SLOW_ECHO_US)
+    # The joiner repeats its join after a second, but only to a few of its peers.
+    if meets_by_pong(other, joiner) and is_reference(other) \
+            and membership.has_joined(s, other, join):
+        echo_later(s, join, other, joiner, SLOW_ECHO_US)
+    if is_member and x.is_further_room:
+        echo_room(s, join, joiner, other)
+        echo_room(s, join, other, joiner)
+    selection.add(met, other)
+
+cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
+                                      bint is_further_room, Choice *met) noexcept nogil:
     """Introduces a joiner to members of its subcluster and cluster, and to others if these are few.
 
     A lookup, or a request for the whole room, is introduced only to the members that it asks for.
-    Two peers behind hard NATs cannot connect directly. Only members of one cluster are introduced
-    then, because the introduction makes us their proxy.
-    joined_before: the joiner is already in another subcluster. Reference peers that met there
-    ignore a second introduction, but not a join.
+    is_newcomer: the joiner has had no introductions in this subcluster yet
+    is_further_room: the subcluster is new to the joiner, which has joined another one before
     """
     cdef Choice choice
     cdef Introduction x
     cdef uint32_t i
-    cdef bint is_member
+    cdef int needs_pool
     cdef srp.Peer *joiner = join.sender
-    cdef srp.Peer *other
     start(s, &x, join, False)
     x.is_whole = whole_room.is_offered(s, join)
+    x.is_further_room = is_further_room
     choice.count = 0
     if lookup.is_lookup(join):
         lookup.take_wanted(s, &choice, join)
@@ -273,42 +336,13 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
             and whole_room.check_rate(s, join, joiner.introductions):
         whole_room.take_members(s, &choice, join)
     else:
-        selection.take_members(s, &choice, join, enough_introductions(s, join), met)
+        selection.take_members(s, &choice, join, enough_introductions(s, join, is_newcomer), met)
         if not joiner.flags & srp.PEER_METERED:
             selection.take_others(s, &choice, OTHERS, met, True)
     for i in range(choice.count):
         output.prefetch_receiver(s, choice.peer[i])
-    for i in range(choice.count):
-        other = choice.peer[i]
-        is_member = i < choice.members
-        if renewal.is_renewal(join) and not lookup.is_lookup(join):
-            if not is_missing(s, join, other):
-                selection.add(met, other)
-                continue
-            renewal.note_lack(joiner)
-        if not is_member and srp.nat_is_hard(joiner.nat_type) and srp.nat_is_hard(other.nat_type):
-            continue
-        if joiner.flags & srp.PEER_METERED and not membership.has_joined(s, other, join):
-            continue
-        if not other.flags & srp.PEER_NAMED or not is_worth_meeting(s, joiner, other, join):
-            continue
-        # A membership of the cluster outlasts the last room.
-        if not selection.may_be_introduced(s, other) and not membership.has_joined(s, other, join):
-            continue
-        if not validation.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr):
-            bridge(s, join, other, x.is_whole)
-            continue
-        if not allow_introduction(s, joiner, other, join):
-            continue
-        introduce(s, &x, joiner, other)
-        if is_member and meets_by_pong(joiner, other):
-            echo_later(s, join, joiner, other, ECHO_US)
-            echo_later(s, join, joiner, other, SLOW_ECHO_US)
-        # The joiner repeats its join after a second, but only to a few of its peers.
-        if meets_by_pong(other, joiner) and is_reference(other) \
-                and membership.has_joined(s, other, join):
-            echo_later(s, join, other, joiner, SLOW_ECHO_US)
-        if is_member and joined_before:
-            echo_later(s, join, joiner, other, ECHO_US)
-            echo_later(s, join, other, joiner, ECHO_US)
-        selection.add(met, other)
+    # Pairs that need the pool come last: a reference peer's pings queue behind its port guessing.
+    for needs_pool in range(2):
+        for i in range(choice.count):
+            if punch.needs_pool(joiner, choice.peer[i]) == needs_pool:
+                meet(s, &x, choice.peer[i], i < choice.members, met)

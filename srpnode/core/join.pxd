@@ -200,7 +200,9 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     cdef Subscription *own = membership.subscription_of(s, packet)
     cdef bint is_news = packet.subcluster != 0 and presence.shows_membership(packet) \
         and not membership.is_member(s, p, packet.subcluster)
-    cdef bint joined_before = is_news and p.flags & srp.PEER_JOINED
+    cdef bint is_further_room = is_news and p.flags & srp.PEER_JOINED
+    # A join that has waited for its sender's name has added the membership already.
+    cdef bint is_newcomer = is_news or not p.flags & srp.PEER_JOINED
     if presence.shows_membership(packet):
         membership.add_by_join(s, packet)
         lookup.note_tag(s, packet)
@@ -212,6 +214,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
             validation.park_and_ask(s, packet)
         return
     presence.note_own_claim(s, packet)
+    p.has_join_key |= srp.has(&packet.message, srp.JOIN_KEY)
     parting.note_need(s, p)
     partners.note_join(s, packet)
     if drop_repeated(s, packet):
@@ -232,8 +235,8 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
         membership.tell(s, p, own)
     met.count = 0
     selection.add(&met, p)
-    introduce.introduce_to_members(s, packet, joined_before, &met)
-    partners.announce_move(s, packet, &met)
+    introduce.introduce_to_members(s, packet, is_newcomer, is_further_room, &met)
+    partners.announce_move(s, packet, is_newcomer, &met)
     relay_direct(s, packet, &met)
 
 # --- relayed joins ---
@@ -331,7 +334,7 @@ cdef inline void resume_join(State *s, srp.Peer *p, Deferred *waiting) noexcept 
         relay_foreign(s, &packet)
 
 cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
-    """Sends the deferred joins that are due. Returns the time of the next one."""
+    """Sends the deferred joins and pings that are due. Returns the time of the next one."""
     cdef uint32_t i
     cdef int64_t next_us = s.now.us + state.MINUTE_US
     cdef Deferred *w
@@ -349,6 +352,8 @@ cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
         if p != NULL and validation.is_validated(s, p):
             if w.kind == introduce.ECHO:
                 introduce.send_echo(s, p, w)
+            elif w.kind == introduce.ASK:
+                validation.ask_peer(s, p, True)
             else:
                 resume_join(s, p, w)
         introduce.release(s, w)

@@ -4,6 +4,7 @@ At each of its keep-alives, a reference peer removes the partners that it has no
 last one, and then drops all messages to and from them. A relayed stream does not count, but a join
 that names the partner does. So we answer each join of a reference peer with reminders: one about
 each relayed partner, and one to each such partner that is a reference peer too.
+Version 0.5.4 ignores reminders, so it gets none, and relies on relay_pongs.pxd.
 
 A reminder is a join whose rendezvous deadline has passed. The receiver notes that the partner is
 alive, and neither answers nor relays it. It names the room, because the first join or publish from
@@ -11,10 +12,9 @@ an endpoint decides for good whether a reference peer limits that endpoint to 10
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, introduce, membership, output, presence, rate, renewal
-from srpnode.core cimport selection, srp, state, validation, whole_room
-from srpnode.core.client cimport punch
-from srpnode.core.introduce cimport is_reference
+from srpnode.core cimport counters, dedup, introduce, membership, output, presence, reference
+from srpnode.core cimport relay_pongs, renewal, selection, srp, state, validation, whole_room
+from srpnode.core.reference cimport is_reference, may_use_relay
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -25,14 +25,9 @@ cdef enum:
 
 cdef inline bint has_only_relay(const State *s, const srp.Peer *a,
                                 const srp.Peer *b) noexcept nogil:
-    return (srp.nat_is_hard(a.nat_type) and srp.nat_is_hard(b.nat_type)) \
+    return reference.are_both_hard(a, b) \
         or srp.is_ipv6(a.endpoint.addr) != srp.is_ipv6(b.endpoint.addr) \
         or introduce.is_inside(s, a) != introduce.is_inside(s, b)
-
-cdef inline bint may_use_relay(const srp.Peer *a, const srp.Peer *b) noexcept nogil:
-    """Whether hole punching often fails: it guesses ports, or needs a router with hairpinning."""
-    return punch.needs_pool(a, b) \
-        or (a.endpoint.addr == b.endpoint.addr and a.nat_type != srp.NAT_UNRESTRICTED)
 
 cdef inline void offer_relay(State *s, srp.Peer *member, const srp.Peer *joiner) noexcept nogil:
     """Connects to a reference peer of another server, before we introduce it to a joiner.
@@ -54,32 +49,34 @@ cdef inline bint check_place(State *s, const srp.Peer *p) noexcept nogil:
     cdef srp.RecentCell *known = srp.recent_find(&s.dedup.joins, name, s.now.ms)
     if known != NULL and known.value != place:
         return False
-    if known != NULL:
-        known.key = 0
-    s.counter[counters.DEDUP_EVICTED] += srp.recent_add(
-        &s.dedup.joins, name, s.now.ms, state.keep_alives_ms(s, FORGETS_KEEP_ALIVES), place)
+    dedup.renew(s, &s.dedup.joins, name, state.keep_alives_ms(s, FORGETS_KEEP_ALIVES), place)
     return True
 
-cdef inline void announce_move(State *s, Packet *join, const Choice *met) noexcept nogil:
+cdef inline void announce_move(State *s, Packet *join, bint is_newcomer,
+                               const Choice *met) noexcept nogil:
     """Reconnects a reference peer that has returned at another endpoint.
 
-    Reference peers ignore its introduction while they list the old endpoint. A join makes them
-    introduce their own peers to the new one, which opens their NAT for the joiner's next ping.
-    Their pong names no room, so the joiner needs a join from each of them, too.
+    Reference peers ignore its introduction while they list the old endpoint. So relay pongs connect
+    each pair through us at once. Between easy NATs, a join makes the partner introduce its own
+    peers to the new endpoint. That opens its NAT, so the joiner's next ping arrives directly.
     """
     cdef uint32_t i
     cdef srp.Peer *p
-    if s.is_client or not is_reference(join.sender) or srp.nat_is_hard(join.sender.nat_type) \
-            or check_place(s, join.sender):
+    if s.is_client or not is_reference(join.sender) or check_place(s, join.sender):
         return
     for i in range(met.count):
         p = met.peer[i]
-        if p == join.sender or not is_reference(p) or srp.nat_is_hard(p.nat_type) \
-                or not membership.has_joined(s, p, join):
+        if p == join.sender or not is_reference(p) or not membership.has_joined(s, p, join):
             continue
-        if p.nat_type != srp.NAT_UNRESTRICTED:
+        if is_newcomer:
+            relay_pongs.keep_listed(s, p, join.sender, join)
+            relay_pongs.keep_listed(s, join.sender, p, join)
+        if not srp.nat_is_hard(join.sender.nat_type) and not srp.nat_is_hard(p.nat_type) \
+                and p.nat_type != srp.NAT_UNRESTRICTED:
             introduce.echo_later(s, join, p, join.sender, MOVED_US)
-        introduce.echo_later(s, join, join.sender, p, introduce.SLOW_ECHO_US)
+
+cdef inline bint takes_reminders(const srp.Peer *p) noexcept nogil:
+    return is_reference(p) and not reference.ignores_joins(p)
 
 cdef inline bint check_pair(State *s, const srp.Peer *joiner, const srp.Peer *p) noexcept nogil:
     """Whether a member needs reminders. One lost ping does not end them."""
@@ -100,14 +97,13 @@ cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept
     whole_room.take_ring(s, &members, s.peers.cluster[room].ring, join.sender)
     whole_room.take_ring(s, &members, s.peers.cluster[room].crowd, join.sender)
     for i in range(members.count):
-        if check_pair(s, join.sender, members.peer[i]):
+        if check_pair(s, join.sender, members.peer[i]) \
+                and (takes_reminders(join.sender) or takes_reminders(members.peer[i])):
             selection.add(partners, members.peer[i])
 
 cdef inline void remind(State *s, Packet *join, srp.Peer *to, const srp.Peer *about) noexcept nogil:
-    """Joins may be forged, so reminders count as introductions, and leave most of that limit."""
     cdef output.Writer w
-    if not rate.take(s, &to.introductions, &s.limits.introductions_per_minute, 1, rate.QUARTER):
-        s.counter[counters.INTRODUCTIONS_FULL] += 1
+    if not takes_reminders(to) or not reference.allow_notice(s, to):
         return
     output.start(&w, srp.JOIN)
     output.set_new_id(s, &w)
@@ -126,8 +122,7 @@ cdef inline void send_reminders(State *s, Packet *join) noexcept nogil:
     choose(s, &partners, join)
     for i in range(partners.count):
         remind(s, join, join.sender, partners.peer[i])
-        if is_reference(partners.peer[i]):
-            remind(s, join, partners.peer[i], join.sender)
+        remind(s, join, partners.peer[i], join.sender)
 
 cdef inline void note_join(State *s, Packet *join) noexcept nogil:
     """Sends the reminders for a direct join a moment later, or at once if many joins wait.

@@ -5,9 +5,9 @@ Peers learn their endpoint as we see it. We learn which peers are alive.
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memmove
 
-from srpnode.core cimport access, bootstrap, counters, dedup, events, ipv6, keepalive, membership
-from srpnode.core cimport mtu, output, peers, pong_form, proofs, rate, reflection, srp, state
-from srpnode.core cimport summary, sync, traits, validation, verdicts
+from srpnode.core cimport access, bootstrap, counters, dedup, events, introduce, ipv6, keepalive
+from srpnode.core cimport membership, mtu, output, peers, pong_form, proofs, rate, reference
+from srpnode.core cimport reflection, srp, state, summary, sync, traits, validation, verdicts
 from srpnode.core.client cimport parting, paths, punch, routes, subscriptions
 from srpnode.core.state cimport Packet, Route, State
 
@@ -111,8 +111,9 @@ cdef inline bint send_pong(State *s, Packet *packet, const srp.Message *pong) no
     srp.put32(at + srp.CLOCK_OFFSET, validation.cookie_for(s, packet.source))
     return output.reply(s, packet, at, mtu.pad_pong(packet, at, size))
 
-cdef inline void send_probe_pong(State *s, Packet *packet, srp.Message *pong) noexcept nogil:
-    """Sends a pong from our probe socket to another port of the source.
+cdef inline void send_probe_pong(State *s, Packet *packet, srp.Message *pong,
+                                 int64_t first_size) noexcept nogil:
+    """Sends a second pong, from our probe socket to another port of the source.
 
     The peer learns from its arrival what its firewall lets in.
     """
@@ -120,6 +121,9 @@ cdef inline void send_probe_pong(State *s, Packet *packet, srp.Message *pong) no
     if not validation.is_port_allowed(s, packet.message.probe_external_port):
         state.drop(s, counters.DROP_SCOPE)
         return
+    # The reference peer 0.5.4 sends a short ping, whose reply budget does not hold two whole pongs.
+    if packet.reply_bytes < first_size:
+        pong.has &= ~(srp.ADDRESS | srp.IS_REFLECTION)
     pong.has |= srp.PORT
     pong.port = packet.message.probe_external_port
     packet.source.port = packet.message.probe_external_port
@@ -153,6 +157,7 @@ cdef inline void on_ping(State *s, Packet *packet) noexcept nogil:
     """Answers with a pong, or two if the source also gives a probe port. Pings unvalidated sources.
     """
     cdef srp.Message pong
+    cdef int64_t budget = packet.reply_bytes
     if srp.is_same_id(packet.message.requester_peer_id, s.me.peer_id):
         state.drop(s, counters.DROP_SELF_NAMED)
         return
@@ -164,7 +169,7 @@ cdef inline void on_ping(State *s, Packet *packet) noexcept nogil:
     set_pong(s, packet, &pong)
     if send_pong(s, packet, &pong) \
             and srp.has(&packet.message, srp.PROBE_EXTERNAL_PORT) and s.me.probe_port != 0:
-        send_probe_pong(s, packet, &pong)
+        send_probe_pong(s, packet, &pong, budget - packet.reply_bytes)
     if packet.sender != NULL:
         if validation.check_cookie(s, packet):
             packet.sender.has_pinged = True
@@ -283,6 +288,9 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
         verdicts.tell_admitted(s, packet)
     if not peers.claim_name(s, p, m.responder_peer_id, True):
         verdicts.report_clone(s, packet)
+        # A reference peer that has moved sends its join once, before the old endpoint yields.
+        if is_new and not s.is_client and reference.is_reference(p):
+            introduce.defer(s, introduce.ASK, p, p, peers.YIELD_US)
         return
     if p.flags & srp.PEER_INDEXED:
         paths.note_node_pong(s, packet)

@@ -1,7 +1,8 @@
 """Streams: packets for a single peer. Peers without a direct path use us as their proxy."""
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport counters, dedup, events, output, presence, publish, srp, state, validation
+from srpnode.core cimport counters, dedup, events, output, presence, publish, relay_pongs, srp
+from srpnode.core cimport state, validation
 from srpnode.core.client cimport paths, punch, relay_probe, routes
 from srpnode.core.state cimport Packet, Route, State
 
@@ -67,6 +68,7 @@ cdef inline void on_stream(State *s, Packet *packet) noexcept nogil:
     if packet.frame.hops >= srp.HOPS_MAX:
         state.drop(s, counters.DROP_HOPS)
         return
+    relay_pongs.precede(s, p, packet)
     output.add_hop(packet)
     output.forward(s, p, packet)
 

@@ -115,6 +115,8 @@ def test_repeated_joins_go_round_a_large_cluster() -> None:
     world = World(introductions=18)
     others = world.connect_many(20, subcluster=SUB)
     joiner = world.connect(Peer("198.51.101.7", subcluster=SUB))
+    join(world, joiner)
+    world.advance(2 * KEEP_ALIVE + 1)
     met: set[tuple[str, int]] = set()
     for _ in range(7):
         new = join(world, joiner)
@@ -122,6 +124,48 @@ def test_repeated_joins_go_round_a_large_cluster() -> None:
         met |= set(new)
         world.advance(2 * KEEP_ALIVE + 1)
     assert met == {peer.endpoint for peer in others}
+
+
+@pytest.mark.parametrize(("others", "first", "later"), [(16, 16, 16), (32, 32, 5), (33, 5, 5)])
+def test_a_new_reference_peer_meets_all_members_of_a_room_of_up_to_33(world, others, first, later):
+    world.connect_many(others, nat_type=5, subcluster=SUB)
+    joiner = world.prove(Peer("198.51.101.7", nat_type=5, subcluster=SUB))
+
+    counts = [len(join(world, joiner))]
+    world.advance(2 * KEEP_ALIVE + 1)
+    counts.append(len(join(world, joiner)))
+
+    assert counts == [first, later]
+
+
+def test_introductions_that_start_port_guessing_come_last(world):
+    """A reference peer queues its pings behind the 1024 datagrams of each such attempt."""
+    for i in range(6):
+        world.connect(Peer(f"198.51.{i + 1}.1", nat_type=(5, 7)[i % 2], subcluster=SUB))
+    joiner = world.connect(Peer("198.51.100.7", nat_type=7, subcluster=SUB))
+
+    world.send(joiner, joiner.join())
+
+    intros = only(joiner.received, codec.INTRO)
+    assert [item.message["natType"] for item in intros] == [7, 7, 7, 5, 5, 5]
+
+
+@pytest.mark.parametrize("is_joiner", [True, False])
+@pytest.mark.parametrize(("join_key", "is_listed_at_once"), [(None, True), ("a key", False)])
+def test_version_0_5_behind_a_hard_nat_is_made_to_list_an_open_member(
+    world, is_joiner, join_key, is_listed_at_once
+):
+    hard = world.prove(Peer("198.51.100.7", nat_type=5, subcluster=SUB, join_key=join_key))
+    easy = world.prove(Peer("198.51.101.7", nat_type=31, subcluster=SUB))
+
+    for peer in (easy, hard) if is_joiner else (hard, easy):
+        world.send(peer, peer.join())
+
+    (to_hard,), (to_easy,) = (only(peer.received, codec.INTRO) for peer in (hard, easy))
+    told = to_hard.message["natType"], bytes.fromhex(to_hard.message["responderPeerId"])
+    assert told == ((5, easy.peer_id) if is_listed_at_once else (31, NODE_ID))
+    assert (to_hard.message["address"], to_hard.message["port"]) == easy.endpoint
+    assert to_easy.message["responderPeerId"] == NODE_ID.hex()
 
 
 @pytest.mark.parametrize("one", HARD + EASY)
@@ -136,9 +180,9 @@ def test_peers_of_other_clusters_meet_only_if_a_few_pings_connect_them(one: int,
         assert len(met) == (cluster == "cluster" or is_cheap)
 
 
-@pytest.mark.parametrize(("one", "two"), [(5, 7), (7, 5)])
+@pytest.mark.parametrize(("one", "two"), [(5, 7), (7, 5), (5, 5)])
 @pytest.mark.parametrize("room", [SUB, named("another")])
-def test_only_members_of_one_room_guess_ports(world: World, one: int, two: int, room: bytes):
+def test_only_members_of_one_room_guess_ports_or_get_a_relay(world, one, two, room):
     world.connect(Peer("198.51.101.1", nat_type=one, subcluster=room))
     met = join(world, world.connect(Peer("198.51.100.7", nat_type=two, subcluster=SUB)))
     assert len(met) == (room == SUB)

@@ -15,10 +15,12 @@ from tests.support.core.world import (
 )
 
 HARD, PORT_RESTRICTED, ADDRESS_RESTRICTED, OPEN = 5, 7, 15, 31
+KEY = "a join of version 0.6"
 OURS = {"cookie": 77, "traits": 0}
 
 
 def member(world, address, nat_type=HARD, subcluster=SUB, **values):
+    values = {"join_key": KEY} | values
     return world.connect(Peer(address, nat_type=nat_type, subcluster=subcluster, **values))
 
 
@@ -110,6 +112,27 @@ def test_our_clients_are_named_in_reminders_but_get_and_cause_none(release):
     assert told_after_join(world, ours) == []
 
 
+def test_version_0_5_gets_no_reminders_but_is_named_in_those_of_a_later_version():
+    world = World()
+    early, other = (member(world, f"198.51.{n}.1", join_key=None) for n in (100, 101))
+    told_after_join(world, other)
+    assert told_after_join(world, early) == []
+
+    later = member(world, "198.51.102.1")
+
+    assert told_after_join(world, early) == [(later.endpoint, early.peer_id.hex())]
+
+
+def test_a_peer_that_has_once_sent_a_join_key_keeps_its_reminders():
+    world = World()
+    one, two = member(world, "198.51.100.1"), member(world, "198.51.101.1")
+    told_after_join(world, one)
+
+    one.join_key = None
+
+    assert told_after_join(world, one) == both_ways(one, two)
+
+
 def test_reminders_about_a_silent_partner_end():
     world = World()
     one = member(world, "198.51.100.1")
@@ -128,7 +151,7 @@ def test_a_partner_that_may_have_a_direct_path_is_allowed_to_forget_an_old_endpo
     one, old = member(world, "198.51.100.1", nat_type), member(world, "198.51.101.1")
     assert told_after_join(world, one)
     old.alive = False
-    new = Peer(old.address, 9001, old.peer_id, HARD, subcluster=SUB)
+    new = Peer(old.address, 9001, old.peer_id, HARD, subcluster=SUB, join_key=KEY)
     world.peers[new.endpoint] = new
     for _ in range(3):
         world.send(new, new.join(), follow=True)
@@ -142,16 +165,16 @@ def test_a_partner_that_may_have_a_direct_path_is_allowed_to_forget_an_old_endpo
 
 
 @pytest.mark.parametrize(
-    ("nat_type", "values", "port", "to_member", "to_joiner"),
+    ("nat_type", "values", "port", "joins", "pongs"),
     [
-        (PORT_RESTRICTED, {}, 9001, 1, 1),
+        (PORT_RESTRICTED, {}, 9001, 1, 2),
         (PORT_RESTRICTED, {}, 9000, 0, 0),
         (PORT_RESTRICTED, OURS, 9001, 0, 0),
-        (OPEN, {}, 9001, 0, 1),
+        (OPEN, {}, 9001, 0, 2),
     ],
 )
-def test_a_reference_peer_that_has_moved_and_its_partner_hear_of_each_other_by_joins(
-    nat_type, values, port, to_member, to_joiner
+def test_a_join_makes_a_partner_open_its_nat_for_a_reference_peer_that_has_moved(
+    nat_type, values, port, joins, pongs
 ):
     world = World()
     one = member(world, "198.51.100.1", nat_type, **values)
@@ -167,8 +190,8 @@ def test_a_reference_peer_that_has_moved_and_its_partner_hear_of_each_other_by_j
         world.send(new, new.join(), follow=True)
         world.advance(1)
 
-    assert [item.message["port"] for item in only(one.received, codec.JOIN)] == [port] * to_member
-    assert len(only(new.received, codec.JOIN)) == to_joiner
+    assert [item.message["port"] for item in only(one.received, codec.JOIN)] == [port] * joins
+    assert world.count("relay_pongs") == pongs
 
 
 def test_forged_joins_cause_one_round_a_second_within_the_limit_of_introductions():

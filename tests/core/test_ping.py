@@ -212,6 +212,20 @@ def test_a_reflection_ping_gets_a_second_pong_from_the_probe_socket(world: World
     assert second.message == {**first.message, "port": 40000}
 
 
+@pytest.mark.parametrize("uptime_s", [0, 20, 3 * 365 * 86400])
+def test_the_short_ping_of_version_0_5_gets_its_probe_pong_within_the_reply_budget(world, uptime_s):
+    """Without that pong, every such peer takes its NAT for a port-restricted one."""
+    world.pass_time(uptime_s)
+    peer = Peer("198.151.100.177", 50000, cluster=None)
+    data = peer.ping(isReflection=True, reflectionId=REFLECTION_ID, probeExternalPort=40000)
+
+    sent = world.send(peer, data)
+
+    (probe,) = (item for item in sent if item.socket == PROBE)
+    assert (probe.message["reflectionId"], probe.message["port"]) == (REFLECTION_ID, 40000)
+    assert sum(len(item.data) for item in sent) <= 3 * len(data) == 3 * 289
+
+
 @pytest.mark.parametrize("port", [1, 53, 1023])
 def test_a_probe_pong_never_goes_to_a_privileged_port(port: int) -> None:
     """A reflector must not reach a victim's DNS or NTP, unless the operator allows it."""

@@ -108,6 +108,7 @@ class Peer:
     uptime_ms: float | None = None  # in its pongs
     cookie: int = 1  # in its pongs. 1: none
     traits: int | None = None  # in its pongs
+    join_key: str | None = None  # in its joins. The reference peer 0.5.4 has none
     received: list[Sent] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -163,6 +164,7 @@ class Peer:
             "natType": self.nat_type,
             "address": self.address,
             "port": self.port,
+            "key": self.join_key,
         }
         claim.update(message)
         claim = {key: value for key, value in claim.items() if value is not None}
