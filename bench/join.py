@@ -7,7 +7,6 @@ Python client and of the server together, for events of 200 bytes.
 
 import argparse
 import asyncio
-import json
 import os
 import subprocess
 import sys
@@ -26,14 +25,12 @@ from bench.support.servers import cpu_s_of
 from srpnode import Room, create_secret, join
 from tests.support.base.parallel import enter_own_network
 from tests.support.base.waiting import eventually_async
-from tests.support.servers.command import EXECUTABLE
 from tests.support.servers.site import Site
 from tools.node import node, web_dir
 
 SENSORS = 20
 READINGS = 30  # of each sensor, one a second
 STAY_S = 10
-PIECES = ["ten bytes "] * 1000  # of a streamed answer
 EVENTS = 3000
 WINDOW = 128
 RUNS = 3
@@ -117,29 +114,6 @@ async def traffic() -> None:
             print(f"one event into a room of {events}, and {STAY_S} s there: {size / 1000:.1f} kB")
 
 
-async def send_pieces(room: Room) -> None:
-    for piece in PIECES:
-        await room.send("answer", {"id": 1, "text": piece})
-
-
-async def broadcast_pieces(room: Room) -> None:
-    for piece in PIECES:
-        await room.broadcast("piece", {"id": 1, "text": piece})
-    await room.send("answer", {"id": 1, "text": "".join(PIECES)})
-
-
-async def answer() -> None:
-    """What a streamed answer leaves in the history. It does not count the live traffic."""
-    ways = {"an event for each piece": send_pieces, "broadcasts and one event": broadcast_pieces}
-    for title, stream in ways.items():
-        with Site(f'[[application]]\nname = "{NAME}"\nhistory = "7d"', gateway=False) as site:
-            async with join(site.url, NAME, create_secret()) as room:
-                await stream(room)
-            command = [EXECUTABLE, "history", "--json", "-c", site.node.file]
-            (usage,) = json.loads(subprocess.check_output(command))
-            print(f"an answer as {title}: {usage['bytes'] / 1000:.0f} kB of history")
-
-
 async def measure_cpu_s(pids: list[int], work: Awaitable[None]) -> float:
     before_s = time.process_time() + sum(map(cpu_s_of, pids))
     await work
@@ -214,7 +188,7 @@ async def javascript() -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (traffic, answer, speed, growth, files, javascript)}
+    parts = {part.__name__: part for part in (traffic, speed, growth, files, javascript)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", default=list(parts), help=", ".join(parts))
     names = parser.parse_args().parts

@@ -71,6 +71,7 @@ ifeq ($(ARGS),)
 	python -m bench.pages megabyte
 	python -m bench.pages pairings
 	python -m bench.visits
+	python -m bench.answers
 endif
 
 # The programs that the benchmarks compare with.
