@@ -19,7 +19,9 @@ async function arrive(world, population, settings) {
   const members = []
   for (const { nat, rooms } of population.members) {
     const shared = population.shares_address ? members[0]?.host : null
-    const host = shared ?? new Host(world, `198.18.${members.length}.1`, nat, LINE_DELAY_MS)
+    // A long address makes the largest pongs, which the node's reply budget must allow.
+    const address = `198.18.${100 + members.length}.100`
+    const host = shared ?? new Host(world, address, nat, LINE_DELAY_MS)
     const member = new Member(host, rooms, settings)
     members.push(member)
     await member.start()

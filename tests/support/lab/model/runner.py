@@ -62,6 +62,7 @@ class Model:
     """A process with one version of the reference peer. Its runs do not affect each other."""
 
     def __init__(self, version: str) -> None:
+        self.version = version
         reference_dir()
         ours, theirs = socket.socketpair()
         with ours, theirs:
