@@ -1,22 +1,36 @@
-"""The installed node relays for unmodified reference peers behind the kernel's symmetric NATs."""
+"""The installed node relays for the real Socket runtime, behind the kernel's symmetric NATs."""
 
-import asyncio
+import contextlib
 import json
+import re
 import subprocess
+import time
 
 import pytest
 
 from tests.packaging import server
 from tests.packaging.booting import MAIN, booted
-from tests.support.lab.clients import Known
-from tests.support.lab.model.outcome import count
-from tests.support.lab.model.populations import SYMMETRIC, Member, Population
-from tests.support.lab.population import Homes
+from tests.support.base.waiting import eventually
+from tests.support.clients.manual import substitute
+from tests.support.clients.socket_runtime import fill_in_sample, needs_runtime, running
+from tests.support.lab.nat import NatKind
 from tests.support.lab.world import INTERNET, World
+from tools.node import node, reference_dir
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, needs_runtime]
 
-TEN_MINUTES = Population([Member(SYMMETRIC)] * 2, every_s=0.5, length_s=600)
+LENGTH_S = 600
+MESSAGES = 1200
+SHORT_CLUSTER_ID = {"sha256('hello', { bytes: true })": "Encryption.createClusterId('TEST')"}
+# Direct messages are numbered. The word "end" follows them, and is repeated in case it is lost.
+DIRECT_MESSAGES = f"""
+room.on('direct', value => console.log(`received ${{value}}`))
+room.once('#join', member => {{
+  let sent = 0
+  const send = () => member.emit('direct', sent < {MESSAGES} ? String(sent++) : 'end')
+  setInterval(send, {1000 * LENGTH_S / MESSAGES})
+}})
+"""
 
 
 def attach(machine, world):
@@ -33,21 +47,43 @@ def attach(machine, world):
     world.internet.ip("link set machine up master internet")
 
 
-async def talk(world, entries):
-    async with Homes(world, entries, TEN_MINUTES) as homes:
-        return count([await homes.talk(seed=1, is_patient=True)])
+@contextlib.contextmanager
+def running_in_nodejs(namespace, log, source):
+    program = [node(), f"--import={reference_dir()}/register.mjs", "--input-type=module"]
+    command = namespace.enter(["env", f"JSREF_NETS={INTERNET}", *program, "--eval", source])
+    with log.open("w") as output, subprocess.Popen(command, stdout=output) as process:
+        try:
+            yield
+        finally:
+            process.kill()
 
 
-def test_reference_peers_lose_nothing_in_ten_minutes():
+def talk(world, entries, folder):
+    """Runs the sample in the runtime and in Node.js. Returns the numbers that each received."""
+    source = substitute(fill_in_sample(entries), SHORT_CLUSTER_ID) + DIRECT_MESSAGES
+    first, second = (world.site(name, NatKind.SYMMETRIC).hosts[0].namespace for name in "ab")
+    log = folder / "nodejs.log"
+    with running(first, folder, source) as application, running_in_nodejs(second, log, source):
+
+        def have_both_printed(text):
+            return text in application.output and text in log.read_text()
+
+        eventually(lambda: have_both_printed("received"), "the first messages", nap_s=1)
+        time.sleep(LENGTH_S)
+        eventually(lambda: have_both_printed("received end"), "the last messages", nap_s=1)
+        outputs = application.output, log.read_text()
+    return [sorted(map(int, re.findall(r"received (\d+)", output))) for output in outputs]
+
+
+def test_the_sample_with_a_short_cluster_id_loses_nothing_in_ten_minutes(tmp_path):
     with booted(MAIN) as machine, World() as world:
         attach(machine, world)
         server.install(machine, server.package())
-        info = json.loads(machine.run("srpnode", "info", "--json").stdout)
-        entries = [Known(entry["address"], entry["port"], entry["peerId"]) for entry in info]
+        entries = json.loads(machine.run("srpnode", "info", "--json").stdout)
 
-        outcome = asyncio.run(talk(world, entries))
+        in_runtime, in_nodejs = talk(world, entries, tmp_path)
 
         status = json.loads(machine.run("srpnode", "status", "--json").stdout)
-    assert outcome.messages > 2300
-    assert (outcome.lost_messages, outcome.lost_publishes) == (0, 0)
-    assert sum(each["counters"]["out_stream"] for each in status["identities"]) == 2400
+    assert in_runtime == list(range(MESSAGES))
+    assert in_nodejs == list(range(MESSAGES))
+    assert sum(each["counters"]["out_stream"] for each in status["identities"]) >= 2 * MESSAGES

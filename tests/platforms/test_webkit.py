@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from srpnode import network
-from tests.platforms.desktop import Desktop
 from tests.platforms.restart import run_once
 from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.desktop import Desktop
 from tests.support.clients.internet import CLUSTER, Internet
 from tests.support.clients.pages import WebServer, poll
 from tests.support.clients.visiting import sees, visit

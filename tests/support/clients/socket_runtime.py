@@ -1,0 +1,74 @@
+"""Runs the sample of the manual in the real Socket runtime, version 0.5.4.
+
+The runtime knows public bootstrap nodes, so it and its compiler run only in the laboratory.
+"""
+
+import contextlib
+import json
+import secrets
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support.base.needs import ROOT
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.desktop import ENVIRONMENT, Desktop
+from tests.support.clients.manual import blocks, substitute
+
+PAGE = "docs/guide/socket-runtime.md"
+PACKAGES = ROOT / "build/socket/node_modules/@socketsupply"
+IDENTIFIER = f"org.example.hello{secrets.token_hex(4)}"
+SETTINGS = f"""[build]
+name = "hello"
+copy = "src"
+output = "build"
+[meta]
+bundle_identifier = "{IDENTIFIER}"
+application_protocol = "hello"
+version = 1.0.0
+"""
+HTML = '<!doctype html><html><head><script type="module" src="index.js"></script></head></html>'
+
+needs_runtime = pytest.mark.skipif(
+    not PACKAGES.exists(), reason="no Socket runtime: make platforms"
+)
+
+
+def fill_in_sample(entries):
+    blanks = {
+        "[/* the output of `srpnode info --json` */]": json.dumps(entries),
+        "/* the room's secret, as a string */": "'lobby'",
+    }
+    return substitute(blocks(PAGE, "js")[0], blanks)
+
+
+def build(namespace, folder, source):
+    """Returns the executable. The wrapper of ssc would first run its installer."""
+    (folder / "socket.ini").write_text(SETTINGS)
+    (folder / "src").mkdir()
+    (folder / "src/index.html").write_text(HTML)
+    (folder / "src/index.js").write_text(source)
+    (native,) = PACKAGES.glob("socket-linux-*")
+    variables = {
+        "CXX": "g++",
+        "HOME": folder,
+        "SOCKET_HOME": f"{native}/",
+        "SOCKET_HOME_API": PACKAGES / "socket",
+    }
+    command = namespace.enter([native / "bin/ssc", "build"])
+    subprocess.run(command, cwd=folder, env=ENVIRONMENT | variables, timeout=DEADLINE_S, check=True)
+    (executable,) = folder.glob("build/linux/*/opt/*/hello-dev")
+    return executable
+
+
+@contextlib.contextmanager
+def running(namespace, folder, source):
+    """Builds and starts an application. Yields its Desktop."""
+    executable = build(namespace, folder, source)
+    try:
+        with contextlib.closing(Desktop(namespace, folder, [executable])) as application:
+            yield application
+    finally:
+        # A killed application leaves this file, and none with its identifier would start again.
+        Path(f"/tmp/{IDENTIFIER}.lock").unlink(missing_ok=True)
