@@ -3,6 +3,7 @@
     python -m pytest tests/interop                          against the srpnode of this environment
     SRPNODE_SUT=reference python -m pytest tests/interop    the control experiment: reference introducers in its place
     SRPNODE_DEADLINE_S=10 …                                 less patience while developing
+    python -m pytest tests/interop -k 0.5.4                 one of the two versions of the reference peer
 
     reference.py   the clients, driven through tests/reference/driver.mjs
     raw.py         a peer on a bare socket, for what no honest peer sends and for counting what the node sends

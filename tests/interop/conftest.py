@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.servers.fixtures import Clients, Net, StartNode, raw, start_node
 from tests.support.servers.sut import Introducer
+from tests.support.wire.reference import CANDIDATE, STABLE
 
 __all__ = ["raw", "start_node"]
 
@@ -29,8 +30,14 @@ def node(start_node: StartNode) -> Introducer:
     return start_node()
 
 
+@pytest.fixture(params=[STABLE, pytest.param(CANDIDATE, marks=pytest.mark.full)])
+def version(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each test with reference clients runs on both versions; `make test` runs only 0.5.4."""
+    monkeypatch.setenv("SRPNODE_REFERENCE", request.param)
+
+
 @pytest.fixture
-def clients(net: Net, start_node: StartNode) -> Iterator[Clients]:
+def clients(version: None, net: Net, start_node: StartNode) -> Iterator[Clients]:
     made = Clients(net)
     try:
         yield made

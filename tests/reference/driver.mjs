@@ -14,7 +14,7 @@
 //   open       {subcluster, data: hex} -> {data: hex}                          opens a sealed message
 //   raw        {client, data: hex, port, address}    sends the bytes from the client's main socket
 //   lie        {client, address, port}               from now on it claims to be there
-//   forget     {client}                              empties the client's cache
+//   forget     {client}                              empties the client's cache, and drops publishes from now on
 //   info, peers, cache, log, stats  {client}         what the client is, knows, holds, was sent, counted
 //   close      {client}
 //   errors     {} -> [text]                          everything that must not happen in an honest peer
@@ -22,7 +22,7 @@
 // cluster and subcluster are names; ids and keys derive from them as an application would derive them.
 import { createInterface } from 'node:readline'
 import { createHash } from 'node:crypto'
-import { api, events, Peer, RemotePeer, Packet, Encryption, sha256 } from './load.mjs'
+import { api, events, Peer, RemotePeer, Packet, PacketPublish, Encryption, RELEASE, sha256 } from './load.mjs'
 import { makeTap } from './tap.mjs'
 
 const ERROR_LIMIT = 1000
@@ -106,7 +106,8 @@ function watch (client, peer) {
     address,
     port
   }))
-  chain('onPacket', (packet, port, address, own) => say({
+  // 0.5.4 also reports the head of its own split message, which is an object.
+  chain('onPacket', (packet, port, address, own) => ArrayBuffer.isView(packet.message) && say({
     event: 'packet', client: name, packetId: hex(packet.packetId), own: !!own, address: address ?? null, port: port ?? null, ...digest(packet.message)
   }))
   chain('onDisconnection', removed => say({ event: 'disconnection', client: name, peerId: [removed].flat()[0]?.peerId ?? null }))
@@ -131,7 +132,7 @@ async function create (request) {
     address,
     nat,
     blocked: new Set(blocked),
-    nodes: new Set(nodes.map(node => `${node.address}:${node.port}`)),
+    nodes: new Map(nodes.map(node => [`${node.address}:${node.port}`, node.peerId])),
     onReport: text => report(`${name}: ${text}`),
     onPeer: peer => {
       if (client.peer) return
@@ -156,6 +157,7 @@ async function create (request) {
   } else if (preload.length) {
     state = { ...config, config, data: cacheOf(preload) }
   }
+  client.options = state
   clients.set(name, client)
   if (kind === 'peer') {
     const peer = new Peer(state, tap)
@@ -163,9 +165,9 @@ async function create (request) {
     await peer.init()
   } else {
     // The api sets its own hooks between construction and init(): ours go around them just before init() runs.
-    const init = Peer.prototype.init
     const starting = api(state, events, { ...tap, createSocket: (type, unused, peer, index) => {
       if (!Object.hasOwn(peer, 'init')) {
+        const { init } = peer
         peer.init = function (...args) { watch(client, peer); return init.apply(this, args) }
       }
       return tap.createSocket(type, unused, peer, index)
@@ -197,6 +199,14 @@ async function subclusterOf (client, name) {
     }))
   }
   return sub
+}
+
+// In 0.5.4, a subcluster's emit() seals an event once more for each member, which spoils it.
+async function publisherOf (client, name) {
+  const sub = await subclusterOf(client, name)
+  if (RELEASE !== '0.5.4') return sub
+  client.options.sharedKey = sub.sharedKey
+  return client.bus
 }
 
 // The arguments of a bare peer's publish and stream, made as the api makes them.
@@ -248,7 +258,7 @@ const operations = {
     const client = get(name)
     let packets
     if (client.bus) {
-      packets = await (await subclusterOf(client, subcluster)).emit(event, Buffer.from(data, 'base64'), { ...(ttl && { ttl }), ...(packet && { packet }) })
+      packets = await (await publisherOf(client, subcluster)).emit(event, Buffer.from(data, 'base64'), { ...(ttl && { ttl }), ...(packet && { packet }) })
     } else {
       packets = await client.peer.publish(await sharedKeyOf(subcluster), await pack(client, event, data, ttl))
     }
@@ -303,7 +313,11 @@ const operations = {
   },
 
   forget ({ client: name }) {
-    get(name).peer.cache.data.clear()
+    const { peer } = get(name)
+    // 0.5.4 drops an answer whose packet it has just relayed.
+    for (const packetId of peer.cache.data.keys()) peer.gate.delete(packetId)
+    peer.cache.data.clear()
+    peer.firewall = packet => packet.type !== PacketPublish.type
     return {}
   },
 
@@ -345,6 +359,7 @@ const operations = {
     const state = client.peer.getState()
     saved.set(name, { config: { ...state.config }, data: state.data, unpublished: { ...state.unpublished } })
     client.peer.close()
+    client.peer.probeSocket.close() // 0.5.4 leaves it open
     for (const socket of client.peer.socketPool ?? []) socket.close()
     clients.delete(name)
     return {}

@@ -47,21 +47,23 @@ const REQUIRED = {
   3: ['requesterPeerId', 'responderPeerId', 'natType', 'address', 'port'],
   4: ['requesterPeerId', 'natType', 'address', 'port']
 }
+const REQUIRED_IN_RELAY_PONG = ['requesterPeerId', 'responderPeerId', 'isConnection'] // a pong in a partner's name
 
 // What is wrong with a ping, pong, intro or join of a node, by a stricter table than the reference's; null: nothing.
-function fault ({ type, message }) {
+function fault ({ type, message }, nodeId) {
   if (!(type in REQUIRED)) return null
   if (type === 2 && !message.isConnection && !('port' in message && 'address' in message)) return 'pong without the endpoint'
-  for (const key of REQUIRED[type]) if (!(key in message)) return `no ${key}`
+  const isRelayPong = type === 2 && message.responderPeerId !== nodeId
+  for (const key of isRelayPong ? REQUIRED_IN_RELAY_PONG : REQUIRED[type]) if (!(key in message)) return `no ${key}`
   for (const [key, value] of Object.entries(message)) if (!KEYS[key]?.(value)) return `${key}: ${JSON.stringify(value)}`
   return null
 }
 
 // Options: those of makeDgram, and
-//   nodes     "address:port" of the peers under test: what comes from them is held to a stricter standard
+//   nodes     the IDs of the peers under test, by "address:port": what comes from them is held to a stricter standard
 //   onReport  called with one line of text for each datagram that should not have come
 export function makeTap (options) {
-  const { nodes = new Set(), onReport } = options
+  const { nodes = new Map(), onReport } = options
   const inner = makeDgram(options)
   const log = []
   let made = 0
@@ -81,7 +83,7 @@ export function makeTap (options) {
       return
     }
     const json = !ArrayBuffer.isView(packet.message)
-    const wrong = nodes.has(source) && fault(packet)
+    const wrong = nodes.has(source) && fault(packet, nodes.get(source))
     if (wrong) onReport(`type ${packet.type} from ${source}: ${wrong} in ${JSON.stringify(packet.message)}`)
     log.push({
       socket: kind,

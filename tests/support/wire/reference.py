@@ -22,7 +22,11 @@ from tools.node import node, reference_dir
 
 Event = dict[str, Any]
 CLOSE_S: Final = 5.0
-VERSIONS: Final = "0.5.4", "0.6.0-rc.8"  # the values of SRPNODE_REFERENCE
+
+# The values of SRPNODE_REFERENCE.
+STABLE: Final = "0.5.4"
+CANDIDATE: Final = "0.6.0-rc.8"
+VERSIONS: Final = STABLE, CANDIDATE
 
 UNRESTRICTED: Final = 31
 ADDR_RESTRICTED: Final = 15
