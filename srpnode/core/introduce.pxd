@@ -18,7 +18,7 @@ cdef enum:
     ECHO = 1
     RELAY = 2
     REMIND = 3
-    ASK = 4                     # no join, but a ping
+    ASK = 4                     # a ping that lets a moved peer claim its name again
 
 # --- deferred joins ---
 
@@ -280,7 +280,7 @@ cdef inline bint may_meet(State *s, const Packet *join, const srp.Peer *other) n
 cdef inline void echo_room(State *s, Packet *join, srp.Peer *to, srp.Peer *about) noexcept nogil:
     """Peers that have met in another room ignore a second introduction, but not a join."""
     echo_later(s, join, to, about, ECHO_US)
-    if is_reference(to) and reference.may_use_relay(to, about):
+    if reference.heeds_joins(to) and reference.may_use_relay(to, about):
         echo_later(s, join, to, about, FALLBACK_ECHO_US)
 
 cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint is_member,

@@ -14,7 +14,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, introduce, membership, output, presence, reference
 from srpnode.core cimport relay_pongs, renewal, selection, srp, state, validation, whole_room
-from srpnode.core.reference cimport is_reference, may_use_relay
+from srpnode.core.reference cimport heeds_joins, is_reference, may_use_relay
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -75,9 +75,6 @@ cdef inline void announce_move(State *s, Packet *join, bint is_newcomer,
                 and p.nat_type != srp.NAT_UNRESTRICTED:
             introduce.echo_later(s, join, p, join.sender, MOVED_US)
 
-cdef inline bint takes_reminders(const srp.Peer *p) noexcept nogil:
-    return is_reference(p) and not reference.ignores_joins(p)
-
 cdef inline bint check_pair(State *s, const srp.Peer *joiner, const srp.Peer *p) noexcept nogil:
     """Whether a member needs reminders. One lost ping does not end them."""
     if not p.flags & srp.PEER_NAMED or (validation.is_silent(s, p) and not renewal.is_heard(s, p)):
@@ -98,12 +95,12 @@ cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept
     whole_room.take_ring(s, &members, s.peers.cluster[room].crowd, join.sender)
     for i in range(members.count):
         if check_pair(s, join.sender, members.peer[i]) \
-                and (takes_reminders(join.sender) or takes_reminders(members.peer[i])):
+                and (heeds_joins(join.sender) or heeds_joins(members.peer[i])):
             selection.add(partners, members.peer[i])
 
 cdef inline void remind(State *s, Packet *join, srp.Peer *to, const srp.Peer *about) noexcept nogil:
     cdef output.Writer w
-    if not takes_reminders(to) or not reference.allow_notice(s, to):
+    if not heeds_joins(to) or not reference.allow_notice(s, to):
         return
     output.start(&w, srp.JOIN)
     output.set_new_id(s, &w)

@@ -4,7 +4,7 @@ from srpnode.core.client cimport punch
 from srpnode.core.state cimport State
 
 cdef inline bint is_reference(const srp.Peer *p) noexcept nogil:
-    """All our releases send cookies. They keep their relayed members by themselves."""
+    """Whether a peer is a reference peer. All our releases send cookies, and it sends none."""
     return p.cookie == srp.NO_COOKIE and not p.has_traits and p.traits == 0
 
 cdef inline bint ignores_joins(const srp.Peer *p) noexcept nogil:
@@ -14,6 +14,10 @@ cdef inline bint ignores_joins(const srp.Peer *p) noexcept nogil:
     responses to a rendezvous, which lack it in every version.
     """
     return is_reference(p) and p.claim != presence.UNKNOWN and not p.has_join_key
+
+cdef inline bint heeds_joins(const srp.Peer *p) noexcept nogil:
+    """Whether a peer is a reference peer that is not known to be version 0.5.4."""
+    return is_reference(p) and not ignores_joins(p)
 
 cdef inline bint are_both_hard(const srp.Peer *a, const srp.Peer *b) noexcept nogil:
     return srp.nat_is_hard(a.nat_type) and srp.nat_is_hard(b.nat_type)

@@ -359,6 +359,23 @@ def test_a_joiner_of_a_second_subcluster_and_its_members_hear_of_each_other_by_j
     assert only(world.advance(3), codec.JOIN) == [], "once more, for the same"
 
 
+@pytest.mark.parametrize(("join_key", "counts"), [("a key", [2, 2]), (None, [2, 0])])
+def test_only_version_0_6_hears_of_a_second_room_again_after_a_fallback(world, join_key, counts):
+    """Joins that 0.5.4 ignores would only use up `deferred_joins_per_peer`."""
+    member = world.prove(Peer("198.51.100.8", nat_type=5, subcluster=SUB, join_key=join_key))
+    joiner = world.prove(Peer("198.51.101.9", nat_type=7, subcluster=named("1"), join_key=join_key))
+    for peer in (member, joiner):
+        world.send(peer, peer.join())
+    world.advance(3)
+
+    joiner.subcluster = SUB
+    world.send(joiner, joiner.join())
+
+    joins = [only(world.advance(2), codec.JOIN) for _ in range(2)]
+    echoes = [[item for item in part if "rendezvousDeadline" not in item.message] for part in joins]
+    assert [len(part) for part in echoes] == counts
+
+
 @pytest.mark.parametrize(("joiner", "member"), [(31, 31), (7, 31), (5, 7), (5, 5)])
 def test_nobody_else_gets_an_echo(world: World, joiner: int, member: int) -> None:
     """Only the reminders of test_partners.py, which have a deadline."""
