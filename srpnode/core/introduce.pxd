@@ -16,9 +16,10 @@ cdef enum:
 
 cdef enum:
     ECHO = 1
-    RELAY = 2
-    REMIND = 3
-    ASK = 4                     # a ping that lets a moved peer claim its name again
+    ECHO_TWICE = 2              # an echo that is repeated after a fallback
+    RELAY = 3
+    REMIND = 4
+    ASK = 5                     # a ping that lets a moved peer claim its name again
 
 # --- deferred joins ---
 
@@ -69,7 +70,7 @@ cdef inline void release(State *s, Deferred *w) noexcept nogil:
         cause.deferred -= 1
 
 cdef inline void echo_later(State *s, Packet *packet, srp.Peer *to, srp.Peer *about,
-                            int64_t after_us) noexcept nogil:
+                            int64_t after_us, uint8_t kind=ECHO) noexcept nogil:
     """Tells one peer of another by a join, because they may know each other already.
 
     The join has a new packetId, because clients ignore a known one, and the last hop, so that
@@ -78,7 +79,7 @@ cdef inline void echo_later(State *s, Packet *packet, srp.Peer *to, srp.Peer *ab
     cdef output.Writer w
     cdef Deferred *echo = NULL
     if not to.traits & traits.FETCHES_ROOMS:  # such clients heed every introduction
-        echo = defer(s, ECHO, to, packet.sender, after_us)
+        echo = defer(s, kind, to, packet.sender, after_us)
     if echo == NULL:
         return
     output.start(&w, srp.JOIN)
@@ -92,6 +93,14 @@ cdef inline void echo_later(State *s, Packet *packet, srp.Peer *to, srp.Peer *ab
 
 cdef inline void send_echo(State *s, srp.Peer *p, const Deferred *echo) noexcept nogil:
     s.counter[counters.JOINS_ECHOED] += output.send_join(s, p, echo.data, echo.size, output.LIVE)
+
+cdef inline void schedule_second_echo(State *s, Deferred *echo) noexcept nogil:
+    """Reuses the place of an echo, with another packetId."""
+    cdef srp.Frame frame
+    if srp.decode(echo.data, echo.size, &frame) == srp.OK:
+        output.write_new_id(s, echo.data + frame.field[srp.PACKET_ID].at)
+    echo.kind = ECHO
+    echo.due_us += FALLBACK_ECHO_US - ECHO_US
 
 # --- introductions ---
 
@@ -118,6 +127,12 @@ cdef inline void start(State *s, Introduction *x, Packet *join, bint is_rendezvo
 
 cdef inline bint is_inside(const State *s, const srp.Peer *p) noexcept nogil:
     return srp.scope_of(state.outside_address(s, p.endpoint.addr)) == srp.SCOPE_PRIVATE
+
+cdef inline bint has_only_relay(const State *s, const srp.Peer *a,
+                                const srp.Peer *b) noexcept nogil:
+    return reference.are_both_hard(a, b) \
+        or srp.is_ipv6(a.endpoint.addr) != srp.is_ipv6(b.endpoint.addr) \
+        or is_inside(s, a) != is_inside(s, b)
 
 cdef inline bint is_inner(const State *s, const srp.Peer *p) noexcept nogil:
     """Whether a peer reaches our public address from an inner subnet, as a container does."""
@@ -279,9 +294,8 @@ cdef inline bint may_meet(State *s, const Packet *join, const srp.Peer *other) n
 
 cdef inline void echo_room(State *s, Packet *join, srp.Peer *to, srp.Peer *about) noexcept nogil:
     """Peers that have met in another room ignore a second introduction, but not a join."""
-    echo_later(s, join, to, about, ECHO_US)
-    if reference.heeds_joins(to) and reference.may_use_relay(to, about):
-        echo_later(s, join, to, about, FALLBACK_ECHO_US)
+    cdef bint may_fall_back = reference.heeds_joins(to) and reference.may_use_relay(to, about)
+    echo_later(s, join, to, about, ECHO_US, ECHO_TWICE if may_fall_back else ECHO)
 
 cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint is_member,
                       Choice *met) noexcept nogil:

@@ -350,13 +350,17 @@ cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
             continue
         p = srp.peer_of(&s.peers, w.peer)
         if p != NULL and validation.is_validated(s, p):
-            if w.kind == introduce.ECHO:
+            if w.kind == introduce.ECHO or w.kind == introduce.ECHO_TWICE:
                 introduce.send_echo(s, p, w)
             elif w.kind == introduce.ASK:
                 validation.ask_peer(s, p, True)
             else:
                 resume_join(s, p, w)
-        introduce.release(s, w)
+        if w.kind == introduce.ECHO_TWICE:
+            introduce.schedule_second_echo(s, w)
+            next_us = min(next_us, w.due_us)
+        else:
+            introduce.release(s, w)
     return next_us
 
 # --- receiving ---

@@ -14,6 +14,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, introduce, membership, output, presence, reference
 from srpnode.core cimport relay_pongs, renewal, selection, srp, state, validation, whole_room
+from srpnode.core.introduce cimport has_only_relay
 from srpnode.core.reference cimport heeds_joins, is_reference, may_use_relay
 from srpnode.core.state cimport Choice, Packet, State
 
@@ -22,12 +23,6 @@ cdef enum:
     FORGETS_KEEP_ALIVES = 2     # a reference peer has removed a silent partner after this time
     PAST_DEADLINE_MS = 1
     MOVED_US = 250000           # between the first two pings of an introduced reference peer
-
-cdef inline bint has_only_relay(const State *s, const srp.Peer *a,
-                                const srp.Peer *b) noexcept nogil:
-    return reference.are_both_hard(a, b) \
-        or srp.is_ipv6(a.endpoint.addr) != srp.is_ipv6(b.endpoint.addr) \
-        or introduce.is_inside(s, a) != introduce.is_inside(s, b)
 
 cdef inline void offer_relay(State *s, srp.Peer *member, const srp.Peer *joiner) noexcept nogil:
     """Connects to a reference peer of another server, before we introduce it to a joiner.

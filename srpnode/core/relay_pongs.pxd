@@ -9,7 +9,7 @@ or if a move has ended its direct path (partners.pxd).
 """
 from libc.stdint cimport uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, membership, output, reference, srp, state
+from srpnode.core cimport counters, dedup, introduce, membership, output, reference, srp, state
 from srpnode.core.client cimport punch
 from srpnode.core.state cimport Packet, State
 
@@ -37,6 +37,16 @@ cdef inline void send(State *s, srp.Peer *to, const srp.Peer *about, Packet *roo
     if output.write(s, &w):
         s.counter[counters.RELAY_PONGS] += output.send(s, to, w.data, w.size, output.COMMON)
 
+cdef inline bint may_be_detour(const State *s, const srp.Peer *sender,
+                               const srp.Peer *receiver) noexcept nogil:
+    """Whether a sender may use the relay only for a moment. Its pongs then start one interval late.
+
+    Our clients return to a direct path without a connection ping. After a pong, their direct
+    packets would no longer count as a sign of life.
+    """
+    return not (reference.is_reference(sender) or reference.may_use_relay(sender, receiver)
+                or introduce.has_only_relay(s, sender, receiver))
+
 cdef inline void keep_listed(State *s, srp.Peer *to, const srp.Peer *about,
                              Packet *packet) noexcept nogil:
     """Sends a relay pong if one is due, and both peers have joined the room of a packet."""
@@ -51,9 +61,11 @@ cdef inline void keep_listed(State *s, srp.Peer *to, const srp.Peer *about,
     if not reference.is_reference(to) or not membership.has_joined(s, to, packet) \
             or not membership.has_joined(s, about, packet):
         return
-    if reference.allow_notice(s, to):
+    if last != NULL or not may_be_detour(s, about, to):
+        if not reference.allow_notice(s, to):
+            return
         send(s, to, about, packet if last == NULL else NULL)
-        dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, now_ms)
+    dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, now_ms)
 
 cdef inline bint is_from_named_sender(const Packet *stream) noexcept nogil:
     """Whether a stream comes from the validated endpoint of the peer ID that it names."""

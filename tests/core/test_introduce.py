@@ -360,8 +360,9 @@ def test_a_joiner_of_a_second_subcluster_and_its_members_hear_of_each_other_by_j
 
 
 @pytest.mark.parametrize(("join_key", "counts"), [("a key", [2, 2]), (None, [2, 0])])
-def test_only_version_0_6_hears_of_a_second_room_again_after_a_fallback(world, join_key, counts):
-    """Joins that 0.5.4 ignores would only use up `deferred_joins_per_peer`."""
+def test_only_version_0_6_hears_of_a_second_room_again_after_a_fallback(join_key, counts):
+    """Both joins to a peer take only one place of `deferred_joins_per_peer`."""
+    world = World(deferred_joins_per_peer=3)  # the third place is for the reminders
     member = world.prove(Peer("198.51.100.8", nat_type=5, subcluster=SUB, join_key=join_key))
     joiner = world.prove(Peer("198.51.101.9", nat_type=7, subcluster=named("1"), join_key=join_key))
     for peer in (member, joiner):
@@ -374,6 +375,7 @@ def test_only_version_0_6_hears_of_a_second_room_again_after_a_fallback(world, j
     joins = [only(world.advance(2), codec.JOIN) for _ in range(2)]
     echoes = [[item for item in part if "rendezvousDeadline" not in item.message] for part in joins]
     assert [len(part) for part in echoes] == counts
+    assert len({item.frame["packet_id"] for part in echoes for item in part}) == sum(counts)
 
 
 @pytest.mark.parametrize(("joiner", "member"), [(31, 31), (7, 31), (5, 7), (5, 5)])
