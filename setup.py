@@ -30,7 +30,7 @@ if sys.platform == "win32":
     )
 
 from Cython.Build import cythonize
-from Cython.Compiler import Errors
+from Cython.Compiler import Errors, Lexicon
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
@@ -133,7 +133,6 @@ WITH_WEB = os.environ.get("SRPNODE_WEB") == "1"
 cflags = [
     "-std=gnu11",
     "-O2",
-    "-g",
     "-fno-strict-aliasing",
     "-fvisibility=hidden",
     "-Wall",
@@ -278,6 +277,9 @@ def extensions() -> list[Extension]:
     for each in wanted:
         delete_stale_c(Path(each.sources[0]))
     gc.set_threshold(200_000)  # by default, a third of Cython's time goes to garbage collection
+    # Our names are ASCII. Cython's tables for all of Unicode would take 160 MB in each worker.
+    Lexicon.unicode_start_ch_range, Lexicon.unicode_continuation_ch_range = "AZaz", "09"
+    gc.freeze()  # otherwise the collector of each worker copies this process's memory
     return cythonize(
         wanted,
         # Workers that are not forked would run this script again.
