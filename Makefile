@@ -311,8 +311,7 @@ else
 	  git init --quiet && git add --all && pre-commit run --all-files
 endif
 	cd web && npm exec --offline -- prettier --log-level=warn --check .
-	cd web && npm run --silent types
-	cd web && npm exec --offline -- tsc --ignoreConfig --noEmit --strict --module nodenext tests/consumer.ts
+	cd web && npm run --silent check-types
 
 # Rewrites the files whose format `make lint` rejects.
 format: web $(STAMPS)/test-tools
