@@ -1,36 +1,48 @@
 # The part of the Makefile that builds the tarball, the Debian packages, the wheels and a release.
 
-.PHONY: build-root sdist deb emulate-arm64 repo image release release-files wheel wheelhouse windows-wheel
+.PHONY: build-root sdist deb lint-deb emulate-arm64 repo image release release-files wheel wheelhouse windows-wheel
 
 # Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
 deb: $(STAMPS)/deb-$(ARCH)
+lint-deb: $(STAMPS)/lintian-$(ARCH)
 wheel: $(STAMPS)/wheel-$(ARCH)
+
+DEB_MEMORY_MB := 400
+ifneq ($(and $(filter deb image wheel,$(MAKECMDGOALS)),$(shell [ $(FREE_MB) -ge $(DEB_MEMORY_MB) ] || echo yes)),)
+$(info Warning: the build needs $(DEB_MEMORY_MB) MB of memory, but only $(FREE_MB) MB are free, so the kernel may kill it or another program.)
+$(info Add swap, or build on another machine and copy the package, as docs/server/relay.md shows.)
+endif
+# The build starts a compiler for each core that it may use.
+ONE_CORE := taskset --cpu-list $$(awk -F '[\t,-]' '/^Cpus_allowed_list/ { print $$2 }' /proc/self/status)
 
 # The stamp follows only what the packages contain, and the tarball also has the tests.
 sdist: $(STAMPS)/sdist
 	packaging/build-sdist python
 
 $(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(call lost-a-source,sdist) $(STAMPS)/docs-tools
-	$(PIP_INSTALL) -r requirements/release.txt
+	$(PIP_INSTALL) $$(grep ^shtab requirements/release.txt)
 	packaging/build-sdist python
 	@echo $(PACKAGE_SOURCES) >$@
 
 build-root: | $(STAMPS)/mmdebstrap
 	@packaging/build-root $(ARCH)
 
-$(STAMPS)/vendor: requirements/nats.txt | $(STAMPS)/venv
+$(STAMPS)/vendor: requirements/nats.txt | $(STAMPS)/bare-venv
 	@rm -rf build/vendor
 	$(PIP) install --no-compile --no-deps --target build/vendor -r requirements/nats.txt
 	@touch $@
 
 # For the other architecture: make deb ARCH=arm64
-$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor web/dist.built | $(STAMPS)/deb-packages build-root
-	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
+$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor web/dist.built | build-root
+	$(if $(IS_SMALL),$(ONE_CORE) )packaging/build-deb $* $(VENV)/lib/python3*/site-packages
+	@touch $@
+
+$(STAMPS)/lintian-amd64 $(STAMPS)/lintian-arm64: $(STAMPS)/lintian-%: $(STAMPS)/deb-% | $(STAMPS)/lintian
 	lintian --pedantic --fail-on error,warning --allow-root dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
 	@touch $@
 
 # A signed apt repository of the packages in dist/. KEY names the secret key of gpg.
-repo:
+repo: | $(STAMPS)/gnupg
 	KEY="$(KEY)" packaging/build-repo dist/apt dist/srpnode_*.deb dist/srpnode-web_*.deb
 
 # An image of the package for podman or docker.
@@ -41,7 +53,7 @@ release:
 	packaging/release $(VERSION)
 
 # The files of a release, in dist/release. With TAG, they must have its version.
-release-files: $(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64 windows-wheel
+release-files: $(foreach arch,amd64 arm64,$(STAMPS)/lintian-$(arch) $(STAMPS)/wheel-$(arch)) windows-wheel
 	packaging/build-sdist python
 	packaging/collect-release $(TAG)
 
@@ -51,6 +63,7 @@ emulate-arm64: $(STAMPS)/deb-arm64
 	packaging/run-emulated arm64 aarch64 $(MACHINE_PACKAGES)
 
 $(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64: $(STAMPS)/wheel-%: $(STAMPS)/deb-%
+	$(PIP_INSTALL) -r requirements/release.txt
 	packaging/fetch-libraries $* build/libraries/$*
 	packaging/build-wheel $* $(CPU_$*)
 	@touch $@
