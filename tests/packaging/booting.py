@@ -18,12 +18,12 @@ def on_both(test):
 
 
 @contextlib.contextmanager
-def booted(debian, *options):
+def booted(debian, *options, memory_bytes=0):
     """A machine without srpnode."""
     if reason := server.missing():
         pytest.skip(reason)
     try:
-        machine = Machine(debian, *options)
+        machine = Machine(debian, *options, memory_bytes=memory_bytes)
     except MachineError as error:
         pytest.skip(f"no machine can be booted here: {error}")
     with contextlib.closing(machine):

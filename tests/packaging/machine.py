@@ -1,17 +1,23 @@
 """Boots a Debian with systemd (systemd-nspawn) in its own network namespace. Needs root."""
 
 import contextlib
+import ctypes
 import os
+import re
 import shutil
+import socket
 import subprocess
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from tests.support.base.parallel import CLONE_NEWNET
 from tests.support.base.waiting import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
 IMAGES = ROOT / "build/machine"  # made by `make machines`
+CGROUPS = Path("/sys/fs/cgroup")
 
 
 class MachineError(Exception):
@@ -24,14 +30,39 @@ def control_groups() -> list[str]:
     return [at for _, at, kind, how, *_ in mounts if kind == "cgroup2" or "name=systemd" in how]
 
 
+def limit_memory(name: str, limit_bytes: int) -> Path:
+    """Creates a control group whose processes have this much memory together, and no swap."""
+    membership = re.search(r":memory:/(.*)", Path("/proc/self/cgroup").read_text())
+    if membership:  # version 1 of cgroups
+        group = CGROUPS / "memory" / membership[1] / name
+        settings = {"memory.limit_in_bytes": limit_bytes, "memory.swappiness": 0}
+    else:
+        group = CGROUPS / name
+        settings = {"memory.max": limit_bytes, "memory.swap.max": 0}
+    group.mkdir(exist_ok=True)
+    for file, value in settings.items():
+        (group / file).write_text(str(value))
+    return group
+
+
+def enter_groups(*groups: Path) -> list[str]:
+    """The words to put before a command that is to run in these control groups."""
+    enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in groups)
+    return ["sh", "-c", f'{enter} exec "$@"', "sh"]
+
+
+def remove_group(group: Path) -> None:
+    subprocess.run(["find", group, "-depth", "-type", "d", "-delete"], capture_output=True)
+
+
 class Machine:
     """A release of Debian, booted when the constructor returns.
 
     Its network is loopback only, shared with whoever enters the namespace.
     """
 
-    def __init__(self, release: str, *options: str) -> None:
-        """`options` are those of systemd-nspawn."""
+    def __init__(self, release: str, *options: str, memory_bytes: int = 0) -> None:
+        """`options` are those of systemd-nspawn. The commands of run() have no memory limit."""
         self.directory = Path(tempfile.mkdtemp(prefix=f"srpnode-{release}-"))
         self.namespace = self.directory.name.replace("_", "x")  # it is also the host name
         self._groups = [Path(mount, self.namespace) for mount in control_groups()]
@@ -45,6 +76,8 @@ class Machine:
             self._run("ip", "-n", self.namespace, "link", "set", "lo", "up")
             for group in self._groups:
                 group.mkdir()
+            if memory_bytes:
+                self._groups.append(limit_memory(self.namespace, memory_bytes))
             self._boot(options)
         except BaseException:
             self.close()
@@ -57,13 +90,9 @@ class Machine:
 
     def _boot(self, options: tuple[str, ...]) -> None:
         log = (self.directory.parent / f"{self.directory.name}.log").open("wb")
-        enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in self._groups)
         self._process = subprocess.Popen(
             [
-                "sh",
-                "-c",
-                f'{enter} exec "$@"',
-                "sh",
+                *enter_groups(*self._groups),
                 "systemd-nspawn",
                 "--quiet",
                 f"--directory={self.directory}",
@@ -136,6 +165,18 @@ class Machine:
         """The command line that runs a program of the host in the machine's network."""
         return ["nsenter", f"--net=/run/netns/{self.namespace}", *words]
 
+    def make_socket(self, family: int, kind: int) -> socket.socket:
+        """A socket in the machine's network. setns moves only the thread that calls it."""
+
+        def enter_and_make() -> socket.socket:
+            with open(f"/run/netns/{self.namespace}", "rb") as namespace:
+                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
+                    raise OSError(ctypes.get_errno(), "setns")
+            return socket.socket(family, kind)
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(enter_and_make).result()
+
     def path(self, inside: str) -> Path:
         """A file of the machine, seen from here."""
         return self.directory / inside.lstrip("/")
@@ -156,7 +197,7 @@ class Machine:
         subprocess.run(["umount", "--lazy", self.directory], capture_output=True)
         shutil.rmtree(self.directory, ignore_errors=True)
         for group in self._groups:
-            subprocess.run(["find", group, "-depth", "-type", "d", "-delete"], capture_output=True)
+            remove_group(group)
         with contextlib.suppress(OSError):
             os.unlink(f"{self.directory}.log")
 

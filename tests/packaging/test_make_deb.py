@@ -1,0 +1,44 @@
+"""How the manual starts `make deb`, and what a dry run of it would do."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.packaging.small_server import read_commands
+
+ROOT = Path(__file__).parents[2]
+
+
+def plan(stamps, *words):
+    command = ["make", "--dry-run", f"STAMPS={stamps}", *words]
+    return subprocess.check_output(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
+
+
+def test_the_readme_starts_with_the_commands_that_a_small_server_runs():
+    commands = read_commands("docs/server/relay.md")
+
+    assert read_commands("README.md")[: len(commands)] == commands
+
+
+def test_a_lack_of_memory_is_reported_before_the_first_step(tmp_path):
+    warning, remedy, *_ = plan(tmp_path, "deb", "FREE_MB=250").splitlines()
+
+    assert "needs 400 MB of memory, but only 250 MB are free" in warning
+    assert "build on another machine" in remedy
+
+
+@pytest.mark.parametrize(("free_mb", "is_on_one_core"), [(400, True), (4000, False)])
+def test_only_a_small_machine_compiles_on_one_core(tmp_path, free_mb, is_on_one_core):
+    steps = plan(tmp_path, "deb", f"FREE_MB={free_mb}")
+
+    assert "Warning" not in steps
+    assert ("taskset" in steps) == is_on_one_core
+
+
+@pytest.mark.parametrize(
+    ("words", "runs"), [("deb", 0), ("prepared IS_PRIVILEGED=yes", 1), ("release-files", 2)]
+)
+def test_lintian_runs_only_for_the_tests_and_a_release(tmp_path, words, runs):
+    assert plan(tmp_path, *words.split()).count("lintian --pedantic") == runs
