@@ -10,6 +10,7 @@ from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import SYMMETRIC, Member, Population
 from tests.support.lab.population import Homes
 from tests.support.lab.world import World
+from tests.support.wire.reference import CANDIDATE, VERSIONS
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 
@@ -28,10 +29,14 @@ async def talk():
         return await homes.talk(seed=1, is_patient=True)
 
 
-def test_peers_behind_symmetric_nats_lose_nothing_in_ten_keep_alives():
+@pytest.mark.parametrize("version", VERSIONS)
+def test_peers_behind_symmetric_nats_lose_nothing_in_ten_keep_alives(version, monkeypatch):
+    monkeypatch.setenv("SRPNODE_REFERENCE", version)
+
     run = asyncio.run(talk())
 
     outcome = count([run])
     assert outcome.messages >= 60  # those of the first ten seconds do not count
     assert (outcome.lost_messages, outcome.lost_publishes, outcome.repeats) == (0, 0, 0)
-    assert [journal.forgotten for journal in run.journals] == [[], []]
+    if version == CANDIDATE:  # 0.5.4 gets no reminders, so it forgets a silent partner
+        assert [journal.forgotten for journal in run.journals] == [[], []]
