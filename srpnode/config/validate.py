@@ -111,7 +111,11 @@ class Validator:
     def _explain_unknown(self, where: Where) -> str:
         misplaced = [name for name in self._headers if name.rpartition(".")[2] == where[-1]]
         misplaced.sort(key=lambda name: self._headers[name].startswith("[["))  # tables first
-        nearest = misplaced or self._find_similar(where)
+        similar = self._find_similar(where)
+        is_table = where not in self._document.values
+        if is_table and similar:  # [[peers]] means [[peer]], and not the key limits.peers
+            misplaced = []
+        nearest = misplaced or similar
         if not nearest:
             return "unknown key; remove it, or look up its name in the manual"
         text = f"unknown key; the nearest known one is {nearest[0]}"
