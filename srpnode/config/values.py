@@ -181,7 +181,7 @@ def _cluster_id(text: str) -> str:
         return text and parse.hex_id(text)
     except InputError as error:
         remedy = (
-            "`srpnode peers` shows only 16, so print the ID in the application, with "
+            "`srpnode peers` shows only 16 digits, so print the whole ID in the application, with "
             "Buffer.from(peer.clusterId).toString('hex').padEnd(64, '0'); "
             "if the ID is the hash of a text, give that text as cluster"
         )

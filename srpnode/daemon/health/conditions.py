@@ -253,8 +253,8 @@ def _peers(status: Status) -> Found:
 def _private_links(status: Status) -> Found:
     """A node with a public address exchanges no joins over private IPv4 addresses.
 
-    It sends a join only within the scope of the joiner's address, and refuses a relayed join that
-    names a private address. A link over IPv6 counts as one of the node's own scope.
+    The node sends the join of a public peer only to public addresses, and refuses a relayed join
+    that names a private address. A link over IPv6 carries joins, even if its address is private.
     """
     if any(interfaces.is_private(item["address"]) for item in status["identities"]):
         return
