@@ -22,7 +22,7 @@ const PAUSES_MS = {
   outage: [250, 1, 250, 5000],
   // A refusal can last for days, and each attempt costs a TLS handshake.
   refused: [250, 1, 250, 30_000],
-  // Python uses the next row here. In a page, every visitor would make those early attempts.
+  // The application never had history. Early attempts, as in Python, would cost every visitor.
   absent: [600_000, 1, 0, 600_000],
   // The operator has turned history off, and may soon turn it on again.
   off: [2000, 1.07, 0, 600_000],
