@@ -47,6 +47,15 @@ cdef inline bint may_be_detour(const State *s, const srp.Peer *sender,
     return not (reference.is_reference(sender) or reference.may_use_relay(sender, receiver)
                 or introduce.has_only_relay(s, sender, receiver))
 
+cdef inline bint has_waited(State *s, uint64_t key, uint32_t keep_alive_ms) noexcept nogil:
+    """Whether one interval between pongs has passed since the first call with this key."""
+    cdef uint32_t now_ms = <uint32_t>s.now.ms
+    cdef const srp.RecentCell *first = srp.recent_find(&s.dedup.others, key, s.now.ms)
+    if first == NULL:
+        dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, now_ms)
+        return False
+    return now_ms - first.value >= keep_alive_ms // PONGS_PER_KEEP_ALIVE
+
 cdef inline void keep_listed(State *s, srp.Peer *to, const srp.Peer *about,
                              Packet *packet) noexcept nogil:
     """Sends a relay pong if one is due, and both peers have joined the room of a packet."""
@@ -61,11 +70,11 @@ cdef inline void keep_listed(State *s, srp.Peer *to, const srp.Peer *about,
     if not reference.is_reference(to) or not membership.has_joined(s, to, packet) \
             or not membership.has_joined(s, about, packet):
         return
-    if last != NULL or not may_be_detour(s, about, to):
-        if not reference.allow_notice(s, to):
-            return
+    if last == NULL and may_be_detour(s, about, to) and not has_waited(s, ~key, keep_alive_ms):
+        return
+    if reference.allow_notice(s, to):
         send(s, to, about, packet if last == NULL else NULL)
-    dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, now_ms)
+        dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, now_ms)
 
 cdef inline bint is_from_named_sender(const Packet *stream) noexcept nogil:
     """Whether a stream comes from the validated endpoint of the peer ID that it names."""

@@ -81,13 +81,13 @@ def test_a_pong_names_the_room_again_after_a_minute_of_silence(pause_s, names_ro
     assert talk(world, sender, receiver, 1) == {0: names_room}
 
 
-@pytest.mark.parametrize(("seconds", "expected"), [(5, []), (35, [10, 20, 30])])
+@pytest.mark.parametrize(("seconds", "expected"), [(5, {}), (25, {10: True, 20: False})])
 def test_a_short_detour_of_our_client_leaves_the_direct_path_listed(seconds, expected):
     world = World()
     sender = member(world, "198.51.100.1", PORT_RESTRICTED, cookie=77, traits=0)
     receiver = member(world, "198.51.101.1", PORT_RESTRICTED)
 
-    assert list(talk(world, sender, receiver, seconds)) == expected
+    assert talk(world, sender, receiver, seconds) == expected
 
 
 def test_a_pair_that_relays_nothing_gets_no_pong():
