@@ -1,10 +1,7 @@
 /** Writes the libraries in dist/ with Brotli, which is too slow for each start of the service. */
 
 import { readFileSync, writeFileSync } from 'node:fs'
-import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib'
-
-// These make srpnode.js about 0.8 kB smaller than the defaults.
-const params = { [constants.BROTLI_PARAM_LGBLOCK]: 17, [constants.BROTLI_PARAM_NPOSTFIX]: 2 }
+import { brotliCompressSync, brotliDecompressSync } from 'node:zlib'
 
 function isCurrent(path, plain) {
   try {
@@ -17,5 +14,5 @@ function isCurrent(path, plain) {
 for (const path of ['dist/srpnode.js', 'dist/yjs.js']) {
   const plain = readFileSync(path)
   if (isCurrent(`${path}.br`, plain)) continue
-  writeFileSync(`${path}.br`, brotliCompressSync(plain, { params }))
+  writeFileSync(`${path}.br`, brotliCompressSync(plain))
 }
