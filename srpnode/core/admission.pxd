@@ -110,19 +110,15 @@ cdef inline bint allow_receiver(State *s, const Packet *stream) noexcept nogil:
 cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     """Sets the cluster hashes of a packet. Returns False (counted) if a rule refuses the cluster.
 
-    Pings, pongs and packets without a cluster ID belong to all. Streams are relayed without these
-    hashes, so they are computed only for the rules.
+    Pings, pongs and packets without a cluster ID belong to all.
     """
     cdef uint32_t i
     cdef bint allowed
     if packet.frame.type == srp.PING or packet.frame.type == srp.PONG:
         return True
-    if packet.frame.type == srp.STREAM:
-        if not s.access.checks_streams:
-            return True
-        if not allow_receiver(s, packet):
-            state.drop(s, counters.DROP_DENIED_CLUSTER)
-            return False
+    if packet.frame.type == srp.STREAM and not allow_receiver(s, packet):
+        state.drop(s, counters.DROP_DENIED_CLUSTER)
+        return False
     membership.find_clusters(s, packet)
     if (s.rules.clusters == 0 and not s.access.confines) \
             or (packet.cluster == 0 and packet.frame.type != srp.PUBLISH):

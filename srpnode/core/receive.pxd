@@ -106,6 +106,8 @@ cdef inline void note_life(State *s, const Packet *packet) noexcept nogil:
         packet.sender.last_update_us = s.now.us
 
 cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
+    if packet.frame.type == srp.STREAM and not s.access.checks_streams:
+        return True  # without rules, a relayed stream needs no cluster hashes
     if admission.check_cluster(s, packet):
         return True
     if packet.frame.type == srp.JOIN:
