@@ -147,6 +147,6 @@ def test_many_joins_delay_no_restarted_peer() -> None:
         world.advance(0.1)
     world.send(again, again.join(), follow=True)  # as clients do after a second
 
-    (item,) = world.send(friend, friend.stream(NAME, b"for the restarted peer"))
+    (item,) = only(world.send(friend, friend.stream(NAME, b"for the restarted peer")), codec.STREAM)
     assert item.to == again.endpoint
     inside.check(world.node)
