@@ -231,12 +231,13 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
 
 cdef inline bint is_worth_meeting(State *s, const srp.Peer *joiner, const srp.Peer *other,
                                   const Packet *join) noexcept nogil:
-    """Strangers meet only if a few pings connect them.
+    """Strangers meet only if a few pings connect them, and they can still meet as members later.
 
     Guessing ports looks like a port scan and delays others, and two hard NATs need us as a relay.
     """
-    return not (punch.needs_pool(joiner, other) or reference.are_both_hard(joiner, other)) \
-        or membership.has_joined(s, other, join)
+    cdef bint is_costly = punch.needs_pool(joiner, other) or reference.are_both_hard(joiner, other)
+    cdef bint is_too_early = reference.may_miss_rooms(joiner) or reference.may_miss_rooms(other)
+    return not (is_costly or is_too_early) or membership.has_joined(s, other, join)
 
 cdef inline uint32_t enough_introductions(State *s, const Packet *join,
                                           bint is_newcomer) noexcept nogil:
