@@ -43,11 +43,8 @@ def test_run_with_web_ignores_a_package_in_the_working_directory(make_node, tmp_
     node = make_node()
     gateway = Gateway(node)
     gateway.configure()
-    command = node.command
-    node.command = lambda *words: command(*words, "--web")
     try:
-        node.start()  # the children are ready first
-        node.wait_for(" identities after ")
+        node.start(web=True)
         assert node.ask("status")["web"]["entry"]["port"] == gateway.port
     finally:
         node.end()

@@ -239,10 +239,9 @@ def test_publish_without_a_url_warns_that_history_has_nothing(site):
 
 def test_a_server_for_development_ends_its_output_with_the_start_page():
     site = Site(top=LOCAL)
-    node, command = site.node, site.node.command
-    node.command = lambda *words: command(*words, "--web")
+    node = site.node
     try:
-        node.start()
+        node.start(web=True)
         node.wait_for(f"Start page: {site.url}/srp/")
         shown = len(node.lines)
         assert node.ask("status")["conditions"] == []
@@ -252,4 +251,6 @@ def test_a_server_for_development_ends_its_output_with_the_start_page():
 
     assert "peerId" not in str(node.lines)
     assert "not public" not in str(node.lines)
-    assert " stop: " in node.lines[shown]
+    # The node awaits a child's status file, and a busy machine can delay the child's line after it.
+    later = [line for line in node.lines[shown:] if " ready: " not in line]
+    assert " stop: " in later[0]

@@ -62,11 +62,9 @@ def test_the_library_comes_in_the_shortest_coding_that_the_client_accepts():
 
 def test_run_with_web_outlives_and_restarts_its_children_and_leaves_none_behind():
     with contextlib.closing(Site(web={"state_dir": None, "status_file": None})) as site:
-        node, command = site.node, site.node.command
-        node.command = lambda *words: command(*words, "--web")
+        node = site.node
         with socket.create_server(("127.0.0.1", site.port)):
-            node.start()
-            node.wait_for(" identities after ")
+            node.start(web=True)
             assert "http.listen" in str(node.lines) or node.wait_for("http.listen")
             assert "HTTP service has not started" in str(node.ask("status")["conditions"])
         node.wait_for("serves HTTP")
@@ -86,13 +84,10 @@ def test_run_with_web_outlives_and_restarts_its_children_and_leaves_none_behind(
 @pytest.mark.parametrize("user", ["gateway", "metrics", "another program"])
 def test_the_default_http_port_gives_way_to_a_configuration_without_http(make_node, user):
     node = make_node()
-    command = node.command
-    node.command = lambda *words: command(*words, "--web")
     node.ports[4] = HTTP_PORT if user == "metrics" else node.ports[4]
     node.write("[web]", f"port = {HTTP_PORT if user == 'gateway' else free_port()}")
     with socket.create_server(("127.0.0.1", HTTP_PORT if user == "another program" else 0)):
-        node.start()
-        node.wait_for(" identities after ")
+        node.start(web=True)
         eventually(lambda: node.query("status")["web"], "the gateway runs")
         conditions = str(node.ask("status")["conditions"])
         assert node.end() == 0
@@ -103,12 +98,9 @@ def test_the_default_http_port_gives_way_to_a_configuration_without_http(make_no
 @needs.root("a network of its own")
 def test_a_proxy_at_another_address_may_have_the_default_http_port(make_node):
     node = make_node()
-    command = node.command
-    node.command = lambda *words: command(*words, "--web")
     node.write("[web]", f"port = {free_port()}")
     with socket.create_server(("127.0.0.2", HTTP_PORT)):
-        node.start()
-        node.wait_for(" identities after ")
+        node.start(web=True)
         assert "stays off" not in str(node.lines)
         eventually(lambda: node.query("status")["http"], "the HTTP service runs")
         assert node.end() == 0

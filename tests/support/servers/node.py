@@ -69,15 +69,17 @@ class Node:
         through: Sequence[str] = (),
         fds: Sequence[int] = (),
         environment: Mapping[str, str] | None = None,
+        web: bool = False,
     ) -> None:
         """Starts the process; returns when it says that it serves.
 
         inside: a network namespace. through: words before the command. fds: descriptors that stay
-        open in it.
+        open in it. web: also runs the gateway and the HTTP service, as children of the node.
         """
         prefix = ["ip", "netns", "exec", inside] if inside else [*through]
+        options = ["--web"] if web else []
         self.process = subprocess.Popen(
-            [*prefix, *self.command("run", "-c", str(self.file))],
+            [*prefix, *self.command("run", "-c", str(self.file), *options)],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -87,7 +89,8 @@ class Node:
         )
         self._said = queue.SimpleQueue()  # a process that was killed may still be read from
         threading.Thread(target=self._read, args=(self.process, self._said), daemon=True).start()
-        self.wait_for(" ready: ")
+        # The children log that they are ready too, before or after the node.
+        self.wait_for(" listens at UDP " if web else " ready: ")
 
     @staticmethod
     def _read(process: "subprocess.Popen[str]", said: "queue.SimpleQueue[str | None]") -> None:
