@@ -231,13 +231,12 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
 
 cdef inline bint is_worth_meeting(State *s, const srp.Peer *joiner, const srp.Peer *other,
                                   const Packet *join) noexcept nogil:
-    """Strangers meet only if a few pings connect them, and they can still meet as members later.
+    """Strangers meet only if a few pings connect them.
 
     Guessing ports looks like a port scan and delays others, and two hard NATs need us as a relay.
     """
-    cdef bint is_costly = punch.needs_pool(joiner, other) or reference.are_both_hard(joiner, other)
-    cdef bint is_too_early = reference.may_miss_rooms(joiner) or reference.may_miss_rooms(other)
-    return not (is_costly or is_too_early) or membership.has_joined(s, other, join)
+    return not (punch.needs_pool(joiner, other) or reference.are_both_hard(joiner, other)) \
+        or membership.has_joined(s, other, join)
 
 cdef inline uint32_t enough_introductions(State *s, const Packet *join,
                                           bint is_newcomer) noexcept nogil:
@@ -282,6 +281,13 @@ cdef inline bint is_missing(State *s, const Packet *join, const srp.Peer *other)
     return not renewal.lists(join, other.id) and membership.has_joined(s, other, join) \
         and renewal.is_heard(s, other)
 
+cdef inline bint must_join_first(const srp.Peer *p) noexcept nogil:
+    """Whether a peer is behind a hard NAT, and no join has shown yet if it is version 0.5.4.
+
+    That version heeds only the first introduction of a pair, which would_miss_room() must adapt.
+    """
+    return srp.nat_is_hard(p.nat_type) and is_reference(p) and p.claim == presence.UNKNOWN
+
 cdef inline bint may_meet(State *s, const Packet *join, const srp.Peer *other) noexcept nogil:
     """Whether a chosen peer is introduced to a joiner. Members of its room always are."""
     cdef const srp.Peer *joiner = join.sender
@@ -291,7 +297,7 @@ cdef inline bint may_meet(State *s, const Packet *join, const srp.Peer *other) n
         return True
     # A membership of the cluster outlasts the last room.
     return selection.may_be_introduced(s, other) and not joiner.flags & srp.PEER_METERED \
-        and is_worth_meeting(s, joiner, other, join)
+        and not must_join_first(other) and is_worth_meeting(s, joiner, other, join)
 
 cdef inline void echo_room(State *s, Packet *join, srp.Peer *to, srp.Peer *about) noexcept nogil:
     """Peers that have met in another room ignore a second introduction, but not a join."""

@@ -169,17 +169,14 @@ def test_version_0_5_behind_a_hard_nat_is_made_to_list_an_open_member(
     assert to_easy.message["responderPeerId"] == NODE_ID.hex()
 
 
-@pytest.mark.parametrize("is_first", [True, False])
-def test_version_0_5_behind_a_hard_nat_meets_no_peer_before_both_are_members(world, is_first):
-    """It ignores a second introduction, so it would never learn of the room."""
+def test_a_reference_peer_behind_a_hard_nat_meets_nobody_before_its_first_join(world):
+    """Version 0.5.4 ignores a second introduction, so it would never learn of the room."""
     hard = world.connect(Peer("198.51.100.7", nat_type=5, cluster=None))
-    easy = world.connect(Peer("198.51.101.7", nat_type=31, cluster=None))
-    for peer in (hard, easy):
-        peer.cluster, peer.subcluster = CLUSTER, SUB
-    first, second = (hard, easy) if is_first else (easy, hard)
+    easy = world.connect(Peer("198.51.101.7", nat_type=31, subcluster=SUB))
+    assert not join(world, easy)
 
-    assert not join(world, first)
-    assert join(world, second)
+    hard.cluster, hard.subcluster = CLUSTER, SUB
+    join(world, hard)
 
     (to_hard,) = only(hard.received, codec.INTRO)
     assert to_hard.message["responderPeerId"] == easy.peer_id.hex()
@@ -192,9 +189,8 @@ def test_peers_of_other_clusters_meet_only_if_a_few_pings_connect_them(one: int,
     is_cheap = {one, two} <= set(EASY) or bool({one, two} & {15, 31})
     for cluster in ("cluster", "another"):
         world = World()
-        other = Peer("198.51.101.1", nat_type=one, cluster=named(cluster), join_key="a key")
-        join(world, world.connect(other))
-        met = join(world, world.connect(Peer("198.51.100.7", nat_type=two, join_key="a key")))
+        join(world, world.connect(Peer("198.51.101.1", nat_type=one, cluster=named(cluster))))
+        met = join(world, world.connect(Peer("198.51.100.7", nat_type=two)))
         assert len(met) == (cluster == "cluster" or is_cheap)
 
 
@@ -322,7 +318,7 @@ def test_joins_in_its_name_leave_a_peer_half_of_its_introductions(world: World) 
 def test_a_joiner_behind_a_hard_nat_hears_of_an_easy_member_by_a_join() -> None:
     world = World()
     easy = world.connect(Peer("198.51.100.8", nat_type=31))
-    hard = world.connect(Peer("198.51.100.9", nat_type=5, subcluster=SUB, join_key="a key"))
+    hard = world.connect(Peer("198.51.100.9", nat_type=5, subcluster=SUB))
     world.send(hard, hard.join())
     echo, again = only(world.advance(5), codec.JOIN)
     assert echo.to == again.to == hard.endpoint
