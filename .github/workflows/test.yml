@@ -49,6 +49,12 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
+      - name: Let the tests limit memory # cgroup v2 allows that only below a group without processes
+        working-directory: /sys/fs/cgroup
+        run: |
+          mkdir job
+          for pid in $(cat cgroup.procs); do echo "$pid" >job/cgroup.procs || true; done
+          echo +memory >cgroup.subtree_control
       - run: make test-long
   tarball:
     if: github.event_name != 'schedule'
