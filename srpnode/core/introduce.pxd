@@ -180,8 +180,12 @@ cdef inline void send_intro(State *s, srp.Peer *to, const srp.Peer *about, const
 
 cdef inline bint would_miss_room(const Introduction *x, const srp.Peer *to,
                                  const srp.Peer *about) noexcept nogil:
-    """Whether a peer would connect to another, but never learn that it is a member of the room."""
-    return meets_by_pong(to, about) and reference.ignores_joins(to) \
+    """Whether a peer would connect to another, but never learn that it is a member of the room.
+
+    Version 0.6.0-rc.8 learns it from an echo, but no echo follows a rendezvous.
+    """
+    cdef bint lacks_echo = reference.may_miss_rooms(to) or (x.is_rendezvous and is_reference(to))
+    return meets_by_pong(to, about) and lacks_echo \
         and is_reference(about) and not x.hides_private \
         and not reference.may_use_relay(to, about) and not srp.is_ipv6(about.endpoint.addr)
 
@@ -231,12 +235,13 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
 
 cdef inline bint is_worth_meeting(State *s, const srp.Peer *joiner, const srp.Peer *other,
                                   const Packet *join) noexcept nogil:
-    """Strangers meet only if a few pings connect them.
+    """Strangers meet only if a few pings connect them, and they can still meet as members later.
 
     Guessing ports looks like a port scan and delays others, and two hard NATs need us as a relay.
     """
-    return not (punch.needs_pool(joiner, other) or reference.are_both_hard(joiner, other)) \
-        or membership.has_joined(s, other, join)
+    cdef bint is_costly = punch.needs_pool(joiner, other) or reference.are_both_hard(joiner, other)
+    cdef bint is_too_early = reference.may_miss_rooms(joiner) or reference.may_miss_rooms(other)
+    return not (is_costly or is_too_early) or membership.has_joined(s, other, join)
 
 cdef inline uint32_t enough_introductions(State *s, const Packet *join,
                                           bint is_newcomer) noexcept nogil:
@@ -281,13 +286,6 @@ cdef inline bint is_missing(State *s, const Packet *join, const srp.Peer *other)
     return not renewal.lists(join, other.id) and membership.has_joined(s, other, join) \
         and renewal.is_heard(s, other)
 
-cdef inline bint must_join_first(const srp.Peer *p) noexcept nogil:
-    """Whether a peer is behind a hard NAT, and no join has shown yet if it is version 0.5.4.
-
-    That version heeds only the first introduction of a pair, which would_miss_room() must adapt.
-    """
-    return srp.nat_is_hard(p.nat_type) and is_reference(p) and p.claim == presence.UNKNOWN
-
 cdef inline bint may_meet(State *s, const Packet *join, const srp.Peer *other) noexcept nogil:
     """Whether a chosen peer is introduced to a joiner. Members of its room always are."""
     cdef const srp.Peer *joiner = join.sender
@@ -297,7 +295,7 @@ cdef inline bint may_meet(State *s, const Packet *join, const srp.Peer *other) n
         return True
     # A membership of the cluster outlasts the last room.
     return selection.may_be_introduced(s, other) and not joiner.flags & srp.PEER_METERED \
-        and not must_join_first(other) and is_worth_meeting(s, joiner, other, join)
+        and is_worth_meeting(s, joiner, other, join)
 
 cdef inline void echo_room(State *s, Packet *join, srp.Peer *to, srp.Peer *about) noexcept nogil:
     """Peers that have met in another room ignore a second introduction, but not a join."""

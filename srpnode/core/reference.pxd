@@ -35,6 +35,14 @@ cdef inline bint meets_by_pong(const srp.Peer *p, const srp.Peer *other) noexcep
     return srp.nat_is_hard(p.nat_type) and not srp.nat_is_hard(other.nat_type) \
         and srp.nat_lets_address_in(other.nat_type)
 
+cdef inline bint may_miss_rooms(const srp.Peer *p) noexcept nogil:
+    """Whether a peer is behind a hard NAT, and may be version 0.5.4.
+
+    Such a peer learns a partner's room only from their first introduction. We do not know the
+    version of a peer that has not joined yet, or that sends its joins to another server.
+    """
+    return srp.nat_is_hard(p.nat_type) and is_reference(p) and not p.has_join_key
+
 cdef inline bint allow_notice(State *s, srp.Peer *to) noexcept nogil:
     """Whether a peer may get a reminder or a relay pong (counted if not).
 

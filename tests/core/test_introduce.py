@@ -169,14 +169,33 @@ def test_version_0_5_behind_a_hard_nat_is_made_to_list_an_open_member(
     assert to_easy.message["responderPeerId"] == NODE_ID.hex()
 
 
-def test_a_reference_peer_behind_a_hard_nat_meets_nobody_before_its_first_join(world):
-    """Version 0.5.4 ignores a second introduction, so it would never learn of the room."""
-    hard = world.connect(Peer("198.51.100.7", nat_type=5, cluster=None))
-    easy = world.connect(Peer("198.51.101.7", nat_type=31, subcluster=SUB))
-    assert not join(world, easy)
+@pytest.mark.parametrize("is_joiner", [True, False])
+@pytest.mark.parametrize("join_key", [None, "a key"])
+def test_a_rendezvous_makes_a_hard_reference_peer_list_an_open_member(world, is_joiner, join_key):
+    """The member sends its own joins to another server."""
+    hard = world.prove(Peer("198.51.100.7", nat_type=5, subcluster=SUB, join_key=join_key))
+    easy = world.prove(Peer("198.51.101.7", nat_type=31, subcluster=SUB, join_key=join_key))
+    joiner, member = (hard, easy) if is_joiner else (easy, hard)
+    join(world, joiner)
+    member.join_key = None  # the response to a rendezvous has none in any version
 
-    hard.cluster, hard.subcluster = CLUSTER, SUB
-    join(world, hard)
+    world.send(member, member.join(hops=0, rendezvousRequesterPeerId=joiner.peer_id.hex()))
+
+    (to_hard,) = only(hard.received, codec.INTRO)
+    assert to_hard.message["responderPeerId"] == easy.peer_id.hex()
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_version_0_5_behind_a_hard_nat_meets_no_peer_before_both_are_members(world, is_first):
+    """It ignores a second introduction, so it would never learn of the room."""
+    hard = world.connect(Peer("198.51.100.7", nat_type=5, cluster=None))
+    easy = world.connect(Peer("198.51.101.7", nat_type=31, cluster=None))
+    for peer in (hard, easy):
+        peer.cluster, peer.subcluster = CLUSTER, SUB
+    first, second = (hard, easy) if is_first else (easy, hard)
+
+    assert not join(world, first)
+    assert join(world, second)
 
     (to_hard,) = only(hard.received, codec.INTRO)
     assert to_hard.message["responderPeerId"] == easy.peer_id.hex()
@@ -189,8 +208,9 @@ def test_peers_of_other_clusters_meet_only_if_a_few_pings_connect_them(one: int,
     is_cheap = {one, two} <= set(EASY) or bool({one, two} & {15, 31})
     for cluster in ("cluster", "another"):
         world = World()
-        join(world, world.connect(Peer("198.51.101.1", nat_type=one, cluster=named(cluster))))
-        met = join(world, world.connect(Peer("198.51.100.7", nat_type=two)))
+        other = Peer("198.51.101.1", nat_type=one, cluster=named(cluster), join_key="a key")
+        join(world, world.connect(other))
+        met = join(world, world.connect(Peer("198.51.100.7", nat_type=two, join_key="a key")))
         assert len(met) == (cluster == "cluster" or is_cheap)
 
 
@@ -318,7 +338,7 @@ def test_joins_in_its_name_leave_a_peer_half_of_its_introductions(world: World) 
 def test_a_joiner_behind_a_hard_nat_hears_of_an_easy_member_by_a_join() -> None:
     world = World()
     easy = world.connect(Peer("198.51.100.8", nat_type=31))
-    hard = world.connect(Peer("198.51.100.9", nat_type=5, subcluster=SUB))
+    hard = world.connect(Peer("198.51.100.9", nat_type=5, subcluster=SUB, join_key="a key"))
     world.send(hard, hard.join())
     echo, again = only(world.advance(5), codec.JOIN)
     assert echo.to == again.to == hard.endpoint
