@@ -22,6 +22,8 @@ SHORT = {
 }
 # The most direct messages that a population may lose, in percent.
 GOALS = dict.fromkeys(POPULATIONS, 1) | {"homes": 0, "pairs": 0.7}
+# In pairs, 0.5.4 now and then forgets its partner. The goal is half of what it loses on 0.9.0.
+STABLE_GOALS = GOALS | {"pairs": 12.5}
 # Here 0.5.4 loses messages on any server, unless its application follows socket-runtime.md.
 WITHOUT_GOAL = {(STABLE, "forgetful"), (STABLE, "phone"), (STABLE, "rooms")}
 
@@ -42,7 +44,7 @@ def test_a_population_meets_its_goal_and_loses_no_more_than_on_its_own_introduce
     print(*describe(run), sep="\n")
     lost_percent = count([run]).lost_percent
     if (model.version, name) not in WITHOUT_GOAL:
-        assert lost_percent <= GOALS[name]
+        assert lost_percent <= (STABLE_GOALS if model.version == STABLE else GOALS)[name]
     if lost_percent > TOLERANCE_PERCENT:  # otherwise no result of the introducers could be better
         on_introducers = count([model.run(SHORT[name], SEED, "reference")])
         assert lost_percent <= on_introducers.lost_percent + TOLERANCE_PERCENT
