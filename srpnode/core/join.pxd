@@ -259,9 +259,12 @@ cdef inline bint is_joiner_here(State *s, const Packet *packet) noexcept nogil:
     return True
 
 cdef inline bint may_answer(State *s, const srp.Peer *p, const Packet *join) noexcept nogil:
-    """A reference peer answers for any room, and another server takes it for a member."""
-    return not punch.guesses_ports(p.nat_type, join.message.nat_type) \
-        or membership.has_joined(s, p, join)
+    """Whether a peer gets another server's join. With a hard NAT in the pair, only a member does.
+
+    A reference peer answers for any room, and the other server then takes it for a member.
+    """
+    cdef bint has_hard_nat = srp.nat_is_hard(p.nat_type) or srp.nat_is_hard(join.message.nat_type)
+    return not has_hard_nat or membership.has_joined(s, p, join)
 
 cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     """Relays a relayed join to members of its cluster.

@@ -245,6 +245,20 @@ def test_the_join_of_another_server_reaches_no_stranger_that_would_guess_ports()
     assert {item.to for item in sent} == {member.endpoint, cheap.endpoint}
 
 
+@pytest.mark.parametrize(("here", "there"), [(5, 31), (15, 5), (5, 5)])
+def test_with_a_hard_nat_the_join_of_another_server_reaches_only_members(here, there):
+    server = Peer("203.0.113.6", 3511)
+    world = World(siblings=(server,))
+    world.advance(1)
+    member = world.connect(Peer("198.51.100.1", nat_type=here, subcluster=SUB))
+    world.connect(Peer("198.51.101.1", nat_type=here, subcluster=named("another")))
+    joiner = Peer("192.0.2.77", nat_type=there, subcluster=SUB)
+
+    sent = passed_on(world, server, stamped(joiner, server))
+
+    assert {item.to for item in sent} == {member.endpoint}
+
+
 @pytest.mark.parametrize("own", ["203.0.113.5", "10.0.0.1", "127.0.0.1"])
 def test_introductions_stay_within_one_kind_of_network(own: str) -> None:
     """Who is told to send to somebody's 10.0.0.7 elsewhere sends to another machine."""

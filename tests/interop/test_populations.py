@@ -22,8 +22,8 @@ SHORT = {
 }
 # The most direct messages that a population may lose, in percent.
 GOALS = dict.fromkeys(POPULATIONS, 1) | {"homes": 0, "pairs": 0.7}
-# In pairs, 0.5.4 now and then forgets its partner. The goal is half of what it loses on 0.9.0.
-STABLE_GOALS = GOALS | {"pairs": 12.5}
+# In pairs, 0.5.4 now and then forgets its partner, which costs 4 % with this seed.
+STABLE_GOALS = GOALS | {"pairs": 5}
 # Here 0.5.4 loses messages on any server, unless its application follows socket-runtime.md.
 WITHOUT_GOAL = {(STABLE, "forgetful"), (STABLE, "phone"), (STABLE, "rooms")}
 

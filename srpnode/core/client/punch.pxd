@@ -65,12 +65,9 @@ cdef inline int strategy_for(unsigned int ours, unsigned int theirs) noexcept no
         return CONNECT
     return DIRECT
 
-cdef inline bint guesses_ports(unsigned int ours, unsigned int theirs) noexcept nogil:
-    cdef int strategy = strategy_for(ours, theirs)
-    return strategy == OPEN or strategy == CONNECT
-
 cdef inline bint needs_pool(const srp.Peer *a, const srp.Peer *b) noexcept nogil:
-    return guesses_ports(a.nat_type, b.nat_type) \
+    cdef int strategy = strategy_for(a.nat_type, b.nat_type)
+    return (strategy == OPEN or strategy == CONNECT) \
         and not srp.is_ipv6(a.endpoint.addr) and not srp.is_ipv6(b.endpoint.addr)
 
 cdef inline int strategy_to(const State *s, srp.Endpoint at, uint8_t nat_type) noexcept nogil:
