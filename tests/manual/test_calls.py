@@ -33,7 +33,10 @@ async def main():
     await asyncio.Future()
 asyncio.run(main())
 """
+# Blocking callbacks run in several threads, and the built-in print() writes its words one by one.
 BLOCKING = """
+def print(*words):
+    sys.stdout.write(" ".join(map(str, words)) + "\\n")
 room = srpnode.sync.join(server, "test", secret)
 {}
 signal.pause()
