@@ -95,7 +95,7 @@
     X(claims_wrong)       /* joins that claim an endpoint other than their source */               \
     X(introductions)      /* pairs of peers introduced */                                          \
     X(rendezvous)         /* pairs introduced through a rendezvous request */                      \
-    X(introductions_full) /* introductions skipped: above `introductions_per_minute` */            \
+    X(introductions_full) /* introductions, reminders and relay pongs skipped at their limit */    \
     X(members_postponed)  /* skipped introductions between members of one room */                  \
     X(joins_relayed)      /* joins relayed to other peers */                                       \
     X(joins_known)        /* relayed joins whose origin is already connected */                    \

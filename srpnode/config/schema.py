@@ -1,7 +1,7 @@
 """Every key of srpnode.toml, with its explanation. Its objects are the validated configuration.
 
-`make conf` writes conf/srpnode.toml and the man page srpnode.toml(5) from these classes. The build
-writes the core's struct of limits from [limits].
+`make generated` writes conf/srpnode.toml and docs/reference/configuration.md from these classes.
+The build writes the core's struct of limits from [limits].
 """
 
 from dataclasses import dataclass, field
@@ -218,23 +218,25 @@ class Limits:
     control_per_minute: int = rate(1_048_576)
     """All other packets from one endpoint."""
     deferred_joins: int = size(256, 16, 65_536)
-    """Joins queued briefly before they are relayed."""
+    """Packets queued briefly: joins to relay, joins that name a member, reminders and pings."""
     deferred_joins_per_peer: int = rate(64)
-    """Deferred joins of one peer."""
+    """Places in that queue for the packets that one peer causes."""
     probes_per_minute: int = rate(65_536)
     """Datagrams to addresses that another peer reported, but that have not responded yet. The limit
     keeps forged reports from directing the node's traffic at a third party.
     """
     introductions: int = key(16, low=1, high=64)
-    """Peers introduced to the sender of one join. In a room with up to twice as many other
-    members, an srpnode client from 0.2.0 on is introduced to all of them.
+    """Members introduced to the sender of one join; a third as many if the room has more. With up
+    to twice as many, a new reference peer or an srpnode client from 0.2.0 on meets them all.
     """
     room_members: int = key(128, low=1, high=129)
     """Size up to which a room of join() has a complete list of members. A larger room follows
     introductions. If you set only introductions, this is twice that value plus one.
     """
     introductions_per_minute: int = rate(600)
-    """Introductions of one peer. At most a sixteenth are to peers of other rooms."""
+    """Introductions of one peer. At most a sixteenth are to peers of other rooms. Relay pongs and
+    reminders may use a quarter, so a lower limit can make reference peers lose relayed messages.
+    """
     unvalidated_per_second: int = rate(40_000)
     """Responses to clients that have not proved their address yet. Raise it if
     drop_rate_unvalidated grows without an attack.
