@@ -25,14 +25,14 @@ from srpnode.config import installation, issuers
 from srpnode.config import load as configuration
 from srpnode.config.schema import Application, Config, Listen
 from srpnode.daemon.commands import control
-from srpnode.daemon.health import assessment, backup, conntrack, preflight
+from srpnode.daemon.health import assessment, backup, conditions, conntrack, preflight
 from srpnode.daemon.health.conditions import CRITICAL
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.transport import netcheck, probe
 from srpnode.peer.transport.service import Service
-from srpnode.process import interfaces
+from srpnode.process import interfaces, machine
 from srpnode.process.units import amount
 
 FINE, WARNING, BAD = "fine", "warning", "bad"
@@ -109,12 +109,21 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
         status = control.await_start(config)
     except OperatorError as error:
         yield Finding("node", BAD, str(error), "journalctl -u srpnode shows why it does not run")
+        yield from _memory(config)
         return
     yield from _report(status)
+    if not any(item["name"] == "memory_short" for item in status.get("conditions", ())):
+        yield from _memory(config)
     try:
         yield from _test_as_client(config, status, via)
     except OperatorError as error:
         yield Finding("tests", BAD, str(error))
+
+
+def _memory(config: Config) -> Iterator[Finding]:
+    """The node may not see its container's limit, or may have been killed at that limit."""
+    for name, text, *_ in conditions.memory(config, machine.container_memory_bytes()):
+        yield Finding(name, WARNING, text, conditions.MEMORY_REMEDY)
 
 
 def _report(status: dict[str, Any]) -> Iterator[Finding]:

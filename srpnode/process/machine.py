@@ -2,9 +2,11 @@
 
 import contextlib
 import os
+import re
 from pathlib import Path
 
 CGROUPS = Path("/sys/fs/cgroup")
+MEMINFO = Path("/proc/meminfo")
 # The limit in version 2 of cgroups, and in a container on version 1.
 LIMIT_FILES = ("memory.max", "memory/memory.limit_in_bytes")
 # For the operating system, a full node, and gateway and HTTP service without clients.
@@ -26,6 +28,17 @@ def memory_bytes() -> int:
             with contextlib.suppress(OSError, ValueError):  # "max" means no limit
                 limits.append(int((CGROUPS / group / name).read_text()))
     return min(limits)
+
+
+def container_memory_bytes() -> int:
+    """Like memory_bytes(), but also finds the limit of an LXC container.
+
+    Only /proc/meminfo shows that limit, and the services' sandbox hides the file.
+    """
+    with contextlib.suppress(OSError):
+        if total := re.search(r"^MemTotal: +(\d+) kB", MEMINFO.read_text(), re.MULTILINE):
+            return min(1024 * int(total[1]), memory_bytes())
+    return memory_bytes()
 
 
 def budget_bytes(configured_bytes: int, share: float) -> int:

@@ -160,6 +160,37 @@ def test_check_warns_of_a_cache_that_a_small_machine_cannot_restart(
     assert need in warnings
 
 
+@pytest.fixture
+def container(file, tmp_path, monkeypatch):
+    """An LXC container, whose limit is only in /proc/meminfo, and caches that need 400 MB."""
+    monkeypatch.setattr(machine, "MEMINFO", tmp_path / "meminfo")
+    monkeypatch.setattr(machine, "memory_bytes", lambda: 8_000_000_000)
+    machine.MEMINFO.write_text("MemTotal:         262144 kB\nMemFree:          200000 kB\n")
+    control = f'control.socket = "{tmp_path}/control"'
+    file.write_text(f'state_dir = "{tmp_path}"\n{control}\ncache.max_bytes = "60MB"')
+
+
+@pytest.mark.parametrize("command", ["check", "doctor"])
+@pytest.mark.usefixtures("container")
+def test_a_cache_that_exceeds_an_lxc_container_causes_a_warning(command, file, capsys):
+    main([command, "--json", "-c", str(file)])
+
+    assert "400.0 MB in all, but the memory limit is 268.4 MB" in "".join(capsys.readouterr())
+
+
+@pytest.mark.usefixtures("container")
+def test_check_works_where_meminfo_is_hidden(file, capsys):
+    machine.MEMINFO.unlink()
+
+    assert main(["check", "-c", str(file)]) == 0
+    assert "memory" not in capsys.readouterr().err
+
+
+@pytest.mark.usefixtures("container")
+def test_the_budgets_of_the_services_ignore_meminfo():
+    assert machine.budget_bytes(0, machine.HTTP_SHARE) > 1_000_000_000
+
+
 @pytest.mark.parametrize(("old", "new"), compat.RENAMED.items())
 def test_an_old_key_works_with_one_warning(old, new, load, file):
     loaded = load(f"\n{old} = 500")

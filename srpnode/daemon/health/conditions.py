@@ -152,7 +152,8 @@ class Health:
     def conditions(self, status: Status, config: Config) -> list[Condition]:
         """The active conditions, critical ones first."""
         found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
-        found += [*_addresses(status, config, self.client_addresses), *memory(config)]
+        found += _addresses(status, config, self.client_addresses)
+        found += memory(config, machine.memory_bytes())
         found += _private_links(status)
         found += self._ceilings.observe(status)
         if self.is_unsaved or machine.is_full(config.state_dir):
@@ -281,14 +282,13 @@ def _addresses(status: Status, config: Config, clients: Sequence[str]) -> Found:
         yield "source_rewritten", text
 
 
-def memory(config: Config) -> Found:
+def memory(config: Config, limit_bytes: int) -> Found:
     """A cache takes memory only as it fills, so the start does not reveal that it is too large."""
     caches_bytes = len(config.listen) * config.cache.max_bytes
     needed = BASE_MEMORY_BYTES + CACHE_MEMORY_FACTOR * caches_bytes
-    limit = machine.memory_bytes()
-    if needed > limit:
+    if needed > limit_bytes:
         text = f"a restart with full caches needs {amount(needed, 'B')} in all"
-        yield "memory_short", f"{text}, but the memory limit is {amount(limit, 'B')}"
+        yield "memory_short", f"{text}, but the memory limit is {amount(limit_bytes, 'B')}"
 
 
 def _identities(status: Status, config: Config) -> Found:

@@ -18,7 +18,7 @@ from srpnode.config.schema import Config
 from srpnode.daemon.health import conditions, sandbox
 from srpnode.daemon.state import blocks, identity, issuers, server_files
 from srpnode.errors import OperatorError
-from srpnode.process import gateway, own_names, service, state_dir
+from srpnode.process import gateway, machine, own_names, service, state_dir
 from srpnode.process.tcp_ports import has_tcp_listener
 
 
@@ -55,7 +55,8 @@ def find_outages(config: Config) -> list[str]:
 
 def find_advice(config: Config) -> list[str]:
     """Settings that work, but that an operator who reviews the configuration should change."""
-    advice = [f"{text}; {conditions.MEMORY_REMEDY}" for _, text, *_ in conditions.memory(config)]
+    shortages = conditions.memory(config, machine.container_memory_bytes())
+    advice = [f"{text}; {conditions.MEMORY_REMEDY}" for _, text, *_ in shortages]
     has_history = any(application.history != "off" for application in config.application)
     if has_history and not config.history.hosts:
         advice.append(
