@@ -1,5 +1,8 @@
 """A connection tracking table that is too small, or full. Its size is not per namespace."""
 
+import socket
+from unittest import mock
+
 import pytest
 
 from srpnode.cli.doctor import judge_conntrack
@@ -25,6 +28,13 @@ def report(tmp_path, monkeypatch):
 
 def observe(ceilings, uptime=1):
     return dict(ceilings.observe({"identities": [], "uptime": uptime}))
+
+
+def probe(ceilings, times):
+    """Returns whether a limit is reported after the last probe."""
+    for number in range(1, times + 1):
+        found = observe(ceilings, 1 + number * conntrack.PROBE_S)
+    return "limit_reached" in found
 
 
 @pytest.mark.parametrize("counter", ["drop", "early_drop"])
@@ -55,7 +65,7 @@ def test_other_drops_raise_nothing(report, counts):
 @pytest.mark.full
 @needs.root("a network namespace")
 @pytest.mark.usefixtures("report")
-def test_without_statistics_a_refused_flow_counts_once_another_has_passed():
+def test_without_statistics_refused_flows_count_once_another_has_passed():
     """A rule refuses new flows with the same error as a full table."""
     rule = "table ip full { chain out { type filter hook output priority 0; ct state new drop; }; }"
     ceilings = Ceilings()
@@ -65,8 +75,27 @@ def test_without_statistics_a_refused_flow_counts_once_another_has_passed():
 
         machine.run("nft", rule)
 
-        assert "limit_reached" in machine.call(observe, ceilings, 1 + conntrack.PROBE_S)
-        assert machine.call(observe, Ceilings()) == {}
+        assert machine.call(probe, ceilings, conntrack.REFUSALS_MIN)
+        assert not machine.call(probe, Ceilings(), conntrack.REFUSALS_MIN)
+
+
+@pytest.mark.parametrize(
+    ("probes", "is_full"),
+    [
+        pytest.param(".x.", False, id="a reload"),
+        pytest.param(".xxxx.", False, id="a slow reload"),
+        pytest.param(".xx".ljust(30, ".") * 5, False, id="a reload every minute"),
+        pytest.param(".xxxxx", True, id="a full table"),
+        pytest.param("...x" * 5, True, id="a table that is full now and then"),
+    ],
+)
+@pytest.mark.usefixtures("report")
+def test_a_firewall_that_reloads_is_no_full_table(probes, is_full):
+    """Each x is a probe that the kernel refuses."""
+    results = [PermissionError if each == "x" else 0 for each in probes]
+
+    with mock.patch.object(socket.socket, "sendto", side_effect=results):
+        assert probe(Ceilings(), len(probes)) == is_full
 
 
 @pytest.mark.parametrize(

@@ -2,15 +2,19 @@
 
 The kernel's statistics are exact, but the service's sandbox hides them, and some kernels have none.
 Without them, the node opens a new flow to itself now and then, and sees whether that is refused.
+A firewall that reloads refuses flows with the same error, so a few refusals do not count.
 """
 
 import socket
+from collections import deque
 from pathlib import Path
 
 SETTING = "net.netfilter.nf_conntrack_max"
 STATISTICS = Path("/proc/self/net/stat/nf_conntrack")
 FULL_ENTRIES_MIN = 1_000  # the kernel chooses no table below 1024 entries
 PROBE_S = 2.0  # each probe holds an entry for 30 s
+RECENT_PROBES = 30
+REFUSALS_MIN = 5  # among the recent probes
 
 
 class Overflows:
@@ -21,6 +25,7 @@ class Overflows:
         _, self._dropped = _read() or (0, 0)
         self._probe_due_s = 0.0
         self._has_passed = False  # until then, a refusal may be the firewall's
+        self._refusals: deque[bool] = deque(maxlen=RECENT_PROBES)
 
     def count(self, now_s: float) -> int:
         """Looks again. Returns the total."""
@@ -43,8 +48,11 @@ class Overflows:
                 sock.sendto(b"", socket.MSG_DONTWAIT, sock.getsockname())
         except OSError as error:
             if isinstance(error, PermissionError) and self._has_passed:
-                self._total += 1
+                self._refusals.append(True)
+                if sum(self._refusals) >= REFUSALS_MIN:
+                    self._total += 1
         else:
+            self._refusals.append(False)
             self._has_passed = True
 
 
