@@ -7,7 +7,8 @@ deb: $(STAMPS)/deb-$(ARCH)
 lint-deb: $(STAMPS)/lintian-$(ARCH)
 wheel: $(STAMPS)/wheel-$(ARCH)
 
-DEB_MEMORY_MB := 400
+# The peak is about 320 MB, and a machine of 512 MB has about 390 MB free.
+DEB_MEMORY_MB := 350
 ifneq ($(and $(filter deb image wheel,$(MAKECMDGOALS)),$(shell [ $(FREE_MB) -ge $(DEB_MEMORY_MB) ] || echo yes)),)
 $(info Warning: the build needs $(DEB_MEMORY_MB) MB of memory, but only $(FREE_MB) MB are free, so the kernel may kill it or another program.)
 $(info Add swap, or build on another machine and copy the package, as docs/server/relay.md shows.)

@@ -16,7 +16,7 @@ import textwrap
 from tests.packaging.machine import IMAGES, ROOT, enter_groups, limit_memory, remove_group
 from tests.support.base import needs
 
-FREE_BYTES = 400_000_000  # what Debian leaves of 512 MB
+FREE_BYTES = 388_000_000  # what Debian leaves of 512 MB
 ONE_CORE = f"--cpu-affinity={max(os.sched_getaffinity(0))}"
 CLONE = "/usr/src/srpnode"
 IMAGE, LOG = IMAGES / "small.tar", IMAGES / "small.log"

@@ -9,6 +9,7 @@ import pytest
 from tests.packaging.small_server import read_commands
 
 ROOT = Path(__file__).parents[2]
+FREE_OF_512_MB = 388  # on a real machine with Debian
 
 
 def plan(stamps, *words):
@@ -25,11 +26,11 @@ def test_the_readme_starts_with_the_commands_that_a_small_server_runs():
 def test_a_lack_of_memory_is_reported_before_the_first_step(tmp_path):
     warning, remedy, *_ = plan(tmp_path, "deb", "FREE_MB=250").splitlines()
 
-    assert "needs 400 MB of memory, but only 250 MB are free" in warning
+    assert "needs 350 MB of memory, but only 250 MB are free" in warning
     assert "build on another machine" in remedy
 
 
-@pytest.mark.parametrize(("free_mb", "is_on_one_core"), [(400, True), (4000, False)])
+@pytest.mark.parametrize(("free_mb", "is_on_one_core"), [(FREE_OF_512_MB, True), (4000, False)])
 def test_only_a_small_machine_compiles_on_one_core(tmp_path, free_mb, is_on_one_core):
     steps = plan(tmp_path, "deb", f"FREE_MB={free_mb}")
 
