@@ -163,10 +163,18 @@ $(STAMPS)/gnupg $(STAMPS)/lintian $(STAMPS)/mmdebstrap: | $(STAMPS)
 	$(call install,$(@F))
 	@touch $@
 
+# A venv serves one version of Python. An upgrade of the system changes the version behind its link,
+# and so does `make PYTHON=...`. Each step whose result depends on that version depends on this file.
+WANTED_PYTHON  := $(if $(filter file,$(origin PYTHON)),$(VENV)/bin/python,$(PYTHON))
+PYTHON_VERSION := $(shell $(WANTED_PYTHON) -S -c 'import sys; print(*sys.version_info[:2], sep=".")' 2>/dev/null)
+
+$(VENV)/pyvenv.cfg: $(if $(wildcard $(VENV)/lib/python$(PYTHON_VERSION)),,always) | $(STAMPS)/base-packages
+	@echo "Creating $(VENV) for $$($(PYTHON) --version)"
+	@$(PYTHON) -m venv --clear $(VENV)
+
 # The venv finds the package in this directory by a .pth file, so that an edited .py needs no new build.
-$(STAMPS)/bare-venv: pyproject.toml requirements/project.py requirements/lock.txt $(STAMPS)/packages-$(PACKAGES) | $(STAMPS)/base-packages
+$(STAMPS)/bare-venv: $(VENV)/pyvenv.cfg pyproject.toml requirements/project.py requirements/lock.txt $(STAMPS)/packages-$(PACKAGES)
 	@echo "Installing Python packages in $(VENV)"
-	@[ -x $(VENV)/bin/python ] || $(PYTHON) -m venv $(VENV)
 	@$(PIP_INSTALL) $$(python requirements/project.py build)
 	@echo "$(CURDIR)" > "$$(python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/srpnode.pth"
 	@touch $@
@@ -213,7 +221,7 @@ generated: conf build
 	python -m docs.generate
 
 # The tools of the manual live apart, because they need other versions of packages that the node uses.
-$(STAMPS)/docs-tools: requirements/docs.txt requirements/docs-lock.txt | $(STAMPS)/bare-venv
+$(STAMPS)/docs-tools: requirements/docs.txt requirements/docs-lock.txt $(VENV)/pyvenv.cfg | $(STAMPS)/bare-venv
 	@rm -rf build/docs-tools
 	$(PIP) install --no-compile $(call lock,docs-lock.txt) --no-warn-conflicts --target build/docs-tools -r requirements/docs.txt
 	@touch $@
@@ -262,7 +270,7 @@ lock: $(STAMPS)/venv $(STAMPS)/nodejs | $(STAMPS)/test-packages
 reference: $(STAMPS)/nodejs
 	@python -c 'from tools.node import reference_dir; print(reference_dir())'
 
-$(STAMPS)/uwsgi: | $(STAMPS)/test-packages
+$(STAMPS)/uwsgi: $(VENV)/pyvenv.cfg | $(STAMPS)/test-packages
 	$(call unpack,build/uwsgi,uwsgi-core uwsgi-plugin-python3)
 	@touch $@
 
@@ -400,7 +408,7 @@ repeat: basic-tools
 
 # Earlier releases, from git history, for the tests of interoperation and upgrade.
 # The gates run the oldest and the newest; the stored data and the surface of all are in tests/compat.
-RELEASES        := bd12910 $(if $(SRPNODE_LONG),7aa20e3 b94926e d6ba1205 1b3b3803 39a8fc41 60119392 872731ae) d1e1d25e
+RELEASES        := bd12910 $(if $(SRPNODE_LONG),7aa20e3 b94926e d6ba1205 1b3b3803 39a8fc41 60119392 872731ae d1e1d25e) f514efdb
 ABSENT_RELEASES := $(shell for commit in $(RELEASES); do git cat-file -e $$commit 2>/dev/null || echo $$commit; done)
 RELEASE_STAMP   := $(if $(IS_PRIVILEGED),packaged,compiled)
 RELEASE_TOOLS   := $(if $(IS_PRIVILEGED),build-root $(STAMPS)/ngtcp2-source $(STAMPS)/vendor,$(STAMPS)/ngtcp2)

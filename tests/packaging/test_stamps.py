@@ -1,7 +1,8 @@
-"""make builds a package again when one of its sources is gone."""
+"""make repeats a step when one of its sources is gone, or when Python is another version."""
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 TOOLS = ("docs-tools", "windows-python", "extensions")
 UP_TO_DATE, OUTDATED = 0, 1
+VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
 
 
 @pytest.mark.parametrize("package", ["sdist", "windows-wheel"])
@@ -24,3 +26,39 @@ def test_only_a_removed_source_outdates_a_new_package(tmp_path, package, sources
     done = subprocess.run(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, check=False)
 
     assert done.returncode == expected
+
+
+def plan_after_a_build(folder, version, *words):
+    """What make would run, if that version of Python has made the venv and all stamps are new."""
+    venv, stamps = folder / "venv", folder / "stamps"
+    for path in (venv / "bin", venv / f"lib/python{version}", stamps):
+        path.mkdir(parents=True)
+    (venv / "bin/python").symlink_to(sys.executable)
+    (venv / "pyvenv.cfg").touch()
+    for name in ("base-packages", "packages-oldest", "bare-venv", "docs-tools"):
+        (stamps / name).touch()
+    goals = [stamps / "bare-venv", stamps / "docs-tools"]
+    command = ["make", "--dry-run", f"STAMPS={stamps}", f"VENV={venv}", *words, *goals]
+    return subprocess.check_output(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
+
+
+def test_an_upgrade_of_python_replaces_the_venv_and_what_pip_has_installed(tmp_path):
+    steps = plan_after_a_build(tmp_path, "3.9")
+
+    assert steps.index("-m venv --clear") < steps.index("project.py build")
+    assert "--target build/docs-tools" in steps
+
+
+def test_naming_another_python_replaces_the_venv(tmp_path):
+    other = tmp_path / "python"
+    other.write_text("#!/bin/sh\necho 3.99\n")
+    other.chmod(0o755)
+
+    assert f"{other} -m venv --clear" in plan_after_a_build(tmp_path, VERSION, f"PYTHON={other}")
+
+
+def test_the_same_python_keeps_the_venv(tmp_path):
+    steps = plan_after_a_build(tmp_path, VERSION)
+
+    assert "-m venv" not in steps
+    assert "pip " not in steps

@@ -8,6 +8,7 @@ import importlib
 import os
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 from cext.dependencies import find_sources
@@ -29,15 +30,15 @@ def inputs() -> list[Path]:
 
 def stale() -> bool:
     """Whether it is missing, older than its sources, or built with other sanitizers."""
-    built = list(HERE.glob("inside.*.so"))
+    built = HERE / f"inside{sysconfig.get_config_var('EXT_SUFFIX')}"  # names Python's version
     stamp = HERE / "inside.built"
     if (
-        not built
+        not built.exists()
         or not stamp.exists()
         or stamp.read_text() != os.environ.get("SRPNODE_SANITIZE", "0")
     ):
         return True
-    return built[0].stat().st_mtime < max(path.stat().st_mtime for path in inputs())
+    return built.stat().st_mtime < max(path.stat().st_mtime for path in inputs())
 
 
 def ensure() -> None:
