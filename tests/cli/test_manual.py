@@ -1,13 +1,9 @@
-"""The documents name what exists, the programs in them work, and the site needs nobody else."""
+"""The documents name what exists, and the site needs nobody else."""
 
-import contextlib
-import json
 import re
 import shlex
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import IO
 
 import pytest
 
@@ -15,9 +11,6 @@ from docs.generate import make_pages
 from srpnode.cli.grammar import COMMANDS, GROUPS, parser
 from srpnode.daemon.health.conditions import KINDS
 from tests.support.servers.command import srpnode
-from tests.support.servers.node import Node
-from tools.node import node as program
-from tools.node import reference_dir
 
 pytestmark = pytest.mark.full
 
@@ -28,10 +21,6 @@ DOCUMENTS = {
     for path in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
     if path.name != "CHANGELOG.md"
 }
-ENTRIES = (
-    "[/* the output of `srpnode info --json` */]"  # in the program of docs/guide/socket-runtime.md
-)
-SECRET = "/* the room's secret, as a string */"  # in the same program
 URL = "http://127.0.0.1:3516"
 FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "srpnode/peer", "web", "web/src")]
 
@@ -114,33 +103,3 @@ def test_the_site_brings_all_that_it_loads() -> None:
             for found in re.findall(loads, path.read_text()):
                 name = "".join(found)
                 assert name.startswith("data:") or (path.parent / name).exists(), (path, name)
-
-
-@contextlib.contextmanager
-def running(command: list[str], document: str, nodes: str, own: object) -> Iterator[IO[str]]:
-    """Runs the first program of a document with nodes of our own. Yields its output."""
-    found = re.search(r"```(?:js|python)\n(.*?)```", DOCUMENTS[document], re.DOTALL)
-    assert found
-    assert nodes in found[1]
-    with subprocess.Popen(
-        ["timeout", "60", *command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-    ) as process:
-        assert process.stdin
-        assert process.stdout
-        process.stdin.write(found[1].replace(nodes, json.dumps(own)).replace(SECRET, "'lobby'"))
-        process.stdin.close()
-        yield process.stdout
-        process.terminate()
-
-
-def test_the_program_of_the_manual_and_the_commands_hear_each_other(node: Node) -> None:
-    """The one in JavaScript is the unmodified reference peer."""
-    entries = node.ask("info")
-    places = [f"{entry['address']}:{entry['port']}" for entry in entries]
-    javascript = [program(), f"--import={reference_dir()}/register.mjs", "--input-type=module"]
-    with running(javascript, "docs/guide/socket-runtime.md", ENTRIES, entries) as one:
-        assert "hello from JavaScript\n" in one
-        room = "--cluster=hello", "--subcluster=lobby", f"--via={','.join(places)}"
-        assert "hello from JavaScript" in srpnode("listen", "said", "-n1", *room).stdout
-        srpnode("publish", "said", "hello from Python", *room, check=True)
-        assert "hello from Python\n" in one

@@ -1,11 +1,13 @@
 """Reads the code of a page, and runs its shell commands against a server on loopback."""
 
+import contextlib
 import os
 import re
 import subprocess
+import threading
 from pathlib import Path
 
-from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.command import EXECUTABLE, clean_environment
 from tools.node import node, web_dir
 
@@ -40,6 +42,43 @@ def run_javascript(code, folder):
     return subprocess.check_output(
         command, cwd=folder, env=environment, timeout=DEADLINE_S, text=True
     )
+
+
+class Terminal:
+    """The input and output of a running program."""
+
+    def __init__(self, process):
+        self._process = process
+        self.lines = []
+
+    def read_to_end(self):
+        for line in self._process.stdout:
+            self.lines.append(line.rstrip())
+
+    def type(self, line):
+        print(line, file=self._process.stdin, flush=True)
+
+    def find(self, text):
+        """The first line that has this text, if any."""
+        return next((line for line in self.lines if text in line), None)
+
+    def wait_for(self, text):
+        return eventually(lambda: self.find(text), (text, self.lines))
+
+
+@contextlib.contextmanager
+def talking(command):
+    """Runs a program until the block ends. Yields its Terminal."""
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, text=True, **pipes) as process:
+        terminal = Terminal(process)
+        reader = threading.Thread(target=terminal.read_to_end)
+        reader.start()
+        try:
+            yield terminal
+        finally:
+            process.kill()
+            reader.join()
 
 
 def substitute(text, replacements):

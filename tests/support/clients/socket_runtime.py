@@ -17,6 +17,8 @@ from tests.support.clients.desktop import ENVIRONMENT, Desktop
 from tests.support.clients.manual import blocks, substitute
 
 PAGE = "docs/guide/socket-runtime.md"
+(FIRST_PROGRAM,) = blocks(PAGE, "js", "A first program")
+WATCH_MEMBERS = FIRST_PROGRAM[FIRST_PROGRAM.index("function watchMembers") :]
 PACKAGES = ROOT / "build/socket/node_modules/@socketsupply"
 IDENTIFIER = f"org.example.hello{secrets.token_hex(4)}"
 SETTINGS = f"""[build]
@@ -35,12 +37,8 @@ needs_runtime = pytest.mark.skipif(
 )
 
 
-def fill_in_sample(entries):
-    blanks = {
-        "[/* the output of `srpnode info --json` */]": json.dumps(entries),
-        "/* the room's secret, as a string */": "'lobby'",
-    }
-    return substitute(blocks(PAGE, "js")[0], blanks)
+def fill_in_sample(entries, sample=FIRST_PROGRAM):
+    return substitute(sample, {"NODES": json.dumps(entries), "SECRET": "'lobby'"})
 
 
 def build(namespace, folder, source):

@@ -1,0 +1,99 @@
+"""The programs of socket-runtime.md, with both versions of the unmodified reference peer."""
+
+import contextlib
+import json
+import subprocess
+
+import pytest
+
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.manual import blocks, shell, talking
+from tests.support.clients.socket_runtime import FIRST_PROGRAM, PAGE, fill_in_sample
+from tests.support.servers.command import srpnode
+from tests.support.wire.reference import VERSIONS
+from tools.node import node as nodejs
+from tools.node import reference_dir
+
+pytestmark = [pytest.mark.full, pytest.mark.parametrize("version", VERSIONS)]
+
+(MOVE,) = blocks(PAGE, "js", "Move an existing program")
+# Once it knows both other members, it publishes an event and sends each a direct message.
+GREET_BOTH = """
+room.on('#join', function greet() {
+  if (members.size < 2) return
+  room.removeListener('#join', greet)
+  room.emit('said', 'event of NAME')
+  for (const peerId of members.keys()) members.get(peerId).emit('said', 'message of NAME')
+})
+"""
+# It prints its state when it is ready. JSON does not keep the types of the keys.
+EXISTING_PROGRAM = f"""
+import {{ network, Encryption }} from 'socket:network'
+const saved = SAVED
+const options = saved ?? {{ peerId: await Encryption.createId() }}
+options.clusterId = await Encryption.createClusterId('TEST')
+options.signingKeys = await Encryption.createKeyPair()
+if (saved) saved.config.clusterId = options.clusterId
+{MOVE}
+peer.on('#ready', async () => {{
+  const state = await (peer.getState ?? peer.state)()
+  delete state.config.peers
+  console.log(JSON.stringify(state))
+}})
+"""
+
+
+def make_command(version, source):
+    settings = f"SRPNODE_REFERENCE={version}", "JSREF_NETS=127.0.0.0/8"
+    options = f"--import={reference_dir()}/register.mjs", "--input-type=module"
+    return "env", *settings, nodejs(), *options, "--eval", source
+
+
+@pytest.mark.parametrize("blank", ["NODES", "SECRET"])
+def test_a_placeholder_that_is_left_fails_at_once(version, blank):
+    other = {"NODES": "SECRET", "SECRET": "NODES"}[blank]
+    command = make_command(version, FIRST_PROGRAM.replace(other, "[]"))
+
+    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+
+    assert f"ReferenceError: {blank} is not defined" in done.stderr
+
+
+def test_three_members_get_each_others_events_and_direct_messages(version, node):
+    source, names = fill_in_sample(node.ask("info")) + GREET_BOTH, {"Ada", "Bob", "Cy"}
+    commands = {name: make_command(version, source.replace("NAME", name)) for name in names}
+
+    with contextlib.ExitStack() as stack:
+        members = {name: stack.enter_context(talking(commands[name])) for name in names}
+
+        for name, member in members.items():
+            for other in names - {name}:
+                member.wait_for(f"event of {other}")
+                member.wait_for(f"message of {other}")
+
+
+def test_the_first_program_and_the_commands_hear_each_other(version, node):
+    entries = node.ask("info")
+    places = ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
+    room = "--cluster=hello", "--subcluster=lobby", f"--via={places}"
+
+    with talking(make_command(version, fill_in_sample(entries))) as program:
+        program.wait_for("hello from JavaScript")
+        assert "hello from JavaScript" in srpnode("listen", "said", "-n1", *room).stdout
+        srpnode("publish", "said", "hello from Python", *room, check=True)
+        program.wait_for("hello from Python")
+
+
+def run_until_ready(version, node, saved):
+    source = fill_in_sample(node.ask("info"), EXISTING_PROGRAM).replace("SAVED", json.dumps(saved))
+    with talking(make_command(version, source)) as program:
+        return json.loads(program.wait_for('"config"'))
+
+
+def test_a_moved_program_arrives_with_and_without_a_saved_state(version, node):
+    first = run_until_ready(version, node, None)
+    listed = shell("srpnode peers", node)
+    second = run_until_ready(version, node, first)
+
+    assert first["config"]["peerId"][:12] in listed
+    assert second["config"]["peerId"] == first["config"]["peerId"]
