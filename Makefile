@@ -24,7 +24,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # `make deb` needs no compiler here, because it compiles in a Debian of its own.
 BASE_PACKAGES    := debian-archive-keyring dpkg-dev python3 python3-venv
 BUILD_PACKAGES   := build-essential libgnutls28-dev libssl-dev libusrsctp-dev pkg-config python3-dev
-TEST_PACKAGES    := fish git iproute2 libsystemd-dev openssh-client openssl procps unzip zsh
+TEST_PACKAGES    := fish git iproute2 libsystemd-dev openssh-client openssl procps tshark unzip zsh
 # Only tests that create namespaces use these.
 ifdef IS_PRIVILEGED
 TEST_PACKAGES    += chromium e2fsprogs firefox-esr nftables
