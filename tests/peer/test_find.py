@@ -70,7 +70,7 @@ async def test_find_says_why_it_fails():
         outsider, (_, room) = await node.network(), await join(node)
         await outsider.subcluster(b"x" * 32)
 
-        with pytest.raises(UnreachableError, match="is in this room"):
+        with pytest.raises(UnreachableError, match=r"is in this room.*bytes\.fromhex"):
             await room.find(outsider.peer_id, "500ms")
         with pytest.raises(ValueError, match="peer ID"):
             await room.find("alice")

@@ -54,6 +54,7 @@ test('find() returns a member, or says why it cannot', async () => {
   await assert.rejects(a.room.find('alice'), /peer ID/)
   await assert.rejects(a.room.find(new Uint8Array(31)), /public key/)
   await assert.rejects(a.room.find(new Uint8Array(32), 1), /UnreachableError.*not found/)
+  await assert.rejects(a.room.find('ab'.repeat(32), 1), /from join\(\), decode/)
   const waiting = a.room.find(new Uint8Array(32))
   a.room.leave()
   await assert.rejects(waiting, { name: 'ClosedError' })

@@ -53,6 +53,6 @@ def encode_body(value: object) -> bytes:
     if len(body) > BODY_BYTES_MAX:
         raise TooLargeError(
             f"a broadcast, call or result has at most {BODY_BYTES_MAX} bytes, not {len(body)}: "
-            "upload() the data, and pass its reference"
+            "upload() the data and pass its reference, or send it through a byte stream"
         )
     return body

@@ -42,9 +42,10 @@ async def find(context: Context, room: Room, given: str | bytes, timeout_s: floa
                     wait_s if is_sent else EARLY_S,
                 )
                 wait_s = min(2 * wait_s, RETRY_MAX_S) if is_sent else wait_s
-    raise UnreachableError(
-        f"the member was not found within {timeout_s:g} s: check that it runs and is in this room"
-    )
+    remedy = "check that it runs and is in this room"
+    if isinstance(member, str):
+        remedy += ". If this is a member's `id` from join(), pass bytes.fromhex(id)"
+    raise UnreachableError(f"the member was not found within {timeout_s:g} s: {remedy}")
 
 
 def _find_listed(room: Room, member: str | bytes) -> Member | None:

@@ -74,7 +74,7 @@ export function find(room, given, timeoutMs, ask) {
       const outcome = changed ? findListed(room.peers, member) : closed()
       if (outcome) finish(outcome)
     }
-    const cancel = startTimer(timeoutMs, () => finish(notFound(timeoutMs)))
+    const cancel = startTimer(timeoutMs, () => finish(notFound(member, timeoutMs)))
     const known = room.isClosed ? closed() : findListed(room.peers, member)
     if (known) return finish(known)
     for (const event of CHANGES) room.on(/** @type {any} */ (event), check)
@@ -84,8 +84,14 @@ export function find(room, given, timeoutMs, ask) {
 
 const closed = () => new ClosedError('this peer is closed, or this room was left')
 
-/** @param {number} timeoutMs */
-const notFound = timeoutMs =>
-  new UnreachableError(
-    `the member was not found within ${timeoutMs} ms: check that it runs and is in this room`
-  )
+/**
+ * @param {string | Uint8Array} member
+ * @param {number} timeoutMs
+ */
+function notFound(member, timeoutMs) {
+  let remedy = 'check that it runs and is in this room'
+  if (typeof member === 'string') {
+    remedy += ". If this is a member's `id` from join(), decode its hex digits to a Uint8Array"
+  }
+  return new UnreachableError(`the member was not found within ${timeoutMs} ms: ${remedy}`)
+}

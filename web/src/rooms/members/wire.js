@@ -71,6 +71,6 @@ export function encodeBody(value) {
   if (body.length <= BODY_BYTES_MAX) return body
   throw new TooLargeError(
     `a broadcast, call or result has at most ${BODY_BYTES_MAX} bytes, not ${body.length}: ` +
-      'upload() the data, and pass its reference'
+      'upload() the data and pass its reference, or send it through a byte stream'
   )
 }
