@@ -32,6 +32,15 @@ my.drafts = []
 const showDraft = text => my.drafts.push(text)
 const showConversation = events => (my.conversation = events.map(({ data }) => data))
 """
+# Notes the cursor of each question that the page follows.
+NOTE_FOLLOWED = """
+my.followed = []
+const listen = room.on.bind(room)
+room.on = (names, callback, options) => {
+  my.followed.push(options.after)
+  return listen(names, callback, options)
+}
+"""
 WRITE = """
 async function* speak() {
   for (let number = 0; !my.isFinished; number++) {
@@ -110,7 +119,7 @@ def window():
 
 
 def open_chat(page, site, secret):
-    page(OPEN + SCREEN + FUNCTIONS + WATCH, server=site.url, secret=secret)
+    page(OPEN + SCREEN + NOTE_FOLLOWED + FUNCTIONS + WATCH, server=site.url, secret=secret)
 
 
 def wait_for_more(page, text=""):
@@ -161,6 +170,54 @@ def test_an_answer_survives_a_reload_a_frozen_tab_and_a_restart(site, window, wr
         assert [d for d in reader("return my.drafts") if not answer["text"].startswith(d)] == []
         assert reader.driver.errors() == []
         reader("await my.room.close()")
+
+
+async def store_finished_answers(url, secret, count):
+    """Each has as many pieces as one of 25 seconds, so the list loads in several parts."""
+    async with srpnode.join(url, "hello", secret) as room:
+        for _ in range(count):
+            question = await room.send("question", "why?")
+            piece = {"id": question.id, "text": "word " * 4}
+            await asyncio.gather(*(room.send("piece", piece) for _ in range(100)))
+            await room.send("answer", {"id": question.id, "text": "word " * 400})
+
+
+def test_a_reload_follows_none_of_30_finished_answers(site, window):
+    secret = create_secret()
+    asyncio.run(store_finished_answers(site.url, secret, 30))
+    with join(site.url, "hello", secret) as room:
+        question = room.send("question", "and now?")
+        room.send("piece", {"id": question.id, "text": "Now"})
+    page = window.reload()
+
+    open_chat(page, site, secret)
+    wait_for_more(page)
+
+    assert page("return [my.conversation.length, my.drafts]") == [61, ["Now"]]
+    assert page("return my.followed") == [question.cursor]
+    page("await my.room.close()")
+
+
+@pytest.mark.parametrize("second_asker", [0, 1], ids=["one user", "two users"])
+def test_the_second_answer_goes_on_when_the_first_one_ends(site, window, second_asker):
+    secret, pages = create_secret(), [window.first, window.open_frame()]
+    for page in pages:
+        open_chat(page, site, secret)
+    ask = "return (await my.room.send('question', 'why?')).id"
+    first, second = pages[0](ask), pages[second_asker](ask)
+
+    with join(site.url, "hello", secret) as writer:
+        writer.send("piece", {"id": second, "text": "The second"})
+        writer.send("answer", {"id": first, "text": "The first answer"})
+        for page in pages:
+            page("await until(() => my.conversation?.length === 3)")
+        writer.send("piece", {"id": second, "text": " goes on"})
+
+    for page in pages:
+        page("await until(() => my.drafts.at(-1) === 'The second goes on')")
+        assert set(page("return my.drafts")) == {"The second", "The second goes on"}
+        page("await my.room.close()")
+    window.close_frames()
 
 
 def test_a_late_python_reader_gets_the_beginning_in_few_events(site):

@@ -1,6 +1,8 @@
 """The samples of the guide to presence and calls, in all three forms, beside a second member."""
 
+import ast
 import asyncio
+import contextlib
 import re
 import sys
 import textwrap
@@ -10,13 +12,16 @@ import pytest
 import srpnode
 from srpnode.testing import private_node
 from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.manual import blocks
+from tests.support.servers.site import Site
 from tools.node import node as nodejs
 from tools.node import web_dir
 
 pytestmark = pytest.mark.full
 
 PAGE = "docs/guide/calls.md"
+HELLO = '[[application]]\nname = "hello"\nhistory = "1d"'
 IN_NODEJS = """
 import { join } from 'srpnode'
 const [secret, shop, ...server] = process.argv.slice(1)
@@ -44,9 +49,9 @@ signal.pause()
 
 
 def read_samples(language):
-    """A streamed answer needs history, so tests/browser/test_answers.py runs those samples."""
-    streaming = blocks(PAGE, language, "Stream an answer")
-    return "".join(block for block in blocks(PAGE, language) if block not in streaming)
+    """tests/browser/test_answers.py runs the samples of a streamed answer, which need history."""
+    sections = "Show who is there", "Broadcast", "Call a member"
+    return "".join(block for section in sections for block in blocks(PAGE, language, section))
 
 
 def command_of(form):
@@ -84,3 +89,36 @@ async def test_the_samples_work_without_history(form):
         finally:
             sample.kill()
             await sample.wait()
+
+
+async def start_transfers(room, secret):
+    """Runs the sample. Returns its names, with its output as `lines`."""
+    (code,) = blocks(PAGE, "python", "Transfer a file")
+    lines = []
+    names = {"room": room, "secret": secret, "lines": lines}
+    names["print"] = lambda *words: lines.append(" ".join(map(str, words)))
+    room.set_presence("here")
+    await eval(compile(code, "sample", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), names)
+    return names
+
+
+@asynchronous
+async def test_a_member_sends_two_others_more_than_a_call_can_carry():
+    secret, data = srpnode.create_secret(), bytes(5_000_000)
+    async with contextlib.AsyncExitStack() as stack:
+        site = stack.enter_context(Site(HELLO, gateway=False))
+        joins = (srpnode.join(site.url, "hello", secret) for _ in range(3))
+        rooms = [await stack.enter_async_context(join) for join in joins]
+        sender, *receivers = [await start_transfers(room, secret) for room in rooms]
+        lists = []
+        rooms[0].on_members(lists.append)
+        await eventually(lambda: lists and len(lists[-1]) == 2, "both other members")
+
+        for member in await rooms[0].members():
+            await sender["send_to"](member, data)
+
+        await eventually(lambda: all(each["lines"] for each in receivers), "both files")
+        assert [each["lines"] for each in receivers] == [["5000000 bytes"]] * 2
+        assert sender["lines"] == ["direct"] * 2
+        with pytest.raises(srpnode.TooLargeError, match="byte stream"):
+            await rooms[0].call(member, "file", data)
