@@ -2,30 +2,27 @@
 
 import { readFileSync, readdirSync } from 'node:fs'
 
-// JavaScript does not mark the members that are meant for applications, so they are listed here.
-const PUBLIC = {
-  Network: `on off once ready info subcluster subclusters counters close peerId clusterId isReady
-    flush signingKeys publicKey online transport events inbox forget`,
-  Subcluster: `on off once emit stream leave peers id flush history startServer events older
-    hasHistory synced snapshot allowsSnapshots erase owner isOwner ordered find`,
-  Peer: 'on off once emit direct peerId place flush openConnection publicKey reliable path events',
-  Message: `json event eventId packetId publicKey verified signed sentMs keptMs peerId hops
-    author parent clock cursor`,
-  SrpProvider: `on off once connect disconnect destroy flush awareness doc roomName room connected
-    synced saved`,
-  Encryption: 'createId createClusterId createSharedKey createKeyPair seal open',
-  Catalog: 'on off once publish fetch known keepPublished',
-  Client: 'id application network join close',
-  Room: `client status fingerprint onStatus send queue flush discard on latest watch consume
-    setPresence onMembers broadcast onBroadcast handle call upload download removeUpload close`,
-  RoomEvent: 'name data id author time cursor',
-  Status: 'ok code message',
-  Attachment: 'size name type'
-}
+import { findExports } from './declared.mjs'
+
+// The declarations have these members, but the manual does not offer them.
+const INTERNAL = [
+  /\.(constructor|isClosed|capabilities)\b/,
+  /^Catalog\.(network|list|emitted|hear|isFresh|isKept|announce|emitFiles|renew|find|joinFiles)$/,
+  /Provider\.(options|listeners|changing|inTurn|emit)\b/
+]
 const REST_PARAMETERS = 8
 
 const [web, entries, url] = process.argv.slice(2)
 const facts = []
+
+/** The public members of each exported class and type. */
+const declared = {}
+for (const file of ['node', 'yjs']) {
+  for (const [owner, members] of findExports(`${web}/dist/types/${file}.d.ts`)) {
+    declared[owner] = members.filter(name => !INTERNAL.some(each => each.test(`${owner}.${name}`)))
+    facts.push(`declares ${owner}`, ...declared[owner].map(name => `declares ${owner}.${name}`))
+  }
+}
 
 /** Unlike Function.length, this includes parameters that have a default. */
 function countParameters(method) {
@@ -72,7 +69,7 @@ globalThis.parent = { postMessage() {} } // hosted.js greets the page around its
 for (const file of ['index', 'node', 'hosted']) {
   const library = await import(`${web}/src/${file}.js`)
   describe(file, library)
-  describe(`${file}.Encryption`, library.Encryption, PUBLIC.Encryption.split(/\s+/))
+  describe(`${file}.Encryption`, library.Encryption, declared.Encryption)
 }
 const { exports } = JSON.parse(readFileSync(`${web}/package.json`))
 facts.push(...Object.keys(exports).map(path => `export ${path}`))
@@ -84,7 +81,8 @@ for (const file of readdirSync(`${web}/src`, { recursive: true })) {
   for (const [, name] of text.matchAll(/'(#[a-z]+)'/g)) facts.push(`event ${name}`)
   const options = text.match(/@typedef \{object\} Options\b.*?\*\//s)?.[0] ?? ''
   for (const [, name] of options.matchAll(/\} \[(\w+)\]/g)) facts.push(`option ${name}`)
-  const ofJoin = /@typedef \{object\} ((?:Client|Wait|Consume|Broadcast|Transfer)Options)\b.*?\*\//gs
+  const ofJoin =
+    /@typedef \{object\} ((?:Client|Wait|Consume|Broadcast|Transfer)Options)\b.*?\*\//gs
   for (const [block, type] of text.matchAll(ofJoin)) {
     for (const [, name] of block.matchAll(/\} \[(\w+)\]/g)) facts.push(`${type}.${name}`)
   }
@@ -115,9 +113,7 @@ if (join) {
   objects.Status = objects.Room.status
   objects.Attachment = await objects.Room.upload(key, { name: 'key', type: 'text/plain' })
 }
-for (const [name, object] of Object.entries(objects)) {
-  describe(name, object, PUBLIC[name].split(/\s+/))
-}
+for (const [name, object] of Object.entries(objects)) describe(name, object, declared[name])
 describe('Network.info', net.info)
 describe('Peer.place', peer.place, ['address', 'port', 'natType', 'isProxied'])
 process.stdout.write(facts.map(fact => `javascript ${fact}\n`).join(''), () => process.exit(0))

@@ -5,7 +5,7 @@ To record a release, use a complete build, since `make released` omits the simul
     PYTHONPATH=RELEASE python -P tests/compat/surface.py tests/compat/released/COMMIT [WEB]
 
 This writes COMMIT.txt with the facts that no other release in that folder has, and COMMIT.toml with
-every configuration key. WEB is the release's web/ folder.
+every configuration key. WEB is the release's web/ folder, with its declarations in dist/types.
 The script must work with every release, so it imports nothing from the other tests.
 It listens on 127.0.0.1, at the seven ports in SRPNODE_PORTS or else from 13531.
 """
@@ -48,6 +48,7 @@ SMALL_RUN = ["duration_s=40", "peers.count=8", "peers.initial=8", "publish.start
 MAPS = re.compile(
     r"\.(views|natTypes|clusters|readings)$|runs\[\]\.counters\.\w+$|blocks\.json \.data$"
 )
+WRITTEN_LATER = ("histories.json", "stamps.json")  # only a slow run sees them
 NOT_SETTINGS = re.compile(r'\n(secret_file = ""|has_given_up_history = false)')
 TYPES = ("Options", "Answer", "Reflector", "Events")
 CONSTRUCTED = ("Answer", "Info", "KeyPair", "Reflector")  # programs get the others from functions
@@ -256,6 +257,8 @@ def http():
 
 def state_files():
     for path in (*Path("state").iterdir(), *Path().glob("web/*.pem")):
+        if path.name in WRITTEN_LATER:
+            continue
         yield f"state {path}"
         if path.suffix in (".json", ".peers"):
             yield from json_keys(f"state {path} ", json.loads(path.read_text()))
