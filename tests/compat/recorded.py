@@ -5,14 +5,15 @@ import shutil
 import pytest
 
 from tests.compat.stored import stage
-from tests.support.clients.release import RELEASES
+from tests.support.clients.release import OLDEST, RELEASES
 
 RECORDED = sorted(path.parent.name for path in stage.HERE.glob("*/history"))
 
 
-def releases_with(entry):
+def releases_with(entry, first=OLDEST):
     """The gate opens the oldest and the newest recording, and the long tier those in between."""
-    commits = [each.commit for each in RELEASES if (stage.HERE / each.commit / entry).exists()]
+    releases = RELEASES[RELEASES.index(first) :]
+    commits = [each.commit for each in releases if (stage.HERE / each.commit / entry).exists()]
     between = commits[1:-1]
     return [pytest.param(each, marks=[pytest.mark.long] * (each in between)) for each in commits]
 

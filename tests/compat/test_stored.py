@@ -23,7 +23,7 @@ LATER_S, EARLIER_S = stage.TIME_S + 3600, stage.TIME_S - 3600
 WEEK_S = 7 * 86_400
 
 
-@pytest.fixture(params=releases_with("key"))
+@pytest.fixture(params=releases_with("receive.ticket"))
 def stored(request, tmp_path):
     folder = shutil.copytree(stage.HERE / request.param, tmp_path / "stored")
     (folder / "key").chmod(0o600)  # git does not keep the mode
@@ -110,6 +110,23 @@ def test_a_cache_that_was_handed_over_is_served(stored):
     for text in recorded["texts"]:
         sent += world.send(peer, peer.query(named(text), named(f"query {text}"), world.wall_ms))
     assert [each.frame["message"].decode() for each in only(sent, codec.QUERY)] == recorded["texts"]
+
+
+@pytest.mark.parametrize("commit", releases_with("short_id"))
+def test_a_cache_keeps_packets_with_a_short_cluster_id(commit):
+    folder = stage.HERE / commit / "short_id"
+    recorded = json.loads((folder / "cache.json").read_text())
+    world = World(mono_us=recorded["uptime_s"] * 1_000_000)
+    with (folder / "cache").open("rb") as file:
+        assert read_cache(world.node, file) == (3, "")
+
+    peer = world.prove(Peer("198.51.100.8", cluster=stage.SHORT_CLUSTER_ID, subcluster=SUB))
+    world.send(peer, peer.join())
+    world.advance(5)
+
+    frames = [each.frame for each in only(peer.received, codec.PUBLISH)]
+    assert sorted(frame["message"].decode() for frame in frames) == recorded["texts"]
+    assert {frame["cluster_id"] for frame in frames} == {stage.SHORT_CLUSTER_ID}
 
 
 @pytest.mark.parametrize("commit", releases_with("retained"))

@@ -1,6 +1,8 @@
 """Lets a release write the data that test_stored*.py open. After `make released`, as root:
 
-unshare --net sh -c 'ip link set lo up; python -m tests.compat.stored.record COMMIT'
+unshare --net sh -c 'ip link set lo up; python -m tests.compat.stored.record COMMIT FORMAT...'
+
+Name only the FORMATS that the release has added or changed.
 """
 
 import json
@@ -24,6 +26,7 @@ from tests.compat.stored.record_values import record_values
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
 from tests.support.clients.internet import Internet
 from tests.support.clients.release import Release
+from tests.support.core.world import SUB
 from tests.support.servers.gateway import Outside
 from tests.support.servers.running import DEADLINE_S, Running, wait_for
 
@@ -91,7 +94,7 @@ def record_commands(release, target):
                 assert cut.finish() == 1
 
 
-def record_cache(release, target):
+def record_cache(release, target, **names):
     """Takes the place of systemd, to which a stopping node hands its cache."""
     texts = ["first", "second" * 150, "third"]
     at = stage.ADDRESS, stage.PORTS[0]
@@ -103,7 +106,7 @@ def record_cache(release, target):
         with ThreadPoolExecutor() as pool:
             cache = pool.submit(receive_cache, manager)
             with stage.fixed_node(release.srpnode, environment=environment) as node:
-                member.join()
+                member.join(**names)
                 member.send_paced(at, [member.peer.publish(text.encode()) for text in texts])
                 wait_for(lambda: count_cached(node) == len(texts), "the cached packets")
                 node.process.terminate()
@@ -125,25 +128,44 @@ def receive_cache(manager):
             os.close(descriptor)
 
 
-def main(commit):
+def record_short_id(release: Release, target: Path) -> None:
+    target.mkdir()
+    record_cache(release, target, cluster=stage.SHORT_CLUSTER_ID, subcluster=SUB)
+
+
+def record_basics(release: Release, target: Path) -> None:
+    """The formats of 0.2.0, which lie directly in the release's folder."""
+    record_folders(release, target.parent / "python")
+    record_folders(release, target.parent / "nodejs")
+    record_commands(release, target.parent)
+    record_cache(release, target.parent)
+    record_page(release, target.parent)
+
+
+FORMATS = {
+    "basics": record_basics,
+    "short_id": record_short_id,
+    "retained": record_retained,
+    "history": record_history,
+    "rooms": record_rooms,
+    "compact": record_compact,
+    "store": record_store,
+    "unfinished": record_unfinished,
+    "join": record_join,
+    "values": record_values,
+    "copies": record_copies,
+    "backup": record_backup,
+}
+
+
+def main(commit: str, *formats: str) -> None:
+    if not formats or not FORMATS.keys() >= set(formats):
+        sys.exit(f"name one or more of these formats: {', '.join(FORMATS)}")
     release, target = Release(commit), Path(stage.HERE, commit)
     release.require()  # or today's code would write the data
     target.mkdir()
-    record_folders(release, target / "python")
-    record_folders(release, target / "nodejs")
-    record_commands(release, target)
-    record_cache(release, target)
-    record_retained(release, target / "retained")
-    record_page(release, target)
-    record_history(release, target / "history")
-    record_rooms(release, target / "rooms")
-    record_compact(release, target / "compact")
-    record_store(release, target / "store")
-    record_unfinished(release, target / "unfinished")
-    record_join(release, target / "join")
-    record_values(release, target / "values")
-    record_copies(release, target / "copies")
-    record_backup(release, target / "backup")
+    for name in formats:
+        FORMATS[name](release, target / name)
 
 
 if __name__ == "__main__":
