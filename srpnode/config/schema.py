@@ -220,7 +220,7 @@ class Limits:
     deferred_joins: int = size(256, 16, 65_536)
     """Packets queued briefly: joins to relay, joins that name a member, reminders and pings."""
     deferred_joins_per_peer: int = rate(64)
-    """Places in that queue for the packets that one peer causes."""
+    """Deferred packets that one peer may cause at a time."""
     probes_per_minute: int = rate(65_536)
     """Datagrams to addresses that another peer reported, but that have not responded yet. The limit
     keeps forged reports from directing the node's traffic at a third party.
