@@ -4,20 +4,23 @@ The seed is fixed, because the losses of a single run vary by more than the tole
 """
 
 import dataclasses
+import itertools
 
 import pytest
 
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import POPULATIONS
-from tests.support.lab.model.runner import Model
+from tests.support.lab.model.runner import SERVERS, Model
 from tests.support.wire.reference import STABLE, VERSIONS
 
 pytestmark = pytest.mark.full
 
 SEED = 1
 TOLERANCE_PERCENT = 1
+# Quiet members need at least two turns, so that their paths are idle in between.
+LENGTHS_S = dict.fromkeys(POPULATIONS, 200) | {"phones": 60, "quiet": 300}
 SHORT = {
-    name: dataclasses.replace(population, length_s=60 if name == "phones" else 200)
+    name: dataclasses.replace(population, length_s=LENGTHS_S[name])
     for name, population in POPULATIONS.items()
 }
 # The most direct messages that a population may lose, in percent.
@@ -25,7 +28,7 @@ GOALS = dict.fromkeys(POPULATIONS, 1) | {"homes": 0, "pairs": 0.7}
 # In pairs, 0.5.4 now and then forgets its partner, which costs 4 % with this seed.
 STABLE_GOALS = GOALS | {"pairs": 5}
 # Here 0.5.4 loses messages on any server, unless its application follows socket-runtime.md.
-WITHOUT_GOAL = {(STABLE, "forgetful"), (STABLE, "phone"), (STABLE, "rooms")}
+WITHOUT_GOAL = {(STABLE, name) for name in ("forgetful", "phone", "rooms", "quiet")}
 
 
 @pytest.fixture(
@@ -57,6 +60,20 @@ def test_a_seed_repeats_a_run_exactly(model):
 
     assert again == first
     assert other != first
+
+
+def list_pauses_s(run):
+    times_ms = [at_ms for at_ms, way, *_ in run.journals[0].sent if way == "send"]
+    return [round(later - earlier) / 1000 for earlier, later in itertools.pairwise(times_ms)]
+
+
+def test_irregular_pauses_keep_their_bounds_and_are_the_same_on_both_servers(model):
+    population = dataclasses.replace(POPULATIONS["homes"], every_s=1, longest_turn_s=5, length_s=20)
+
+    ours, theirs = (list_pauses_s(model.run(population, SEED, server)) for server in SERVERS)
+
+    assert ours == theirs
+    assert 1 <= min(ours) < max(ours) <= 5
 
 
 def test_a_message_that_a_habit_spoils_counts_as_lost(model):

@@ -39,15 +39,24 @@ function planDisruptions(clock, disruptions, members) {
   }
 }
 
-async function talk(clock, { length_s, every_s }, members) {
-  for (let turn = 0; turn < length_s / every_s; turn++) {
+/** Returns the length of each turn in seconds. Regular turns draw no random numbers. */
+function planTurns({ length_s, every_s, longest_turn_s }) {
+  const turns = []
+  for (let total = 0; total < length_s; total += turns.at(-1)) {
+    turns.push(longest_turn_s ? uniform(every_s, longest_turn_s) : every_s)
+  }
+  return turns
+}
+
+async function talk(clock, turns, members) {
+  for (const [turn, seconds] of turns.entries()) {
     for (const [index, member] of members.entries()) {
       const publishes = (turn - index) % TURNS_PER_PUBLISH === 0
       for (const room of member.journal.rooms) {
         await member.say('send', room)
         if (publishes) await member.say('publish', room)
       }
-      await clock.pass((1000 * every_s) / members.length)
+      await clock.pass((1000 * seconds) / members.length)
     }
   }
   await clock.pass(LAST_MESSAGE_MS)
@@ -60,13 +69,15 @@ async function run({ population, server, habit, seed: number }) {
   const clock = new Clock(uniform(1e6, 2e6))
   Date.now = () => clock.wallMs
   const world = { clock, hosts: new Map(), mappingMs: 1000 * population.mapping_s }
+  // The peers draw from the same random numbers, so a later plan would depend on the server.
+  const turns = planTurns(population)
 
   const { hosts, entries } = await servers[server](world)
   await clock.pass(SERVER_START_MS)
   const members = await arrive(world, population, { entries, cluster: population.cluster, habit })
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)
-  await talk(clock, population, members)
+  await talk(clock, turns, members)
   await new Promise(setImmediate) // Node.js now reports the unhandled rejections
 
   return {

@@ -34,6 +34,7 @@ class Population:
     members: Sequence[Member]
     disruptions: Sequence[Disruption] = ()
     every_s: float = 5
+    longest_turn_s: float | None = None  # each turn takes a random time from `every_s` to this
     length_s: float = 300
     arrival_s: float = 12  # the longest pause between two arrivals
     mapping_s: float = 120  # how long a NAT keeps an idle flow
@@ -66,4 +67,5 @@ POPULATIONS = {
     "phone": Population(MIXED, [Disruption("sleep", 1, earliest_s=20, latest_s=50)]),
     "reboot": Population(MIXED, [Disruption("reboot", 0), Disruption("reboot", 1)]),
     "rooms": Population(IN_THREE_ROOMS, every_s=10),
+    "quiet": Population(MIXED, every_s=60, longest_turn_s=300, length_s=1200),
 }
