@@ -27,7 +27,7 @@ enum {
     SRP_PEER_NAMED = 4, /* found by its peerId */
     /* connected: valid NAT type, in the live array (INDEXED ones have an array of their own) */
     SRP_PEER_LIVE = 8,
-    SRP_PEER_JOINED = 16, /* has joined a subcluster: later ones need an echo (introduce.pxd) */
+    SRP_PEER_JOINED = 16, /* has joined a subcluster: later ones need an echo (echoes.pxd) */
     SRP_PEER_SENDS_COOKIE = 32, /* sends our cookie back (validation.pxd) */
     SRP_PEER_METERED = 64,      /* takes no packets of other rooms (traits.pxd) */
     SRP_PEER_SERVED = 128       /* takes them from its bootstrap nodes only */
@@ -89,7 +89,7 @@ typedef struct srp_peer {
     bool is_rendezvous : 1; /* may ask for our token (proofs.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
-    bool has_join_key : 1;  /* one of its joins had the field "key" (reference.pxd) */
+    bool has_join_key : 1;  /* one of its joins had the field "key" (faults.pxd) */
 } srp_peer;
 
 typedef struct srp_member {

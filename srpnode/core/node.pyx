@@ -12,10 +12,11 @@ call the system: all memory is allocated at construction, and random numbers com
 """
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, bootstrap, commands, counters, events, execution, ipv6, join
+from srpnode.core cimport admission, bootstrap, commands, counters, events, execution, ipv6
 from srpnode.core cimport lookup, membership, output, ping, publish, receive, reflection, selection
 from srpnode.core cimport srp, state, stream, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
+from srpnode.core.meeting cimport join
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
@@ -134,8 +135,8 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     s.admission.refused.before = bits + filter_bits // 64
     s.sync.capacity = <uint32_t>s.limits.sync_jobs
     s.sync.job = <SyncJob *>take(&at, sizeof(SyncJob) * <size_t>s.sync.capacity)
-    s.introduce.capacity = <uint32_t>s.limits.deferred_joins
-    s.introduce.deferred = <Deferred *>take(&at, sizeof(Deferred) * <size_t>s.introduce.capacity)
+    s.deferred.capacity = <uint32_t>s.limits.deferred_joins
+    s.deferred.entry = <Deferred *>take(&at, sizeof(Deferred) * <size_t>s.deferred.capacity)
     s.out.capacity = <uint32_t>s.limits.queue_datagrams
     s.out.item = <srp.Datagram *>take(&at, sizeof(srp.Datagram) * <size_t>s.out.capacity)
     s.out.slab_size = n.queue_bytes

@@ -5,10 +5,11 @@ Peers learn their endpoint as we see it. We learn which peers are alive.
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memmove
 
-from srpnode.core cimport access, bootstrap, counters, dedup, events, introduce, ipv6, keepalive
-from srpnode.core cimport membership, mtu, output, peers, pong_form, proofs, rate, reference
-from srpnode.core cimport reflection, srp, state, summary, sync, traits, validation, verdicts
+from srpnode.core cimport access, bootstrap, counters, dedup, events, ipv6, keepalive, membership
+from srpnode.core cimport mtu, output, peers, pong_form, proofs, rate, reflection, srp, state
+from srpnode.core cimport summary, sync, traits, validation, verdicts
 from srpnode.core.client cimport parting, paths, punch, routes, subscriptions
+from srpnode.core.meeting cimport deferred, faults
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -288,9 +289,8 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
         verdicts.tell_admitted(s, packet)
     if not peers.claim_name(s, p, m.responder_peer_id, True):
         verdicts.report_clone(s, packet)
-        # A reference peer that has moved sends its join once, before the old endpoint yields.
-        if is_new and not s.is_client and reference.is_reference(p):
-            introduce.defer(s, introduce.ASK, p, p, peers.YIELD_US)
+        if is_new and not s.is_client and faults.has_fault(p, faults.JOINS_TOO_EARLY):
+            deferred.add(s, deferred.ASK, p, p, peers.YIELD_US)
         return
     if p.flags & srp.PEER_INDEXED:
         paths.note_node_pong(s, packet)

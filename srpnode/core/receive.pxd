@@ -6,14 +6,16 @@
     read the message
     handle it by its type     ping, pong, join, publish, stream, sync, query, intro: one file each
 
+The folder meeting/ handles joins, and decides who is introduced to whom.
 Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, applications, counters, ipv6, join, keepalive, labels
+from srpnode.core cimport admission, applications, counters, ipv6, keepalive, labels
 from srpnode.core cimport membership, pages, ping, presence, publish, query, rate, reflection
 from srpnode.core cimport selection, srp, state, stream, sync, validation, verdicts, volume
 from srpnode.core.client cimport catchup, custody, paths, routes
+from srpnode.core.meeting cimport join
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:

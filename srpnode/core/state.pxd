@@ -262,8 +262,8 @@ ctypedef struct Deferred:
     int64_t due_us
     uint8_t data[srp.DATAGRAM_MAX]
 
-ctypedef struct Introduce:
-    Deferred *deferred
+ctypedef struct DeferredQueue:
+    Deferred *entry
     uint32_t capacity
     uint32_t count
 
@@ -594,7 +594,7 @@ ctypedef struct State:
     Admission admission
     Selection selection
     Subscriptions subscriptions
-    Introduce introduce
+    DeferredQueue deferred
     Tags tags
     Punch punch
     Routing routing

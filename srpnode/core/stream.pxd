@@ -1,9 +1,9 @@
 """Streams: packets for a single peer. Peers without a direct path use us as their proxy."""
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport counters, dedup, events, output, presence, publish, relay_pongs, srp
-from srpnode.core cimport state, validation
+from srpnode.core cimport counters, dedup, events, output, presence, publish, srp, state, validation
 from srpnode.core.client cimport paths, punch, relay_probe, routes
+from srpnode.core.meeting cimport relay_pongs
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:

@@ -62,13 +62,6 @@ cdef inline bint may_be_told(State *s, uint32_t addr, uint16_t port) noexcept no
     """may_be_used() for the IPv4 address of a JSON message."""
     return may_be_used(s, srp.ipv4_endpoint(addr, port))
 
-cdef inline bint are_in_one_scope(const State *s, uint32_t a, uint32_t b) noexcept nogil:
-    """Whether two addresses are of the same scope, so that each peer can use the other's address.
-
-    A private address names another machine in each private network.
-    """
-    return srp.scope_of(state.outside_address(s, a)) == srp.scope_of(state.outside_address(s, b))
-
 cdef inline int local_scope(const State *s, srp.Endpoint source) noexcept nogil:
     """The scope of our address to which the source has sent."""
     if source.local == 0:

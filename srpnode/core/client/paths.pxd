@@ -33,6 +33,7 @@ from srpnode.core cimport bootstrap, counters, events, ipv6, membership, mtu, ou
 from srpnode.core cimport presence, reflection, srp, state, validation
 from srpnode.core.client cimport parting, punch, rebinding, relay_probe, routes, stream_check
 from srpnode.core.client cimport confirmation, subscriptions
+from srpnode.core.meeting cimport pairs
 from srpnode.core.state cimport Names, Packet, Route, State, Subscription
 
 cdef enum:
@@ -212,7 +213,7 @@ cdef inline int64_t retry_direct(State *s, Route *r) noexcept nogil:
         ping_candidate(s, r, state.LAST)
         ping_candidate(s, r, state.LOCAL)
         ping_candidate(s, r, state.IPV6)
-        if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == punch.DIRECT \
+        if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == pairs.DIRECT \
                 and r.is_trusted \
                 and not routes.is_candidate(r, state.LAST, r.candidate[state.PUBLIC]):
             ping_candidate(s, r, state.PUBLIC)
@@ -389,7 +390,7 @@ cdef inline void on_intro(State *s, Packet *packet) noexcept nogil:
             subscriptions.note_remote_member(own)
         routes.add(s, &r.shared, own)
         punch.set_introducer(s, r, packet.sender, ipv6.named_in(s, packet), packet.message.nat_type)
-        if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == punch.PROXY:
+        if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == pairs.PROXY:
             r.punches = routes.HOPELESS
         if packet.sender.flags & srp.PEER_INDEXED \
                 and presence.read_claim(packet) == presence.SESSIONS:

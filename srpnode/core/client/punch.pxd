@@ -26,14 +26,12 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from srpnode.core cimport counters, dedup, events, ipv6, membership, output, presence, rate, srp
 from srpnode.core cimport state, traits, validation
 from srpnode.core.client cimport routes
+from srpnode.core.meeting.pairs cimport CONNECT, DIRECT, OPEN, PROXY, strategy_for
 from srpnode.core.state cimport Attempt, Packet, Route, State, Subscription
 
+# The states of an attempt, besides the four strategies.
 cdef enum:
     FREE = 0
-    DIRECT = 1
-    OPEN = 2
-    CONNECT = 3
-    PROXY = 4
     LISTEN = 5                  # the peer used an opened port: pings keep the port open
     CONFIRM = 6                 # the peer is connected: one more ping names the cluster
 
@@ -55,20 +53,6 @@ cdef enum:
     OPEN_US = 30000000          # … and forgets an unanswered one after this time
     KNOWN_MS = 4000             # further introductions of a peer in this time are ignored
     PORT_OPENER = 1             # the byte that opens a port
-
-cdef inline int strategy_for(unsigned int ours, unsigned int theirs) noexcept nogil:
-    if srp.nat_is_hard(theirs):
-        if srp.nat_is_hard(ours):
-            return PROXY
-        return DIRECT if srp.nat_lets_address_in(ours) else OPEN
-    if srp.nat_is_hard(ours) and not srp.nat_lets_address_in(theirs):
-        return CONNECT
-    return DIRECT
-
-cdef inline bint needs_pool(const srp.Peer *a, const srp.Peer *b) noexcept nogil:
-    cdef int strategy = strategy_for(a.nat_type, b.nat_type)
-    return (strategy == OPEN or strategy == CONNECT) \
-        and not srp.is_ipv6(a.endpoint.addr) and not srp.is_ipv6(b.endpoint.addr)
 
 cdef inline int strategy_to(const State *s, srp.Endpoint at, uint8_t nat_type) noexcept nogil:
     if srp.is_ipv6(at.addr):

@@ -201,11 +201,11 @@ def check(Node node):
         holders += (s.peers.peer[i].flags & srp.PEER_USED) and s.peers.peer[i].sync_job != 0
         accounted += (s.peers.peer[i].flags & srp.PEER_USED) and s.peers.peer[i].deferred
     assert holders <= jobs, "a peer holds a job that is free"
-    for i in range(s.introduce.capacity):
-        waiting += s.introduce.deferred[i].kind != 0
-        accounted -= s.introduce.deferred[i].kind != 0 \
-            and srp.peer_of(&s.peers, s.introduce.deferred[i].cause) != NULL
-    assert waiting == s.introduce.count, f"{waiting} joins that wait counted as {s.introduce.count}"
+    for i in range(s.deferred.capacity):
+        waiting += s.deferred.entry[i].kind != 0
+        accounted -= s.deferred.entry[i].kind != 0 \
+            and srp.peer_of(&s.peers, s.deferred.entry[i].cause) != NULL
+    assert waiting == s.deferred.count, f"{waiting} joins that wait counted as {s.deferred.count}"
     assert accounted == 0, "a peer is charged with other joins than those that wait on its account"
     assert s.out.slab_used <= s.out.slab_size and s.out.count <= s.out.capacity
     assert s.events.tail - s.events.head <= s.events.size

@@ -12,10 +12,11 @@ an endpoint decides for good whether a reference peer limits that endpoint to 10
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, introduce, membership, output, presence, reference
-from srpnode.core cimport relay_pongs, renewal, selection, srp, state, validation, whole_room
-from srpnode.core.introduce cimport has_only_relay
-from srpnode.core.reference cimport heeds_joins, is_reference, may_use_relay
+from srpnode.core cimport counters, dedup, membership, output, renewal, selection, srp, state
+from srpnode.core cimport validation, whole_room
+from srpnode.core.meeting cimport deferred, echoes, introduce, pairs, relay_pongs
+from srpnode.core.meeting.faults cimport FORGETS_RELAYED_PARTNERS, IGNORES_MOVES
+from srpnode.core.meeting.faults cimport has_fault, is_reference
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -24,58 +25,54 @@ cdef enum:
     PAST_DEADLINE_MS = 1
     MOVED_US = 250000           # between the first two pings of an introduced reference peer
 
-cdef inline void offer_relay(State *s, srp.Peer *member, const srp.Peer *joiner) noexcept nogil:
-    """Connects to a reference peer of another server, before we introduce it to a joiner.
+# --- moves ---
 
-    It uses an introducer as its relay only if that is among its peers.
-    """
-    if not s.is_client and is_reference(member) and member.claim == presence.UNKNOWN \
-            and (has_only_relay(s, member, joiner) or may_use_relay(member, joiner)):
-        validation.greet(s, member, NULL, NULL)
-
-cdef inline bint check_place(State *s, const srp.Peer *p) noexcept nogil:
+cdef inline bint check_endpoint(State *s, const srp.Peer *p) noexcept nogil:
     """Whether a peer has kept its endpoint since the last check, which is remembered.
 
     A partner with a direct path to the old endpoint ignores introductions until it has forgotten
     the peer, so the reminders pause for that long.
     """
     cdef uint64_t name = srp.hash(&s.key, p.id, 32)
-    cdef uint32_t place = <uint32_t>srp.endpoint_hash(&s.peers, p.endpoint)
+    cdef uint32_t at = <uint32_t>srp.endpoint_hash(&s.peers, p.endpoint)
     cdef srp.RecentCell *known = srp.recent_find(&s.dedup.joins, name, s.now.ms)
-    if known != NULL and known.value != place:
+    if known != NULL and known.value != at:
         return False
-    dedup.renew(s, &s.dedup.joins, name, state.keep_alives_ms(s, FORGETS_KEEP_ALIVES), place)
+    dedup.renew(s, &s.dedup.joins, name, state.keep_alives_ms(s, FORGETS_KEEP_ALIVES), at)
     return True
 
 cdef inline void announce_move(State *s, Packet *join, bint is_newcomer,
                                const Choice *met) noexcept nogil:
     """Reconnects a reference peer that has returned at another endpoint.
 
-    Reference peers ignore its introduction while they list the old endpoint. So relay pongs connect
-    each pair through us at once. Between easy NATs, a join makes the partner introduce its own
+    Its partners ignore its introduction while they list the old endpoint. So relay pongs connect
+    each pair through us at once. Between easy NATs, an echo makes the partner introduce its own
     peers to the new endpoint. That opens its NAT, so the joiner's next ping arrives directly.
     """
     cdef uint32_t i
     cdef srp.Peer *p
-    if s.is_client or not is_reference(join.sender) or check_place(s, join.sender):
+    if s.is_client or not has_fault(join.sender, IGNORES_MOVES) or check_endpoint(s, join.sender):
         return
     for i in range(met.count):
         p = met.peer[i]
-        if p == join.sender or not is_reference(p) or not membership.has_joined(s, p, join):
+        if p == join.sender or not has_fault(p, IGNORES_MOVES) \
+                or not membership.has_joined(s, p, join):
             continue
         if is_newcomer:
             relay_pongs.keep_listed(s, p, join.sender, join)
             relay_pongs.keep_listed(s, join.sender, p, join)
         if not srp.nat_is_hard(join.sender.nat_type) and not srp.nat_is_hard(p.nat_type) \
                 and p.nat_type != srp.NAT_UNRESTRICTED:
-            introduce.echo_later(s, join, p, join.sender, MOVED_US)
+            echoes.send_later(s, join, p, join.sender, MOVED_US)
+
+# --- reminders ---
 
 cdef inline bint check_pair(State *s, const srp.Peer *joiner, const srp.Peer *p) noexcept nogil:
     """Whether a member needs reminders. One lost ping does not end them."""
     if not p.flags & srp.PEER_NAMED or (validation.is_silent(s, p) and not renewal.is_heard(s, p)):
         return False
-    return has_only_relay(s, joiner, p) \
-        or (may_use_relay(joiner, p) and check_place(s, joiner) and check_place(s, p))
+    return pairs.has_only_relay(s, joiner, p) \
+        or (pairs.may_fall_back(joiner, p) and check_endpoint(s, joiner) and check_endpoint(s, p))
 
 cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept nogil:
     """Finds the relayed partners of a joiner. In a large room, we cannot know whom it has met."""
@@ -90,12 +87,13 @@ cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept
     whole_room.take_ring(s, &members, s.peers.cluster[room].crowd, join.sender)
     for i in range(members.count):
         if check_pair(s, join.sender, members.peer[i]) \
-                and (heeds_joins(join.sender) or heeds_joins(members.peer[i])):
+                and (has_fault(join.sender, FORGETS_RELAYED_PARTNERS)
+                     or has_fault(members.peer[i], FORGETS_RELAYED_PARTNERS)):
             selection.add(partners, members.peer[i])
 
 cdef inline void remind(State *s, Packet *join, srp.Peer *to, const srp.Peer *about) noexcept nogil:
     cdef output.Writer w
-    if not heeds_joins(to) or not reference.allow_notice(s, to):
+    if not has_fault(to, FORGETS_RELAYED_PARTNERS) or not introduce.allow_notice(s, to):
         return
     output.start(&w, srp.JOIN)
     output.set_new_id(s, &w)
@@ -108,7 +106,7 @@ cdef inline void remind(State *s, Packet *join, srp.Peer *to, const srp.Peer *ab
     if output.write(s, &w):
         s.counter[counters.JOINS_ECHOED] += output.send(s, to, w.data, w.size, output.COMMON)
 
-cdef inline void send_reminders(State *s, Packet *join) noexcept nogil:
+cdef inline void send_all(State *s, Packet *join) noexcept nogil:
     cdef Choice partners
     cdef uint32_t i
     choose(s, &partners, join)
@@ -131,10 +129,9 @@ cdef inline void note_join(State *s, Packet *join) noexcept nogil:
     key = srp.endpoint_hash(&s.peers, join.source) ^ membership.room_of(join)
     if not dedup.remember(s, &s.dedup.joins, key, serves_ms):
         return
-    check_place(s, join.sender)  # also for repeated joins, which announce_move() does not see
+    check_endpoint(s, join.sender)  # also for repeated joins, which announce_move() does not see
     choose(s, &partners, join)
     if partners.count == 0:
         return
-    if s.introduce.count >= s.introduce.capacity // 2 \
-            or not introduce.defer_join(s, introduce.REMIND, join, delay_us):
-        send_reminders(s, join)
+    if deferred.is_half_full(s) or not deferred.add_join(s, deferred.REMIND, join, delay_us):
+        send_all(s, join)

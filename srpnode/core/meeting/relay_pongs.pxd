@@ -5,12 +5,13 @@ sent it nothing directly for a keep-alive. So a relay pong precedes the relayed 
 pong in the sender's name, which makes the receiver list the sender at our endpoint.
 
 The receiver then answers through us, so a pair gets relay pongs only if it uses the relay already,
-or if a move has ended its direct path (partners.pxd).
+or if a move has ended its direct path (reminders.pxd).
 """
 from libc.stdint cimport uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, introduce, membership, output, reference, srp, state
-from srpnode.core.client cimport punch
+from srpnode.core cimport counters, dedup, membership, output, srp, state
+from srpnode.core.meeting cimport faults, introduce, pairs
+from srpnode.core.meeting.faults cimport has_fault
 from srpnode.core.state cimport Packet, State
 
 cdef enum:
@@ -30,8 +31,7 @@ cdef inline void send(State *s, srp.Peer *to, const srp.Peer *about, Packet *roo
     w.message.truth = srp.IS_CONNECTION
     srp.copy_id(w.message.requester_peer_id, to.id)
     srp.copy_id(w.message.responder_peer_id, about.id)
-    # Later versions need the NAT type. Without it, 0.5.4 introduces nobody to our endpoint.
-    if not reference.ignores_joins(to):
+    if not has_fault(to, faults.SPREADS_RELAY_ENDPOINT):
         w.message.has |= srp.NAT_TYPE
         w.message.nat_type = about.nat_type
     if output.write(s, &w):
@@ -44,37 +44,42 @@ cdef inline bint may_be_detour(const State *s, const srp.Peer *sender,
     Our clients return to a direct path without a connection ping. After a pong, their direct
     packets would no longer count as a sign of life.
     """
-    return not (reference.is_reference(sender) or reference.may_use_relay(sender, receiver)
-                or introduce.has_only_relay(s, sender, receiver))
+    return not faults.is_reference(sender) and not pairs.may_need_relay(s, sender, receiver)
 
-cdef inline bint has_waited(State *s, uint64_t key, uint32_t keep_alive_ms) noexcept nogil:
-    """Whether one interval between pongs has passed since the first call with this key."""
-    cdef uint32_t now_ms = <uint32_t>s.now.ms
+cdef inline bint is_due(const State *s, const srp.RecentCell *since,
+                        uint32_t keep_alive_ms) noexcept nogil:
+    """Whether one interval between pongs has passed since the time in a cell."""
+    return <uint32_t>s.now.ms - since.value >= keep_alive_ms // PONGS_PER_KEEP_ALIVE
+
+cdef inline void note_time(State *s, uint64_t key, uint32_t keep_alive_ms) noexcept nogil:
+    dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, <uint32_t>s.now.ms)
+
+cdef inline bint wait_out_detour(State *s, uint64_t key, uint32_t keep_alive_ms) noexcept nogil:
+    """Starts the wait before a pair's first pong, unless it runs. Returns whether it is over."""
     cdef const srp.RecentCell *first = srp.recent_find(&s.dedup.others, key, s.now.ms)
     if first == NULL:
-        dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, now_ms)
+        note_time(s, key, keep_alive_ms)
         return False
-    return now_ms - first.value >= keep_alive_ms // PONGS_PER_KEEP_ALIVE
+    return is_due(s, first, keep_alive_ms)
 
 cdef inline void keep_listed(State *s, srp.Peer *to, const srp.Peer *about,
                              Packet *packet) noexcept nogil:
     """Sends a relay pong if one is due, and both peers have joined the room of a packet."""
     cdef uint32_t keep_alive_ms = min(state.keep_alives_ms(s, 1), <uint32_t>KEEP_ALIVE_MS)
-    cdef uint32_t now_ms = <uint32_t>s.now.ms
     cdef uint64_t pair = <uint64_t>srp.handle_of(&s.peers, to) << 32 \
         | srp.handle_of(&s.peers, about)
     cdef uint64_t key = srp.hash_word(&s.key, pair) ^ membership.room_of(packet)
     cdef const srp.RecentCell *last = srp.recent_find(&s.dedup.others, key, s.now.ms)
-    if last != NULL and now_ms - last.value < keep_alive_ms // PONGS_PER_KEEP_ALIVE:
+    if last != NULL and not is_due(s, last, keep_alive_ms):
         return
-    if not reference.is_reference(to) or not membership.has_joined(s, to, packet) \
+    if not has_fault(to, faults.DROPS_RELAYED_PACKETS) or not membership.has_joined(s, to, packet) \
             or not membership.has_joined(s, about, packet):
         return
-    if last == NULL and may_be_detour(s, about, to) and not has_waited(s, ~key, keep_alive_ms):
+    if last == NULL and may_be_detour(s, about, to) and not wait_out_detour(s, ~key, keep_alive_ms):
         return
-    if reference.allow_notice(s, to):
+    if introduce.allow_notice(s, to):
         send(s, to, about, packet if last == NULL else NULL)
-        dedup.renew(s, &s.dedup.others, key, PAUSE_KEEP_ALIVES * keep_alive_ms, now_ms)
+        note_time(s, key, keep_alive_ms)
 
 cdef inline bint is_from_named_sender(const Packet *stream) noexcept nogil:
     """Whether a stream comes from the validated endpoint of the peer ID that it names."""
@@ -91,5 +96,5 @@ cdef inline void precede(State *s, srp.Peer *receiver, Packet *stream) noexcept 
     membership.find_clusters(s, stream)
     keep_listed(s, receiver, stream.sender, stream)
     # The receiver may answer from a port of its pool. That is not validated, and causes no pong.
-    if srp.nat_is_hard(receiver.nat_type) and punch.needs_pool(receiver, stream.sender):
+    if srp.nat_is_hard(receiver.nat_type) and pairs.needs_pool(receiver, stream.sender):
         keep_listed(s, stream.sender, receiver, stream)

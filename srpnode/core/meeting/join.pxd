@@ -7,10 +7,11 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport applications, counters, dedup, introduce, ipv6, lookup, membership, output
-from srpnode.core cimport partners, peers, presence, publish, rate, renewal, selection, srp, state
-from srpnode.core cimport sync, traits, validation, verdicts, whole_room
+from srpnode.core cimport applications, counters, dedup, ipv6, lookup, membership, output, peers
+from srpnode.core cimport presence, publish, rate, renewal, selection, srp, state, sync, traits
+from srpnode.core cimport validation, verdicts, whole_room
 from srpnode.core.client cimport parting, punch, subscriptions
+from srpnode.core.meeting cimport deferred, echoes, introduce, pairs, policy, reminders
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -104,7 +105,6 @@ cdef inline void answer_rendezvous(State *s, Packet *packet) noexcept nogil:
 
     Answers of reference peers have no rendezvousPeerId. They count as meant for us.
     """
-    cdef introduce.Introduction x
     cdef srp.Message *m = &packet.message
     cdef srp.Peer *p = packet.sender
     cdef srp.Peer *joiner = srp.peer_named(&s.peers, m.rendezvous_requester_peer_id)
@@ -113,16 +113,8 @@ cdef inline void answer_rendezvous(State *s, Packet *packet) noexcept nogil:
             or joiner == NULL or joiner == p or not validation.is_validated(s, joiner) \
             or not membership.has_joined(s, joiner, packet):
         state.drop(s, counters.DROP_RENDEZVOUS_UNKNOWN)
-    elif not validation.are_in_one_scope(s, p.endpoint.addr, joiner.endpoint.addr):
-        if introduce.is_inner(s, joiner) or introduce.is_inner(s, p):
-            introduce.bridge(s, packet, joiner, False)
-        else:
-            state.drop(s, counters.DROP_RENDEZVOUS_UNKNOWN)
-    elif introduce.is_worth_meeting(s, joiner, p, packet) \
-            and introduce.allow_introduction(s, p, joiner, packet):
-        partners.offer_relay(s, p, joiner)
-        introduce.start(s, &x, packet, True)
-        introduce.introduce(s, &x, p, joiner)
+    else:
+        introduce.introduce_responder(s, packet, joiner)
 
 cdef inline void stamp(State *s, output.Writer *w, const Packet *packet) noexcept nogil:
     """Writes the observed endpoint into a join, and names us as its rendezvous peer."""
@@ -178,7 +170,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     # With fewer hops it would count as a direct join of ours.
     w.draft.hops = max(packet.frame.hops + 1, <uint32_t>2)
     stamp(s, &w, packet)
-    if introduce.is_inner(s, packet.sender):
+    if pairs.is_in_inner_subnet(s, packet.sender):
         introduce.describe_hidden(s, &w, packet.sender)
         named = s.me.address
     if choice.count == 0 or not output.write(s, &w):
@@ -186,7 +178,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     for i in range(choice.count):
         p = choice.peer[i]
         share = output.LIVE if i < choice.members or p.flags & srp.PEER_INDEXED else output.FOREIGN
-        if validation.are_in_one_scope(s, named, p.endpoint.addr):
+        if not policy.count_refusal(s, policy.judge_relay(s, named, p)):
             output.send_join(s, p, w.data, w.size, share)
     s.counter[counters.JOINS_RELAYED] += 1
 
@@ -216,7 +208,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     presence.note_own_claim(s, packet)
     p.has_join_key |= srp.has(&packet.message, srp.JOIN_KEY)
     parting.note_need(s, p)
-    partners.note_join(s, packet)
+    reminders.note_join(s, packet)
     if drop_repeated(s, packet):
         if not srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID) \
                 and not renewal.is_renewal(packet):
@@ -236,7 +228,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     met.count = 0
     selection.add(&met, p)
     introduce.introduce_to_members(s, packet, is_newcomer, is_further_room, &met)
-    partners.announce_move(s, packet, is_newcomer, &met)
+    reminders.announce_move(s, packet, is_newcomer, &met)
     relay_direct(s, packet, &met)
 
 # --- relayed joins ---
@@ -250,21 +242,13 @@ cdef inline bint allow_rendezvous(State *s, const Packet *packet) noexcept nogil
     state.drop(s, counters.DROP_PROBE_BUDGET)
     return False
 
-cdef inline bint is_joiner_here(State *s, const Packet *packet) noexcept nogil:
-    """Whether the joiner is connected to us (counted). Then its own join introduces it."""
+cdef inline bint skip_known_joiner(State *s, const Packet *packet) noexcept nogil:
+    """Skips the join of a peer that is connected to us (counted): its own join introduces it."""
     cdef srp.Peer *p = srp.peer_named(&s.peers, packet.message.requester_peer_id)
     if p == NULL or not p.flags & srp.PEER_LIVE or not validation.is_validated(s, p):
         return False
     s.counter[counters.JOINS_KNOWN] += 1
     return True
-
-cdef inline bint may_answer(State *s, const srp.Peer *p, const Packet *join) noexcept nogil:
-    """Whether a peer gets another server's join. With a hard NAT in the pair, only a member does.
-
-    A reference peer answers for any room, and the other server then takes it for a member.
-    """
-    cdef bint has_hard_nat = srp.nat_is_hard(p.nat_type) or srp.nat_is_hard(join.message.nat_type)
-    return not has_hard_nat or membership.has_joined(s, p, join)
 
 cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     """Relays a relayed join to members of its cluster.
@@ -277,6 +261,7 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     cdef Choice choice, sender
     cdef srp.Message *m = &packet.message
     cdef uint32_t i
+    cdef int outcome
     cdef bint first_hand = m.rendezvous_address == packet.source.addr \
         and m.rendezvous_port == packet.source.port
     if s.me.address == 0 or srp.is_ipv6(s.me.address):
@@ -306,7 +291,9 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     w.draft.hops = srp.HOPS_MAX
     if output.write(s, &w):
         for i in range(choice.count):
-            if may_answer(s, choice.peer[i], packet):
+            outcome = policy.judge_responder(s, m.nat_type, choice.peer[i],
+                                             membership.room_of(packet))
+            if not policy.count_refusal(s, outcome):
                 output.send_join(s, choice.peer[i], w.data, w.size, output.LIVE)
         s.counter[counters.JOINS_RELAYED] += 1
 
@@ -317,7 +304,7 @@ cdef inline void on_relayed_join(State *s, Packet *packet) noexcept nogil:
         state.drop(s, counters.DROP_CLAIM)
         return
     if dedup.drop_known(s, &s.dedup.joins, relayed_key(s, packet), SEEN_KEEP_ALIVES) \
-            or is_joiner_here(s, packet):
+            or skip_known_joiner(s, packet):
         return
     if packet.frame.hops >= srp.HOPS_MAX and own == NULL:
         state.drop(s, counters.DROP_HOPS)
@@ -325,50 +312,39 @@ cdef inline void on_relayed_join(State *s, Packet *packet) noexcept nogil:
     if own != NULL:
         subscriptions.answer_rendezvous(s, packet, own)
     if packet.frame.hops < srp.HOPS_MAX:
-        introduce.defer_join(s, introduce.RELAY, packet, RELAY_US)
+        deferred.add_join(s, deferred.RELAY, packet, RELAY_US)
 
-cdef inline void resume_join(State *s, srp.Peer *p, Deferred *waiting) noexcept nogil:
+# --- deferred work ---
+
+cdef inline void resume_join(State *s, srp.Peer *p, Deferred *entry) noexcept nogil:
     cdef Packet packet
-    if not membership.read_kept(s, &packet, p, waiting.data, waiting.size):
+    if not membership.read_kept(s, &packet, p, entry.data, entry.size):
         return
-    if waiting.kind == introduce.REMIND:
-        partners.send_reminders(s, &packet)
-    elif not is_joiner_here(s, &packet):
+    if entry.kind == deferred.REMIND:
+        reminders.send_all(s, &packet)
+    elif not skip_known_joiner(s, &packet):
         relay_foreign(s, &packet)
 
-cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
-    """Sends the deferred joins and pings that are due. Returns the time of the next one."""
-    cdef uint32_t i
-    cdef int64_t next_us = s.now.us + state.MINUTE_US
-    cdef Deferred *w
-    cdef srp.Peer *p
-    if s.introduce.count == 0:
-        return next_us
-    for i in range(s.introduce.capacity):
-        w = &s.introduce.deferred[i]
-        if w.kind == 0:
-            continue
-        if w.due_us > s.now.us:
-            next_us = min(next_us, w.due_us)
-            continue
-        p = srp.peer_of(&s.peers, w.peer)
-        if p != NULL and validation.is_validated(s, p):
-            if w.kind == introduce.ECHO or w.kind == introduce.ECHO_TWICE:
-                introduce.send_echo(s, p, w)
-            elif w.kind == introduce.ASK:
-                validation.ask_peer(s, p, True)
-            else:
-                resume_join(s, p, w)
-        if w.kind == introduce.ECHO_TWICE:
-            introduce.schedule_second_echo(s, w)
-            next_us = min(next_us, w.due_us)
+cdef inline bint handle_deferred(State *s, Deferred *entry) noexcept nogil:
+    cdef srp.Peer *p = srp.peer_of(&s.peers, entry.peer)
+    if p != NULL and validation.is_validated(s, p):
+        if entry.kind == deferred.ECHO or entry.kind == deferred.ECHO_TWICE:
+            echoes.send(s, p, entry)
+        elif entry.kind == deferred.ASK:
+            validation.ask_peer(s, p, True)
         else:
-            introduce.release(s, w)
-    return next_us
+            resume_join(s, p, entry)
+    if entry.kind != deferred.ECHO_TWICE:
+        return False
+    echoes.repeat(s, entry)
+    return True
+
+cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
+    return deferred.handle_due(s, handle_deferred)
 
 # --- receiving ---
 
-cdef inline bint is_valid_join(State *s, Packet *packet) noexcept nogil:
+cdef inline bint check_join(State *s, Packet *packet) noexcept nogil:
     """Whether a join is complete and not expired (counted if not)."""
     cdef const srp.Message *m = &packet.message
     if packet.cluster == 0:
@@ -392,7 +368,7 @@ cdef inline void prefetch_join(State *s, const Packet *packet) noexcept nogil:
     srp.recent_prefetch(&s.dedup.joins, direct_key(s, packet))
 
 cdef inline void on_join(State *s, Packet *packet) noexcept nogil:
-    if not is_valid_join(s, packet):
+    if not check_join(s, packet):
         return
     if packet.frame.hops <= 1:
         prefetch_join(s, packet)
