@@ -18,6 +18,9 @@ cdef enum:
 cdef enum:
     # It sends direct messages only to members that it was introduced to.
     NEEDS_ALL_MEMBERS = REFERENCE
+    # Version 0.6 drops an introduction whose time is 30 s behind its own clock, but accepts one
+    # without a time. Version 0.5.4 never reads that time.
+    DROPS_OLD_INTRODUCTIONS = REFERENCE
     # An introduction does not always tell it of a room: it ignores one about a known partner.
     MISSES_ROOMS = REFERENCE | OURS_BEFORE_0_3
     # Behind a hard NAT, it lists a partner because of a pong, which names no room.

@@ -24,8 +24,8 @@ ctypedef struct Introduction:
     bint is_further_room        # the joiner may have met the members in another room
     uint8_t time[20]
     uint32_t time_size
-    uint8_t *about              # the datagram that describes the joiner; NULL: not written
-    uint32_t size
+    uint8_t *about[2]           # describe the joiner, without and with the time; NULL: not written
+    uint32_t size[2]
 
 cdef inline void start(State *s, Introduction *x, Packet *join, bint is_rendezvous) noexcept nogil:
     """Prepares the introductions that follow one join."""
@@ -35,14 +35,19 @@ cdef inline void start(State *s, Introduction *x, Packet *join, bint is_rendezvo
     x.is_whole = False
     x.is_further_room = False
     x.time_size = srp.write_decimal(s.now.wall_ms, x.time)
-    x.about = NULL
+    x.about[0] = NULL
+    x.about[1] = NULL
+
+cdef inline bint needs_time(const srp.Peer *to) noexcept nogil:
+    """Whether an introduction carries our time, by which its receiver recognises a replay."""
+    return not has_fault(to, faults.DROPS_OLD_INTRODUCTIONS)
 
 cdef inline void describe_hidden(State *s, output.Writer *w, const srp.Peer *p) noexcept nogil:
     """The other peer sends a few pings to our probe socket, then uses us as its relay."""
     output.describe(s, w, p.id, srp.NAT_ADDRESS_RESTRICTED,
                     srp.ipv4_endpoint(s.me.address, s.me.probe_port))
 
-cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
+cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w, const srp.Peer *to,
                              const srp.Peer *about, bint is_listed_at_once) noexcept nogil:
     """Writes an introduction that describes a peer by its validated endpoint.
 
@@ -53,7 +58,8 @@ cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
     output.set_new_id(s, w)
     output.copy_field(w, srp.CLUSTER_ID, x.join)
     output.copy_field(w, srp.SUBCLUSTER_ID, x.join)
-    output.set_field(w, srp.USR1, x.time, x.time_size)
+    if needs_time(to):
+        output.set_field(w, srp.USR1, x.time, x.time_size)
     output.describe(s, w, about.id, about.nat_type, about.endpoint)
     if x.hides_private and pairs.is_private(s, about):
         describe_hidden(s, w, about)
@@ -97,21 +103,22 @@ cdef inline void introduce(State *s, Introduction *x, srp.Peer *joiner,
     they are connected already.
     """
     cdef output.Writer w
+    cdef bint has_time = needs_time(other)
     if s.out.count + 2 > s.out.capacity \
             or s.out.slab_used + 2 * srp.DATAGRAM_MAX > s.out.slab_size:
         state.drop(s, counters.DROP_QUEUE_FULL)
         return
-    if x.about == NULL:
-        if not write_intro(s, x, &w, joiner, False):
+    if x.about[has_time] == NULL:
+        if not write_intro(s, x, &w, other, joiner, False):
             return
-        x.about = w.data
-        x.size = w.size
+        x.about[has_time] = w.data
+        x.size[has_time] = w.size
         output.keep(s, w.size)  # for the next introductions
     if not would_miss_room(x, other, joiner):
-        send_intro(s, other, joiner, x.about, x.size)
-    elif write_intro(s, x, &w, joiner, True):
+        send_intro(s, other, joiner, x.about[has_time], x.size[has_time])
+    elif write_intro(s, x, &w, other, joiner, True):
         send_intro(s, other, joiner, w.data, w.size)
-    if write_intro(s, x, &w, other, would_miss_room(x, joiner, other)):
+    if write_intro(s, x, &w, joiner, other, would_miss_room(x, joiner, other)):
         send_intro(s, joiner, other, w.data, w.size)
         s.counter[counters.INTRODUCTIONS] += 1
         s.counter[counters.RENDEZVOUS] += x.is_rendezvous
@@ -196,12 +203,13 @@ cdef inline bint is_missing(State *s, const Packet *join, const srp.Peer *other)
     return not renewal.lists(join, other.id) and membership.has_joined(s, other, join) \
         and renewal.is_heard(s, other)
 
-cdef inline void bridge(State *s, const Introduction *plain, srp.Peer *other) noexcept nogil:
+cdef inline void bridge(State *s, Packet *join, srp.Peer *other, bint is_whole) noexcept nogil:
     """Introduces a private member and a public one, which then use us as their relay."""
-    cdef Introduction x = plain[0]
+    cdef Introduction x
+    start(s, &x, join, False)
     x.hides_private = True
-    x.about = NULL
-    introduce(s, &x, x.join.sender, other)
+    x.is_whole = is_whole
+    introduce(s, &x, join.sender, other)
 
 cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint is_member,
                       Choice *met) noexcept nogil:
@@ -218,7 +226,7 @@ cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint is_member
     if policy.count_refusal(s, outcome) or not allow_introduction(s, joiner, other, join):
         return
     if outcome == policy.BRIDGE:
-        bridge(s, x, other)
+        bridge(s, join, other, x.is_whole)
         return
     introduce(s, x, joiner, other)
     echoes.follow_introduction(s, join, other, is_member, x.is_further_room)
