@@ -90,6 +90,7 @@ typedef struct srp_peer {
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
     bool has_join_key : 1;  /* one of its joins had the field "key" (faults.pxd) */
+    bool is_refused : 1;    /* the rules refused the cluster of its last join (access.pxd) */
 } srp_peer;
 
 typedef struct srp_member {

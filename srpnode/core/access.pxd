@@ -236,8 +236,17 @@ cdef inline bint is_token_due(const State *s, const srp.Peer *p, int64_t every_u
     return (s.now.us - p.added_us) // every_us % SHOW_HEARTBEATS == 0
 
 cdef inline void confine(const State *s, srp.Peer *p) noexcept nogil:
-    if admission.confinement_of(s, p) != 0:
+    if admission.confinement_of(s, p) != 0 or admission.is_shut_out(s, p):
         p.flags |= srp.PEER_METERED  # so it gets no packets or introductions of other rooms
+
+cdef inline void refuse_join(State *s, Packet *join) noexcept nogil:
+    """Handles a join for a cluster that the rules refuse."""
+    cdef srp.Peer *p = join.sender
+    verdicts.refuse_join(s, join, verdicts.CLUSTER)
+    if p == NULL or join.frame.hops > 1 or validation.lacks_cookie(s, join):
+        return
+    p.is_refused = True
+    confine(s, p)
 
 # --- settings ---
 

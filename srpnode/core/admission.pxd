@@ -10,7 +10,7 @@ While the driver is overloaded the budget is halved each quarter of a second. It
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, ipv6, membership, rate, srp, state
+from srpnode.core cimport counters, ipv6, membership, rate, srp, state, volume
 from srpnode.core.state cimport Packet, Refused, Rules, State
 
 cdef enum:
@@ -82,6 +82,18 @@ cdef inline bint is_outside_issuer(const State *s, const srp.Peer *p,
         left >>= 1
         i += 1
     return i != 0
+
+cdef inline bint is_shut_out(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether a peer has asked only for refused clusters, on a node that serves only listed ones.
+
+    A missing membership alone proves nothing. An honest reference peer has none at an identity that
+    its join has missed, or after our restart, and then meets its members as a stranger.
+    """
+    return p.is_refused and volume.is_outsider(s, p)
+
+cdef inline bint may_read(const State *s, const srp.Peer *p, const Packet *packet) noexcept nogil:
+    """Whether a peer gets a packet that it has asked for."""
+    return not is_shut_out(s, p) and not is_outside_issuer(s, p, packet)
 
 cdef inline bint allow_receiver(State *s, const Packet *stream) noexcept nogil:
     """A confined peer reaches only the peers of its applications.

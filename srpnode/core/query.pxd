@@ -72,7 +72,7 @@ cdef inline bint answer(State *s, Packet *question) noexcept nogil:
         if entry == srp.NONE:
             break
         if membership.read_kept(s, &found, NULL, copy, srp.store_copy(&s.cache, entry, copy)) \
-                and not admission.is_outside_issuer(s, question.sender, &found):
+                and admission.may_read(s, question.sender, &found):
             output.copy_packet(&w, &found)
             output.copy_field(&w, srp.USR3, question)
             output.set_field(&w, srp.USR4, &mark, 1)
@@ -148,7 +148,7 @@ cdef inline void on_answer(State *s, Packet *packet) noexcept nogil:
                 and (to == NULL or to == packet.sender or not validation.is_validated(s, to))):
         state.drop(s, counters.DROP_NO_ROUTE)
         return
-    if admission.is_outside_issuer(s, to, packet):
+    if to != NULL and not admission.may_read(s, to, packet):
         state.drop(s, counters.DROP_DENIED_CLUSTER)
         return
     if packet.frame.hops >= srp.HOPS_MAX:

@@ -11,7 +11,7 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, applications, counters, ipv6, keepalive, labels
+from srpnode.core cimport access, admission, applications, counters, ipv6, keepalive, labels
 from srpnode.core cimport membership, pages, ping, presence, publish, query, rate, reflection
 from srpnode.core cimport selection, srp, state, stream, sync, validation, verdicts, volume
 from srpnode.core.client cimport catchup, custody, paths, routes
@@ -113,7 +113,7 @@ cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
     if admission.check_cluster(s, packet):
         return True
     if packet.frame.type == srp.JOIN:
-        verdicts.refuse_join(s, packet, verdicts.CLUSTER)
+        access.refuse_join(s, packet)
     return False
 
 # --- handling ---

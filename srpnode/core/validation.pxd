@@ -152,9 +152,13 @@ cdef inline bint check_cookie(State *s, Packet *packet) noexcept nogil:
     packet.sender.flags |= srp.PEER_SENDS_COOKIE
     return True
 
+cdef inline bint lacks_cookie(State *s, Packet *packet) noexcept nogil:
+    """Whether a packet lacks our cookie, although its sender has sent it before."""
+    return not check_cookie(s, packet) and packet.sender.flags & srp.PEER_SENDS_COOKIE != 0
+
 cdef inline bint require_cookie(State *s, Packet *packet) noexcept nogil:
     """Whether a packet has our cookie if its sender has sent it before (counted if not)."""
-    if check_cookie(s, packet) or not packet.sender.flags & srp.PEER_SENDS_COOKIE:
+    if not lacks_cookie(s, packet):
         return True
     state.drop(s, counters.DROP_FORGED)
     return False

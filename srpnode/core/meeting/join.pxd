@@ -195,6 +195,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     cdef bint is_further_room = is_news and p.flags & srp.PEER_JOINED
     # A join that has waited for its sender's name has added the membership already.
     cdef bint is_newcomer = is_news or not p.flags & srp.PEER_JOINED
+    p.is_refused = False
     if presence.shows_membership(packet):
         membership.add_by_join(s, packet)
         lookup.note_tag(s, packet)

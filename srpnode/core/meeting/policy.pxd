@@ -22,7 +22,7 @@ cdef enum:
     SCOPE                       # one has a loopback or private address that the other cannot use
     # These refuse only strangers.
     ROOMLESS                    # one is our client and in no room, so it keeps its address secret
-    METERED                     # the joiner takes no packets of other rooms
+    METERED                     # the joiner is metered, or its token confines it to its rooms
     COSTLY                      # they would have to guess ports, or use the relay
     EARLY                       # they could no longer meet as members of a later room
 
