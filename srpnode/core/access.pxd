@@ -247,6 +247,7 @@ cdef inline void refuse_join(State *s, Packet *join) noexcept nogil:
         return
     p.is_refused = True
     confine(s, p)
+    events.note_refused_cluster(s, join)
 
 # --- settings ---
 

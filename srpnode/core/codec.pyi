@@ -14,6 +14,7 @@ UNSET: bytes
 DECODE_RESULTS: tuple[str, ...]
 TYPES: tuple[str, ...]
 FRAGMENT_BYTES: int
+VERSION: int
 TTL_MS: int
 
 class Malformed(ValueError):  # noqa: N818 - it names a datagram, not a mistake of ours

@@ -22,6 +22,7 @@ DECODE_RESULTS = tuple(
 )
 TYPES = tuple((<bytes>srp.type_name(<uint8_t>_t)).decode() for _t in range(srp.TYPES))
 FRAGMENT_BYTES = srp.MESSAGE_MAX
+VERSION = srp.VERSION
 TTL_MS = srp.TTL_MS
 
 

@@ -47,25 +47,44 @@ cdef enum:
     FORGET = 146                # forget.Question; 1: more follows
     INNER_SUBNETS = 147         # InnerSubnets
     EXPORT_SERVED = 148         # see cache_records.pxd
+    MEMBERSHIPS = 149           # MembershipsQuestion; the number of memberships
+    PAIR = 150                  # PairQuestion; 1: both peers are known
 
 cdef enum:
     PEERS_AT_ONCE = 64
     CLUSTERS_SHOWN = 4
+    MEMBERSHIPS_SHOWN = 272     # all that a peer can have
+
+# The peers that a PeersQuestion lists.
+cdef enum:
+    EVERY_PEER
+    BY_ID                       # whose peer ID begins with some bytes, also if they have lost it
+    BY_ADDRESS                  # at an address, and at its port unless that is 0
+    NO_PEER                     # the question only counts
 
 ctypedef struct BootstrapNode:
     srp.Endpoint endpoint
     uint8_t id[32]
 
+# The first bytes of the IDs of a peer's newest clusters or rooms.
+ctypedef struct Prefixes:
+    uint32_t count              # also of those that are not shown
+    uint8_t prefix[CLUSTERS_SHOWN][8]
+
 ctypedef struct PeerView:
     srp.Endpoint endpoint
     uint8_t id[32]
-    uint8_t cluster[4][8]       # first bytes of its newest memberships
+    Prefixes memberships        # of both kinds
+    Prefixes clusters
+    Prefixes rooms
     uint32_t distance_ms        # DISTANCE_UNKNOWN
     uint32_t age_ms             # since its last datagram
     uint32_t uptime_s
-    uint32_t clusters
     uint8_t nat_type
     uint8_t flags
+    uint8_t program             # faults.classify()
+    uint8_t is_stuck
+    uint8_t is_refused
     uint8_t validated
     uint8_t is_browser
     uint16_t max_datagram       # 0: unknown
@@ -74,7 +93,26 @@ ctypedef struct PeerView:
 ctypedef struct PeersQuestion:
     uint32_t next               # 0 at first
     uint32_t count
+    uint32_t stuck              # among all peers so far, listed or not
+    uint32_t wanted
+    uint32_t id_bytes
+    uint8_t id[32]
+    srp.Endpoint at
     PeerView peer[64]
+
+ctypedef struct MembershipsQuestion:
+    srp.Endpoint at
+    srp.Cluster cluster[MEMBERSHIPS_SHOWN]
+
+ctypedef struct PairQuestion:
+    srp.Endpoint a
+    srp.Endpoint b
+    uint64_t room               # the key of one of their memberships
+    # The answer.
+    int outcome                 # policy.pxd
+    bint has_only_relay
+    bint may_fall_back
+    bint is_sampled             # a newcomer in this room meets only some members
 
 ctypedef struct Gauges:
     uint64_t peers

@@ -4,9 +4,9 @@ The EVENTS command reads the ring, and unpack_events() of node.pyx decodes it.
 
 A record is a u16 (size of the rest), a u8 (kind) and a body.
 """
-from libc.stdint cimport uint8_t, uint16_t, uint32_t
+from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, ipv6, rate, srp, state
+from srpnode.core cimport counters, dedup, ipv6, rate, srp, state
 from srpnode.core.state cimport Names, Packet, State
 
 cdef enum:
@@ -19,6 +19,8 @@ cdef enum:
     REFUSED = 6
     SEEN = 7                    # the endpoint is ours, as this peer sees it
     CACHE_SYNCED = 8            # our first comparison of caches with this node has ended
+    CLUSTER_REFUSED = 9         # in place of claims: the padded cluster ID of a join
+    WRONG_VERSION = 10          # in place of claims: the two bytes of a packet's version
     # For programs.
     # READY: nat_type u8, our Endpoint, and for each of two reflectors: its Endpoint, our Endpoint
     # as it sees us, u8 (1: its datagrams from another port arrived)
@@ -34,6 +36,10 @@ cdef enum:
     CLAIMED = 30                # claim u8 (presence.pxd), peerId, subcluster
     SYNCED = 31                 # u8 (1: we have all that a node holds), subcluster
     VERDICT = 32                # u8 (verdicts.pxd), peerId of a node, subcluster if of a join
+
+cdef enum:
+    NOTES_PER_MINUTE = 4        # of one kind
+    REPEAT_NOTE_MS = 600000     # the least time between two notes of the same value
 
 ctypedef struct Record:
     uint16_t size               # of the rest
@@ -90,6 +96,23 @@ cdef inline void log(State *s, uint8_t kind, uint8_t reason, srp.Endpoint at,
     srp.memset(nobody, 0, sizeof(nobody))
     add(&r, peer_id if peer_id != NULL else <const uint8_t *>nobody, 32)
     put(s, &r, claims, claims_size)
+
+cdef inline void note(State *s, uint8_t kind, srp.Bucket *bucket, const Packet *packet,
+                      const uint8_t *peer_id, const uint8_t *value, uint32_t size) noexcept nogil:
+    """Tells the operator of a value in a packet that anybody can send, but only seldom."""
+    cdef srp.Rate limit = srp.rate_of(NOTES_PER_MINUTE, 1000 * <int64_t>state.MINUTE_US)
+    cdef uint64_t key = srp.hash(&s.key, value, size) + kind
+    if dedup.was_seen(s, &s.dedup.others, key) or not rate.take(s, bucket, &limit, 1, rate.ALL):
+        return
+    dedup.remember(s, &s.dedup.others, key, REPEAT_NOTE_MS)
+    log(s, kind, 0, packet.source, peer_id, value, size)
+
+cdef inline void note_refused_cluster(State *s, const Packet *join) noexcept nogil:
+    note(s, CLUSTER_REFUSED, &s.events.refused_clusters, join, join.sender.id, join.named, 32)
+
+cdef inline void note_wrong_version(State *s, const Packet *packet) noexcept nogil:
+    note(s, WRONG_VERSION, &s.events.wrong_versions, packet, NULL,
+         packet.data + srp.VERSION_OFFSET, 2)
 
 cdef inline void tell_joined(State *s, srp.Endpoint at, uint8_t nat_type, bint direct,
                              const Names *names) noexcept nogil:

@@ -2,51 +2,14 @@
 from libc.stdint cimport int32_t, uint8_t, uint32_t
 
 from srpnode.core cimport access, admission, applications, bootstrap, cache_records, commands
-from srpnode.core cimport events, forget, ipv6, membership, output, presence, publish, query
-from srpnode.core cimport reflection, srp, state, stream, validation
+from srpnode.core cimport events, forget, inspection, ipv6, membership, output, presence, publish
+from srpnode.core cimport query, reflection, srp, state, stream, validation
 from srpnode.core.client cimport confirmation, custody, lan, parting, paths, rebinding
 from srpnode.core.client cimport subscriptions
 from srpnode.core.applications cimport Setting, Usage
-from srpnode.core.commands cimport BootstrapNode, Gauges, PeersQuestion, PeerView
+from srpnode.core.commands cimport BootstrapNode, Gauges, MembershipsQuestion, PairQuestion
+from srpnode.core.commands cimport PeersQuestion
 from srpnode.core.state cimport AccessSettings, Interfaces, Limits, Packet, Rules, State, Token
-
-cdef enum:
-    SCAN_AT_ONCE = 1024
-
-cdef inline void view_peer(const State *s, const srp.Peer *p, PeerView *view) noexcept nogil:
-    cdef uint32_t m = p.members
-    view.endpoint = p.endpoint
-    srp.copy_id(view.id, p.id)
-    view.distance_ms = p.distance_ms
-    view.age_ms = <uint32_t>((s.now.us - p.last_update_us) // 1000)
-    view.uptime_s = p.uptime_s
-    view.nat_type = p.nat_type
-    view.flags = p.flags
-    view.is_browser = state.is_browser(s, p.endpoint.addr)
-    view.max_datagram = p.max_datagram
-    view.validated = validation.is_validated(<State *>s, p)
-    view.holder.claims[0] = 0
-    if p.issuer != 0:
-        view.holder = s.access.holder[p - s.peers.peer]
-    view.clusters = 0
-    while m != srp.NONE:
-        if view.clusters < commands.CLUSTERS_SHOWN:
-            srp.memcpy(view.cluster[view.clusters],
-                       s.peers.cluster[s.peers.member[m].cluster].prefix, 8)
-        view.clusters += 1
-        m = s.peers.member[m].peer_next
-
-cdef inline int32_t view_peers(const State *s, PeersQuestion *q) noexcept nogil:
-    cdef uint32_t _
-    q.count = 0
-    for _ in range(SCAN_AT_ONCE):
-        if q.next >= s.peers.capacity or q.count == commands.PEERS_AT_ONCE:
-            break
-        if s.peers.peer[q.next].flags & srp.PEER_USED:
-            view_peer(s, &s.peers.peer[q.next], &q.peer[q.count])
-            q.count += 1
-        q.next += 1
-    return q.next < s.peers.capacity
 
 cdef inline void read_gauges(State *s, Gauges *g) noexcept nogil:
     g.peers = s.peers.count
@@ -137,7 +100,11 @@ cdef inline bint is_sampled(State *s, const uint8_t *ids) noexcept nogil:
 cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) noexcept nogil:
     """Executes one command."""
     if kind == commands.PEERS and size == sizeof(PeersQuestion):
-        return view_peers(s, <PeersQuestion *>data)
+        return inspection.view_peers(s, <PeersQuestion *>data)
+    if kind == commands.MEMBERSHIPS and size == sizeof(MembershipsQuestion):
+        return inspection.list_memberships(s, <MembershipsQuestion *>data)
+    if kind == commands.PAIR and size == sizeof(PairQuestion):
+        return inspection.judge_pair(s, <PairQuestion *>data)
     if kind == commands.LIMITS and size == sizeof(Limits):
         s.limits = (<Limits *>data)[0]
     elif kind == commands.ADDRESS and size == sizeof(uint32_t):

@@ -16,7 +16,7 @@ from srpnode.core cimport admission, bootstrap, commands, counters, events, exec
 from srpnode.core cimport lookup, membership, output, ping, publish, receive, reflection, selection
 from srpnode.core cimport srp, state, stream, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
-from srpnode.core.meeting cimport join
+from srpnode.core.meeting cimport faults, join, policy
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
@@ -428,6 +428,8 @@ cdef class Node:
 # --- commands, packed and unpacked ---
 
 PEERS = commands.PEERS
+MEMBERSHIPS = commands.MEMBERSHIPS
+PAIR = commands.PAIR
 LIMITS = commands.LIMITS
 ADDRESS = commands.ADDRESS
 RULES = commands.RULES
@@ -471,6 +473,14 @@ LOG_EVENTS = {
     events.VALIDATED: "validated", events.CONNECTED: "connected", events.GONE: "gone",
     events.NAME_MOVED: "name_moved", events.NAME_TAKEN: "name_taken", events.REFUSED: "refused",
     events.SEEN: "seen", events.CACHE_SYNCED: "synced",
+    events.CLUSTER_REFUSED: "cluster_refused", events.WRONG_VERSION: "wrong_version",
+}
+PROGRAMS = {
+    faults.OURS: "srpnode", faults.OURS_BEFORE_0_3: "srpnode", faults.REFERENCE_0_5: "Socket 0.5",
+    faults.REFERENCE_0_6: "Socket 0.6", faults.REFERENCE_UNKNOWN: "Socket",
+}
+MEMBERS_OUTCOMES = {
+    policy.MEET: "meet", policy.BRIDGE: "bridge", policy.UNNAMED: "unnamed", policy.SCOPE: "scope",
 }
 PACKET_EVENTS = {events.PACKET: "packet", events.STREAMED: "stream", events.ANSWERED: "answer"}
 
@@ -604,12 +614,90 @@ def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_
     return (<char *>&rules)[:sizeof(rules)]
 
 
-def unpack_peers(data):
-    """The peers in the answer to a PEERS command, as dictionaries."""
+def pack_peers_question(bytes peer_id=b"", str address="", uint16_t port=0, bint only_count=False):
+    """The data of a first PEERS command: for all peers, or for those that an argument names.
+
+    peer_id: its first bytes. port: 0 stands for any. only_count: lists no peer
+    """
+    cdef commands.PeersQuestion q
+    srp.memset(&q, 0, sizeof(q))
+    check_range("bytes of a peer ID", len(peer_id), 0, sizeof(q.id))
+    if only_count:
+        q.wanted = commands.NO_PEER
+    elif peer_id:
+        q.wanted = commands.BY_ID
+        q.id_bytes = len(peer_id)
+        srp.memcpy(q.id, <const char *>peer_id, q.id_bytes)
+    elif address:
+        q.wanted = commands.BY_ADDRESS
+        q.at = endpoint_of(address, port)
+    return (<char *>&q)[:sizeof(q)]
+
+
+def unpack_stuck(bytes data):
+    """The number of stuck peers in the answer to the last PEERS command."""
+    return (<const commands.PeersQuestion *><const char *>data).stuck
+
+
+def pack_memberships_question(address, uint16_t port):
+    return pack_endpoint(address, port).ljust(sizeof(commands.MembershipsQuestion), b"\0")
+
+
+def unpack_memberships(bytes data, uint32_t count):
+    """(key, first 16 digits of the ID, whether it is a room, members) of each, the newest first."""
+    cdef srp.Cluster *c = (<commands.MembershipsQuestion *><char *>data).cluster
+    cdef uint32_t i
+    return [(c[i].key, c[i].prefix[:8].hex(), c[i].key & srp.ROOM_BIT != 0, c[i].members)
+            for i in range(count)]
+
+
+def pack_pair_question(tuple a, tuple b, uint64_t room):
+    """The data of a PAIR command. a, b: (address, port). room: the key of a common membership"""
+    cdef commands.PairQuestion q
+    srp.memset(&q, 0, sizeof(q))
+    q.a = endpoint_of(a[0], a[1])
+    q.b = endpoint_of(b[0], b[1])
+    q.room = room
+    return (<char *>&q)[:sizeof(q)]
+
+
+def unpack_pair(bytes data):
+    """(outcome, expected path, whether only some members meet) in the answer to a PAIR command."""
+    cdef const commands.PairQuestion *q = <const commands.PairQuestion *><const char *>data
+    path = "either" if q.may_fall_back else "direct"
+    return MEMBERS_OUTCOMES[q.outcome], "relay" if q.has_only_relay else path, q.is_sampled
+
+
+cdef list unpack_prefixes(const commands.Prefixes *shown):
+    cdef uint32_t i
+    return [(<const char *>shown.prefix[i])[:8].hex()
+            for i in range(min(shown.count, commands.CLUSTERS_SHOWN))]
+
+
+cdef dict unpack_details(const commands.PeerView *v):
+    cdef bytes peer_id = (<const char *>v.id)[:32]
+    details = {
+        "clusterIds": unpack_prefixes(&v.clusters),
+        "roomIds": unpack_prefixes(&v.rooms),
+        "roomCount": v.rooms.count,
+        "program": PROGRAMS[v.program],
+        "stuck": bool(v.is_stuck),
+        "refused": bool(v.is_refused),
+    }
+    if not v.flags & srp.PEER_NAMED and any(peer_id):
+        details["claimedPeerId"] = peer_id.hex()
+    return details
+
+
+def unpack_peers(data, bint with_details=False):
+    """The peers in the answer to a PEERS command, as dictionaries.
+
+    with_details: adds what only the operator of a node needs
+    """
     cdef bytes copy = bytes(data)
     cdef const commands.PeersQuestion *q = <const commands.PeersQuestion *><const char *>copy
     cdef const commands.PeerView *v
-    cdef uint32_t i, j
+    cdef uint32_t i
     result = []
     for i in range(q.count):
         v = &q.peer[i]
@@ -627,9 +715,10 @@ def unpack_peers(data):
             "uptime": v.uptime_s,
             "path": "gateway" if v.is_browser else addresses.path_to(address),
             "maxDatagram": v.max_datagram or None,
-            "clusters": [(<const char *>v.cluster[j])[:8].hex()
-                         for j in range(min(v.clusters, commands.CLUSTERS_SHOWN))],
+            "clusters": unpack_prefixes(&v.memberships),
         })
+        if with_details:
+            result[i].update(unpack_details(v))
         if v.holder.claims[0] != 0:
             claims = tokens.read_claims((<const char *>v.holder.claims).decode())
             result[i].update(subject=f"{claims.issuer}:{claims.subject}", expires=claims.expires_s)
@@ -648,6 +737,8 @@ def unpack_gauges(data):
 cdef tuple unpack_log_event(int kind, bytes body):
     cdef int claims_at = 9 + sizeof(srp.Endpoint) + 32
     reason = body[0]
+    tail = body[claims_at:]
+    is_note = kind in (events.CLUSTER_REFUSED, events.WRONG_VERSION)
     address, port = read_endpoint(<const uint8_t *>body + 9)
     return ("log", {
         "event": LOG_EVENTS[kind],
@@ -655,7 +746,7 @@ cdef tuple unpack_log_event(int kind, bytes body):
         "address": address,
         "port": port,
         "peerId": body[claims_at - 32:claims_at].hex(),
-        "claims": body[claims_at:].decode("ascii", "replace"),
+        **({"value": tail.hex()} if is_note else {"claims": tail.decode("ascii", "replace")}),
         "wall_ms": int.from_bytes(body[1:9], "little"),
     })
 
@@ -695,7 +786,8 @@ def unpack_events(data):
 
     Ids are bytes, an endpoint is (address, port).
 
-    ("log", {event, reason, address, port, peerId, claims, wall_ms}) for an operator;
+    ("log", {event, reason, address, port, peerId, claims, wall_ms}) for an operator; a note has a
+    hexadecimal value in place of claims;
     ("ready", nat_type, endpoint, reflectors), each reflector: (its endpoint, where it sees us,
     whether it reached our probe socket);
     ("join", peer_id, cluster, subcluster, nat_type, direct, endpoint); ("leave", peer_id);

@@ -169,6 +169,8 @@ cdef inline bint refuse_name(State *s, srp.Peer *p, srp.Peer *holder,
     """Refuses a name that another endpoint holds, and pings the holder."""
     state.drop(s, counters.DROP_NAME_TAKEN)
     events.log(s, events.NAME_TAKEN, counters.DROP_NAME_TAKEN, p.endpoint, peer_id)
+    if not s.is_client and p.named_us == 0:
+        srp.copy_id(p.id, peer_id)  # only for the operator: without PEER_NAMED, it is no name
     if not holder.flags & srp.PEER_INDEXED:
         validation.ask_unless_asked(s, holder, True)
     return False

@@ -11,7 +11,7 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport access, admission, applications, counters, ipv6, keepalive, labels
+from srpnode.core cimport access, admission, applications, counters, events, ipv6, keepalive, labels
 from srpnode.core cimport membership, pages, ping, presence, publish, query, rate, reflection
 from srpnode.core cimport selection, srp, state, stream, sync, validation, verdicts, volume
 from srpnode.core.client cimport catchup, custody, paths, routes
@@ -201,6 +201,8 @@ cdef inline bint read_frame(State *s, Packet *packet) noexcept nogil:
     cdef int result = srp.decode_next(packet.data, packet.size, &packet.frame)
     if result != srp.OK:
         state.drop(s, result)
+        if result == srp.BAD_VERSION:
+            events.note_wrong_version(s, packet)
     return result == srp.OK
 
 cdef inline bint read_message(State *s, Packet *packet) noexcept nogil:

@@ -102,6 +102,8 @@ ctypedef struct Events:
     uint32_t size
     uint32_t head
     uint32_t tail
+    srp.Bucket refused_clusters  # limit the notes that strangers can cause
+    srp.Bucket wrong_versions
 
 # Hashes of the packets that were handled lately.
 ctypedef struct Dedup:
