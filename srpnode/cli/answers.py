@@ -13,6 +13,7 @@ from rich.console import Group, RenderableType
 from rich.table import Column, Table
 from rich.text import Text
 
+from srpnode.cli import explanation
 from srpnode.cli.formatting import Rows, fields, meter, show, table
 from srpnode.config import load as configuration
 from srpnode.config.applications import OTHER
@@ -26,6 +27,13 @@ from srpnode.process.units import amount, duration
 from srpnode.terminal import printable
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
+STATES = (
+    "indexed",
+    "stuck",
+    "browser",
+    "connected",
+    "validated",
+)  # the first that is true is shown
 
 Figures = dict[str, Any]
 Counters = Mapping[str, float]
@@ -61,11 +69,14 @@ def drops(counters: Counters) -> dict[str, float]:
 
 
 def conditions(figures: Figures) -> Iterator[RenderableType]:
-    """The active conditions and the advice, each with its remedy. An older node lacks them."""
-    for item in (*figures.get("conditions", ()), *figures.get("advice", ())):
-        style = "bad" if item["severity"] == CRITICAL else "warning"
+    """The active conditions, advice and notes, each with its remedy. An older node lacks them."""
+    for item in (
+        item for key in ("conditions", "advice", "notes") for item in figures.get(key, ())
+    ):
+        severity = item.get("severity", "note")
+        style = "bad" if severity == CRITICAL else severity
         row = Table.grid("", Column(overflow="fold"), padding=(0, 2))
-        row.add_row(Text(item["severity"], style), Text(f"{item['text']}; {item['remedy']}"))
+        row.add_row(Text(severity, style), Text(f"{item['text']}; {item['remedy']}"))
         yield row
 
 
@@ -252,11 +263,21 @@ def peers(rows: list[Figures]) -> Group:
 
 
 def _peers(rows: list[Figures]) -> Rows:
-    heads = ("identity", "address", "peer", "NAT", "state", "path", ">distance", ">seen")
+    heads = (
+        "identity",
+        "address",
+        "peer",
+        "NAT",
+        "state",
+        "path",
+        ">distance",
+        ">seen",
+        "clusters",
+    )
     if any("subject" in row for row in rows):
-        cells = ((*_peer(row), row.get("subject", "-")) for row in rows)
-        return table(*heads, "clusters", "subject", rows=cells)
-    return table(*heads, "clusters", rows=map(_peer, rows))
+        cells = ((*_peer(row), row.get("subject", "-"), _rooms(row)) for row in rows)
+        return table(*heads, "subject", "rooms", rows=cells)
+    return table(*heads, "rooms", rows=((*_peer(row), _rooms(row)) for row in rows))
 
 
 def _history_client(row: Figures) -> tuple[str, ...]:
@@ -274,18 +295,24 @@ def _history_client(row: Figures) -> tuple[str, ...]:
 
 
 def _peer(row: Figures) -> tuple[str | Text, ...]:
-    states = [name for name in ("indexed", "browser", "connected", "validated") if row[name]]
+    state = next((name for name in STATES if row.get(name)), "unvalidated")
     return (
         row["identity"],
         endpoints(row),
-        (row["peerId"] or "-")[:12],
-        str(row["natType"] or "-"),
-        Text((states or ["unvalidated"])[0], "fine" if row["validated"] else "warning"),
+        (row["peerId"] or "-")[:16],
+        NAT_NAMES.get(row["natType"], str(row["natType"])) if row["natType"] else "-",
+        Text(state, "warning" if state == "stuck" or not row["validated"] else "fine"),
         row.get("path", "-"),  # an older node does not tell
         "-" if row["distance"] is None else f"{row['distance']} ms",
         duration(row["age"]),
-        " ".join(row["clusters"]) or "-",
+        " ".join(row.get("clusterIds", row["clusters"])) or "-",
     )
+
+
+def _rooms(row: Figures) -> str:
+    shown = row.get("roomIds", [])  # an older node lists them among the clusters
+    more = row.get("roomCount", 0) - len(shown)
+    return " ".join(shown) + (f" and {more} more" if more else "") or "-"
 
 
 def blocks(rows: list[Figures]) -> RenderableType:
@@ -296,6 +323,7 @@ def blocks(rows: list[Figures]) -> RenderableType:
 
 TEXTS: dict[str, Callable[[Any], RenderableType]] = {
     "peers": peers,
+    "explain": explanation.text,
     "block": lambda row: f"{row['what']} is blocked for {duration(row['seconds'])}",
     "unblock": lambda row: f"{row['what']} is no longer blocked",
     "blocks": blocks,
@@ -323,10 +351,14 @@ def ask(options: argparse.Namespace) -> int:
     """Sends the command to the running node, and shows the answer."""
     given = vars(options)
     arguments: dict[str, Any] = {name: given[name] for name in ("what", "seconds") if name in given}
-    if options.command == "peers":  # scripts expect a peer in each row of the JSON
+    command = options.command
+    if command == "peers" and options.peer is not None:
+        command = "explain"
+        arguments = {"peer": options.peer, "other": options.other}
+    elif command == "peers":  # scripts expect a peer in each row of the JSON
         arguments["with_history"] = options.all or not options.json
-    _, answer = query(options.config, options.command, arguments)
-    show(options, answer, "" if options.json else TEXTS[options.command](answer))
+    _, answer = query(options.config, command, arguments)
+    show(options, answer, "" if options.json else TEXTS[command](answer))
     for text in answer.get("warnings", ()) if isinstance(answer, dict) else ():
         print(printable(f"warning: {text}"), file=sys.stderr)
     return 0

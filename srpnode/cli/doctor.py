@@ -59,7 +59,7 @@ Endpoint = tuple[str, int]
 
 
 class Finding(NamedTuple):
-    """What one check found. `remedy` is a command or an edit, empty when all is fine.
+    """What one check found. `remedy` is a command or an edit. With FINE, it makes a note.
 
     Any further lines of a remedy are commands to paste.
     """
@@ -133,6 +133,8 @@ def _report(status: dict[str, Any]) -> Iterator[Finding]:
     for item in status.get("conditions", ()):  # an older node may still be running
         state = BAD if item["severity"] == CRITICAL else WARNING
         yield Finding(item["name"], state, item["text"], item["remedy"])
+    for item in status.get("notes", ()):  # anybody can cause them, so they are no warnings
+        yield Finding(item["name"], FINE, item["text"], item["remedy"])
     if status.get("blocks"):
         yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
     yield from _backups(status)
@@ -432,7 +434,7 @@ async def _ping(name: str, other: Endpoint, local: str) -> probe.Pong | Finding:
 
 def _compare_clock(host: str, skew_ms: int) -> Finding:
     text = f"{abs(skew_ms) / 1000:.1f} s {'behind' if skew_ms > 0 else 'ahead of'} {host}"
-    harm = "the Socket runtime and older releases drop queries, and from 30 s on introductions"
+    harm = "the Socket runtime and older releases drop queries, and from 30 s on rendezvous fail"
     remedy = "timedatectl set-ntp true, on the machine whose clock is wrong"
     return _judge("clock", text, harm if abs(skew_ms) >= SKEW_MS else "", remedy)
 
@@ -511,7 +513,8 @@ def text(findings: list[dict[str, str]]) -> Group:
     for finding in findings:
         advice, *commands = finding["remedy"].split("\n")
         remedy = f"\n→ {advice}" if advice else ""
-        state = Text(finding["state"].ljust(state_width), finding["state"])
+        label = "note" if finding["state"] == FINE and advice else finding["state"]
+        state = Text(label.ljust(state_width), label)
         check = Text(finding["check"].ljust(width), "bold")
         columns = Column(overflow="fold", max_width=CHECK_COLUMNS), Column(overflow="fold")
         row = Table.grid("", *columns, padding=(0, 2))

@@ -21,7 +21,14 @@ from rich.theme import Theme
 
 from srpnode.terminal import printable
 
-STYLES = {"fine": "green", "warning": "yellow", "bad": "red", "in": "green", "out": "cyan"}
+STYLES = {
+    "fine": "green",
+    "note": "cyan",
+    "warning": "yellow",
+    "bad": "red",
+    "in": "green",
+    "out": "cyan",
+}
 PIPE_COLUMNS = 200  # width without a terminal
 NARROWEST = 16  # a wider column may be cut to this width
 GAP = "  "  # between columns

@@ -184,8 +184,13 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         (*NODE, option("--all", "show the counters of each process instead")),
     ),
     "peers": (
-        "list the node's peers and history clients",
-        (*NODE, option("--all", "with --json: include the history clients")),
+        "list the node's peers and history clients, or explain why two peers do not meet",
+        (
+            *NODE,
+            option("peer A", "explain this peer: its address, ADDRESS:PORT or peer ID", nargs="?"),
+            option("other B", "also explain whether it meets this peer", nargs="?"),
+            option("--all", "with --json: include the history clients"),
+        ),
     ),
     "top": (
         "show live traffic of the running node; q quits",
@@ -386,6 +391,7 @@ EXAMPLES = {
     "history": ("export backup.srph", "purge --application chat"),
     "backup": ("/root/srpnode.tar", "/var/backups/srpnode/ --keep 7"),
     "restore": ("--check srpnode.tar", "srpnode.tar"),
+    "peers": ("198.51.100.7", "198.51.100.7 4447ce4c4447ce4c"),
     "doctor": ("--via https://node.example.org",),
     "token": ("alice --for 90d",),
     "block": ("198.51.100.0/24 --for 1h", "node:alice --for 90d"),

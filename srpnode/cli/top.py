@@ -98,7 +98,8 @@ def frame(figures: Figures, overview: Figures, history: History) -> Group:
         answers.packets(now, "/s"),
         _drops(now, new),
         _shares("NAT type", _by_name(overview["natTypes"])),
-        _shares("cluster", overview["clusters"]),
+        _shares("cluster", overview.get("clusterIds", overview["clusters"])),
+        _shares("room", overview.get("roomIds", {})),  # an older node does not tell
     )
     clients = _browsers(figures, now) + history_clients(figures)
     return Group(

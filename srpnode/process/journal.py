@@ -67,6 +67,7 @@ NO_HISTORY = Kind("no-history", "9d2f6b1c7a4e48d3b5f08c61e2a7d94b", Level.INFO, 
 PROXY = Kind("proxy", "e3a85d19c4b7406f8d2a61f7b09c53e4", Level.WARNING, limited=True)
 BLOCK = Kind("block", "29796c82c5104c7886f3b9ac1304200a", Level.NOTICE)
 DROPS = Kind("drops", "69aa7b50aff54bc7a9a1cde3bb29f5bc", Level.INFO)
+NOTE = Kind("note", "7b3e9c41d05a4f62a8c17e94b2d6f053", Level.INFO, limited=True)
 PEER = Kind("peer", "2cf7bf9a064f48f386f51a02fa5da739", Level.DEBUG, limited=True)
 REMOVED = Kind("history-removed", "c1f7a0d95b2e4c68a3d41e07f9b6528d", Level.NOTICE)
 VOLUME = Kind("volume", "004b6f0c0002436da6921e817e2cecdf", Level.WARNING)

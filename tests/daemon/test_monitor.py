@@ -25,5 +25,5 @@ def test_skipped_log_entries_are_not_called_dropped_packets(monkeypatch):
 
     assert [line.partition(" a: ")[2] for line in stream.getvalue().splitlines()] == [
         "skipped 3679 log entries in a minute, because they came too fast",
-        "dropped 2 packets in a minute: short 2",
+        "dropped 2 packets in a minute: short (2 packets)",
     ]

@@ -10,9 +10,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.lab.model.runner import Model
 from tests.support.servers.fixtures import Clients, Net, StartNode, raw, start_node
 from tests.support.servers.sut import Introducer
-from tests.support.wire.reference import CANDIDATE, STABLE
+from tests.support.wire.reference import CANDIDATE, STABLE, VERSIONS
 
 __all__ = ["raw", "start_node"]
 
@@ -34,6 +35,16 @@ def node(start_node: StartNode) -> Introducer:
 def version(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each test with reference clients runs on both versions; `make test` runs only 0.5.4."""
     monkeypatch.setenv("SRPNODE_REFERENCE", request.param)
+
+
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(each, marks=pytest.mark.xdist_group(each)) for each in VERSIONS],
+)
+def model(request):
+    """Reference peers of each version, in virtual time."""
+    with Model(request.param) as model:
+        yield model
 
 
 @pytest.fixture

@@ -8,10 +8,11 @@ import itertools
 
 import pytest
 
+from tests.interop.watched import Watched
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import POPULATIONS
-from tests.support.lab.model.runner import SERVERS, Model
-from tests.support.wire.reference import STABLE, VERSIONS
+from tests.support.lab.model.runner import SERVERS
+from tests.support.wire.reference import STABLE
 
 pytestmark = pytest.mark.full
 
@@ -31,20 +32,14 @@ STABLE_GOALS = GOALS | {"pairs": 5}
 WITHOUT_GOAL = {(STABLE, name) for name in ("forgetful", "phone", "rooms", "quiet")}
 
 
-@pytest.fixture(
-    scope="module",
-    params=[pytest.param(each, marks=pytest.mark.xdist_group(each)) for each in VERSIONS],
-)
-def model(request):
-    with Model(request.param) as model:
-        yield model
-
-
 @pytest.mark.parametrize("name", SHORT)
 def test_a_population_meets_its_goal_and_loses_no_more_than_on_its_own_introducers(model, name):
-    run = model.run(SHORT[name], SEED)
+    node = Watched()
+
+    run = model.run(SHORT[name], SEED, cores=node)
 
     print(*describe(run), sep="\n")
+    assert node.journal == []
     lost_percent = count([run]).lost_percent
     if (model.version, name) not in WITHOUT_GOAL:
         assert lost_percent <= (STABLE_GOALS if model.version == STABLE else GOALS)[name]

@@ -16,10 +16,12 @@ from srpnode.config import load as configuration
 from srpnode.config.applications import effective_access
 from srpnode.config.schema import Config
 from srpnode.daemon.commands.control import Command
+from srpnode.daemon.commands.explain import explain
 from srpnode.daemon.health import backup
 from srpnode.daemon.health.compat import add_old_status
 from srpnode.daemon.health.conditions import Health, advise
 from srpnode.daemon.health.history import figures_of
+from srpnode.daemon.health.notes import StuckPeers
 from srpnode.daemon.health.pending_config import Edits
 from srpnode.daemon.health.processes import Parts
 from srpnode.daemon.node.addresses import Addresses
@@ -29,7 +31,7 @@ from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.purges import Purges
 from srpnode.daemon.node.web_traffic import GatewayUsage
 from srpnode.daemon.state import accepted, issuers
-from srpnode.daemon.state.blocks import find_target, is_subject
+from srpnode.daemon.state.blocks import ID_KEYS, find_target, is_short_id, is_subject
 from srpnode.daemon.state.histories import KnownHistories
 from srpnode.errors import OperatorError
 from srpnode.process import gateway, history_clients, journal, systemd
@@ -41,6 +43,10 @@ OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
 OVERVIEW_CLUSTERS = 10
 SAMPLED_CLIENTS = 32
 SECRET_DIFFERS = "is not the secret in use: restore it first, unless you want to change it"
+ONLY_PREFIX = (
+    "is only the start of an ID, so this blocks every cluster and room whose ID begins with it; "
+    "give all 64 digits to block one cluster"
+)
 UNSAVED = "this cannot be saved, so a restart would undo it; check space and owner of state_dir"
 
 
@@ -59,6 +65,7 @@ class Commands:
 
     def __post_init__(self) -> None:
         self.health = Health(self.log)
+        self.stuck = StuckPeers(self.log)
         self.listing = ListingFile(self.identities, self.log)
         self.parts = Parts(self.identities.config, configuration.source(self.path), self.log)
         self._edits = Edits(self.path, self.identities.config)
@@ -73,6 +80,7 @@ class Commands:
             "info": lambda _request: self.identities.entries(),
             "status": lambda _request: self.status(),
             "peers": self.peers,
+            "explain": self.explain,
             "overview": self.overview,
             "reload": self.reload,
             "block": self.block,
@@ -122,6 +130,7 @@ class Commands:
             with contextlib.suppress(OperatorError):  # the watchdog reports it
                 self.health.client_addresses = self._sample_clients()
         status["advice"] = advise(status, self.identities.config)
+        status["notes"] = self.stuck.notes
         return {**status, "conditions": self.health.conditions(status, self.identities.config)}
 
     def watch_history(self) -> None:
@@ -140,6 +149,11 @@ class Commands:
         for row in itertools.chain(self.identities.each_peer(), clients):
             yield add_aliases(row, OLD_PEER_KEYS)
 
+    def explain(self, request: dict[str, Any]) -> dict[str, Any]:
+        """How far one peer has got, or whether two peers meet."""
+        queries = [str(request[key]) for key in ("peer", "other") if request.get(key) is not None]
+        return explain(self.identities.peer_tables(), queries)
+
     def _each_history_client(self) -> Iterator[dict[str, Any]]:
         try:
             yield from history_clients.read(self.identities.config)
@@ -148,16 +162,17 @@ class Commands:
             self.log.write(journal.TROUBLE, f"{text}: check the HTTP service", source="peers")
 
     def overview(self, _request: dict[str, Any]) -> dict[str, Any]:
-        """Peers by NAT type, and the clusters with most peers."""
+        """Peers by NAT type, and the clusters and rooms with most peers."""
         now = time.monotonic()
         if now >= self._overview_until_s:
             nat_types: collections.Counter[str] = collections.Counter()
-            clusters: collections.Counter[str] = collections.Counter()
+            ids = {key: collections.Counter[str]() for key in ID_KEYS}
             for row in self.identities.each_peer():
                 nat_types[str(row["natType"])] += 1
-                clusters.update(row["clusters"])
-            most = dict(clusters.most_common(OVERVIEW_CLUSTERS))
-            self._overview = {"natTypes": dict(nat_types), "clusters": most}
+                for key, counts in ids.items():
+                    counts.update(row[key])
+            most = {key: dict(ids[key].most_common(OVERVIEW_CLUSTERS)) for key in ID_KEYS}
+            self._overview = {"natTypes": dict(nat_types), **most}
             self._overview_until_s = now + OVERVIEW_S
         return self._overview
 
@@ -174,7 +189,8 @@ class Commands:
         except OperatorError:
             self.policy.blocks.remove(row["what"])
             raise
-        return self._report_block(row, f"is blocked for {row['seconds']:.0f} s")
+        warnings = [f"{row['what']} {ONLY_PREFIX}"] if is_short_id(row["what"]) else []
+        return self._report_block(row, f"is blocked for {row['seconds']:.0f} s", *warnings)
 
     def unblock(self, request: dict[str, Any]) -> dict[str, Any]:
         """Ends a block before its time."""
@@ -182,13 +198,15 @@ class Commands:
         self.identities.apply_policy(self.identities.config)
         return self._report_block({"what": what}, "is no longer blocked")
 
-    def _report_block(self, row: dict[str, Any], change: str) -> dict[str, Any]:
+    def _report_block(self, row: dict[str, Any], change: str, *warnings: str) -> dict[str, Any]:
         """Logs a change of the blocks. Returns the response to the command."""
         what = row["what"]
         if "/" in what and not is_subject(what) and self.log.addresses.form != "full":
             what = self.log.addresses.show(what.partition("/")[0])
         self.log.write(journal.BLOCK, f"{what} {change}")
-        return row | {"warnings": [UNSAVED]} if self.policy.blocks.is_unsaved else row
+        if self.policy.blocks.is_unsaved:
+            warnings += (UNSAVED,)
+        return row | {"warnings": [*warnings]} if warnings else row
 
     def reload(self, _request: dict[str, Any]) -> dict[str, list[str]]:
         """Reads the configuration again, and applies all of it or, with an error, nothing.

@@ -10,6 +10,7 @@ from srpnode.config.schema import Config
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.access import check
 from srpnode.daemon.node.federation import Endpoint, Federation, Remote
+from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.refill import Refill
 from srpnode.daemon.node.refusals import log_refusal
@@ -195,6 +196,9 @@ class Identities:
         """All peers that the identities know. Raises OperatorError."""
         for worker in self.workers:
             yield from worker.each_peer()
+
+    def peer_tables(self) -> list[PeerTable]:
+        return [worker.peers for worker in self.workers]
 
     def traffic(self) -> int:
         """The bytes that all identities have added to the volume."""

@@ -5,12 +5,14 @@ from collections import Counter
 from typing import Any
 
 from srpnode.daemon.commands import info
+from srpnode.daemon.health.notes import log_note
 from srpnode.daemon.node.refusals import MissingTokens, log_refusal
 from srpnode.daemon.node.worker import Worker
 from srpnode.errors import OperatorError
 from srpnode.net import filter as net_filter
 from srpnode.process import journal
 from srpnode.process.journal import Journal, Kind, Level
+from srpnode.process.units import count
 
 DROPS_S = 60.0  # between two summaries of drops
 REASONS = 6  # in one summary
@@ -66,6 +68,9 @@ class Monitor:
             text = f"{name}: NAT type {event['natType']}, {kind_of_nat}"
             self._log.write(journal.ADDRESS, text, level=Level.NOTICE)
             return
+        if "value" in event:
+            log_note(self._log, name, event)
+            return
         verdict = (event["reason"] or "").removeprefix("drop_")
         if verdict == "token_missing":
             self._missing_tokens.hold(event["address"], event["port"])
@@ -106,7 +111,7 @@ class Monitor:
 
     def _summarize_drops(self, worker: Worker) -> None:
         counters = worker.node.counters().items()
-        now = Counter({name[5:]: count for name, count in counters if name.startswith("drop_")})
+        now = Counter({name[5:]: number for name, number in counters if name.startswith("drop_")})
         del now["duplicate"]  # copies from other servers and members are normal
         new = now - self._dropped.get(worker.name, Counter())
         self._dropped[worker.name] = now
@@ -114,6 +119,7 @@ class Monitor:
             text = f"skipped {skipped} log entries in a minute, because they came too fast"
             self._log.write(journal.DROPS, f"{worker.name}: {text}")
         if new:
-            most = ", ".join(f"{name} {count}" for name, count in new.most_common(REASONS))
+            reasons = new.most_common(REASONS)
+            most = ", ".join(f"{name} ({count(number, 'packet')})" for name, number in reasons)
             text = f"{worker.name}: dropped {new.total()} packets in a minute: {most}"
             self._log.write(journal.DROPS, text)

@@ -272,6 +272,8 @@ class Daemon:
             self._log_parts(status)
 
     def _tidy(self) -> None:
+        with contextlib.suppress(OperatorError):  # the watchdog reports it
+            self._commands.stuck.look(self._identities.peer_tables(), time.monotonic())
         self._commands.health.log_changes(self._commands.status()["conditions"])
         for server in self._servers:
             server.sweep()

@@ -19,6 +19,7 @@ from srpnode.daemon.commands import info
 from srpnode.daemon.node import federation
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
+from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
 from srpnode.daemon.state.identity import Identity
@@ -337,17 +338,14 @@ class Worker:
         """Has the core ping an endpoint, which validates it. Raises OperatorError."""
         self._ask(node.GREET, node.pack_endpoint(address, port))
 
-    def each_peer(self) -> Iterator[dict[str, Any]]:
-        """All known peers. Asks for a few at a time, so that the core can handle datagrams between.
+    @property
+    def peers(self) -> PeerTable:
+        return PeerTable(self.name, self.advertised_port, self._ask)
 
-        Raises OperatorError.
-        """
-        question = bytes(node.PEERS_BYTES)
-        more = 1
-        while more:
-            more, question = self._ask(node.PEERS, question)
-            for row in node.unpack_peers(question):
-                yield {"identity": self.name, **row, "browser": self._is_browser(row["address"])}
+    def each_peer(self) -> Iterator[dict[str, Any]]:
+        """All known peers. Raises OperatorError."""
+        for row in self.peers.find():
+            yield row | {"browser": self._is_browser(row["address"])}
 
     def _is_browser(self, address: str) -> bool:
         """Whether the gateway for browsers has a session at this address."""
@@ -365,7 +363,7 @@ class Worker:
         gauges: dict[str, Any] = {}
         usage = {}
         with contextlib.suppress(OperatorError):
-            gauges = node.unpack_gauges(self._ask(node.GAUGES, size=node.GAUGES_BYTES)[1])
+            gauges = self.peers.gauges()
             gauges["cache_max_bytes"] = self._cache_max_bytes
             if self._applications:
                 _, rows = self._ask(node.USAGE, size=usage_bytes(self._applications))

@@ -17,6 +17,7 @@ from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
 
 DURATION_MAX_S = 366 * 86_400.0
+ID_KEYS = ("clusters", "clusterIds", "roomIds")  # of a peer's row; the first has both kinds
 
 
 class Blocks:
@@ -98,6 +99,11 @@ def is_subject(what: str) -> bool:
     return not is_ipv6 and bool(re.fullmatch(f"{tokens.NAME}:(?!//).+", what))
 
 
+def is_short_id(what: str) -> bool:
+    """Whether this is an ID as `top` and `peers` print it."""
+    return bool(re.fullmatch("[0-9a-f]{16}", what))
+
+
 def merge(access: Access, blocked: Collection[str], has_issuers: bool = False) -> Access:
     """[access] with blocked prefixes and clusters. Raises OperatorError if they conflict."""
     blocked = [what for what in blocked if not is_subject(what)]
@@ -146,7 +152,8 @@ def find_target(what: str, peers: Iterable[dict[str, Any]]) -> str:
         return what
     addresses = set()
     for peer in peers:
-        if what[:16] in peer["clusters"]:  # wins, because a peer can choose any ID
+        # A cluster or room wins, because a peer can choose any ID.
+        if any(what[:16] in peer.get(key, ()) for key in ID_KEYS):
             return what
         if (peer["peerId"] or "").startswith(what):
             addresses.add(peer["address"])

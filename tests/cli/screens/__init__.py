@@ -68,7 +68,12 @@ STATUS: dict[str, Any] = {
         },
     },
 }
-OVERVIEW = {"natTypes": {"31": 9, "5": 3}, "clusters": {"4c0d9fb9a0c73092": 12}}
+OVERVIEW = {
+    "natTypes": {"31": 9, "5": 3},
+    "clusters": {"4c0d9fb9a0c73092": 12, "3d7db37d08f9140f": 7},
+    "clusterIds": {"4c0d9fb9a0c73092": 12},
+    "roomIds": {"3d7db37d08f9140f": 7},
+}
 PEER = {
     "identity": "a",
     "peerId": "4447ce4c" * 8,
@@ -83,6 +88,9 @@ PEER = {
     "age": 72.5,
     "browser": False,
     "clusters": ["4c0d9fb9a0c73092", "3d7db37d08f9140f"],
+    "clusterIds": ["4c0d9fb9a0c73092"],
+    "roomIds": ["3d7db37d08f9140f"],
+    "roomCount": 1,
 }
 STRANGER: dict[str, Any] = {
     "peerId": None,
@@ -91,7 +99,11 @@ STRANGER: dict[str, Any] = {
     "connected": False,
     "distance": None,
     "clusters": [],
+    "clusterIds": [],
+    "roomIds": [],
+    "roomCount": 0,
 }
+STUCK = STRANGER | {"peerId": PEER["peerId"], "validated": True, "stuck": True}
 BROWSER = {
     "address": "127.64.3.4",
     "port": 20344,
@@ -168,7 +180,9 @@ def draw_top() -> RenderableType:
 
 SCREENS: dict[str, Callable[[], RenderableType]] = {
     "status": lambda: answers.status(STATUS),
-    "peers": lambda: answers.peers([PEER, PEER | STRANGER, PEER | BROWSER, HISTORY_CLIENT]),
+    "peers": lambda: answers.peers(
+        [PEER, PEER | STRANGER, PEER | STUCK, PEER | BROWSER, HISTORY_CLIENT]
+    ),
     "top": draw_top,
     "blocks": lambda: answers.blocks([{"what": "10.0.0.0/8", "seconds": 100.0}]),
     "doctor": lambda: doctor.text(FINDINGS),

@@ -42,9 +42,9 @@ def srpnode(
     )
 
 
-def query(config: Path, command: str) -> Any:
+def query(config: Path, command: str, **arguments: Any) -> Any:
     """The running node's response on its control socket, without the cost of starting Python."""
-    return control.ask(load(str(config)).config, command, DEADLINE_S)
+    return control.ask(load(str(config)).config, command, DEADLINE_S, **arguments)
 
 
 def await_entries(config: Path) -> list[dict[str, Any]]:

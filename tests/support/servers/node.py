@@ -138,9 +138,9 @@ class Node:
         assert done.returncode == 0, (command, done.stderr, self.lines)
         return json.loads(done.stdout)
 
-    def query(self, command: str) -> Any:
+    def query(self, command: str, **arguments: Any) -> Any:
         """The response on the control socket."""
-        return query(self.file, command)
+        return query(self.file, command, **arguments)
 
     def ping(self, identity: int = 0) -> None:
         """Returns when the identity has answered, and so has handled all earlier datagrams."""

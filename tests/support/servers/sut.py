@@ -39,6 +39,7 @@ class Settings:
     replicated_per_minute: int | None = None  # also of introducers
     peers: tuple[Entry, ...] = ()
     limits: tuple[str, ...] = ()  # lines of [limits]
+    access: tuple[str, ...] = ()  # lines of [access]
     cached: Iterable[bytes] = ()  # packets that each start restores
 
 
@@ -147,6 +148,8 @@ class SrpNode:
             ]
         if limits:
             lines += ["[limits]", *limits]
+        if self._settings.access:
+            lines += ["[access]", *self._settings.access]
         lines += [
             "[metrics]",
             'listen = ""',

@@ -17,12 +17,12 @@ const errors = new Set()
 
 async function arrive(world, population, settings) {
   const members = []
-  for (const { nat, rooms } of population.members) {
+  for (const { nat, rooms, mistakes } of population.members) {
     const shared = population.shares_address ? members[0]?.host : null
     // A long address makes the largest pongs, which the node's reply budget must allow.
     const address = `198.18.${100 + members.length}.100`
     const host = shared ?? new Host(world, address, nat, LINE_DELAY_MS)
-    const member = new Member(host, rooms, settings)
+    const member = new Member(host, rooms, settings, mistakes)
     members.push(member)
     await member.start()
     await world.clock.pass(uniform(ARRIVAL_MIN_MS, 1000 * population.arrival_s))

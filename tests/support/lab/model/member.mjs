@@ -11,14 +11,16 @@ const AsyncFunction = (async () => {}).constructor
 
 export class Member {
   #settings
+  #mistakes
   #program
   #rooms = new Map()
 
   /** `settings` is { entries, cluster, habit }. outcome.py describes the journal. */
-  constructor(host, rooms, settings) {
+  constructor(host, rooms, settings, mistakes) {
     this.host = host
     this.clock = host.clock
     this.#settings = settings
+    this.#mistakes = mistakes
     this.journal = {
       peer_id: randomId(),
       rooms,
@@ -32,11 +34,11 @@ export class Member {
   }
 
   async start() {
-    const { entries, cluster } = this.#settings
+    const { entries, entryCount, cluster, peerId } = { ...this.#settings, ...this.#mistakes }
     const options = {
-      peers: entries.map(entry => ({ ...entry, clusters: {} })),
+      peers: entries.slice(0, entryCount).map(entry => ({ ...entry, clusters: {} })),
       worker: false,
-      peerId: this.journal.peer_id,
+      peerId: peerId ?? this.journal.peer_id,
       clusterId: await (cluster
         ? Encryption.createClusterId(cluster)
         : sha256('population', { bytes: true })),
@@ -55,7 +57,7 @@ export class Member {
 
   async #join(name, peer, options) {
     const { journal, clock } = this
-    const sharedKey = await Encryption.createSharedKey(name)
+    const sharedKey = await Encryption.createSharedKey(this.#mistakes.secret ?? name)
     const room = await peer.subcluster({ sharedKey })
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
     await room.on(EVENT, value => journal.received.push(String(value)))
@@ -88,6 +90,7 @@ export class Member {
   restart() {
     this.#noteAbsence(RESTART_MS)
     this.#program.isAlive = false
+    this.#mistakes = {}
     this.start()
   }
 

@@ -1,8 +1,8 @@
 """Who takes part in a run, behind which NAT, and what happens to them."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Literal
+from dataclasses import dataclass, field
+from typing import Any, Literal
 
 from tests.support.lab.nat import NatKind
 
@@ -11,6 +11,9 @@ from tests.support.lab.nat import NatKind
 class Member:
     nat: NatKind
     rooms: Sequence[str] = ("room",)
+    # Wrong settings of its first start, which a restart repairs: cluster, secret, peerId, and the
+    # number of the node's entries that it lists as entryCount.
+    mistakes: dict[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

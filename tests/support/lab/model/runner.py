@@ -24,12 +24,14 @@ MAIN = Path(__file__).with_name("main.mjs")
 class Cores:
     """The two identities of a node."""
 
-    def __init__(self, limits: dict[str, int]) -> None:
+    def __init__(self, settings: dict[str, Any]) -> None:
         self.nodes: list[Node] = []
         self._steppers: list[Stepper] = []
-        self._limits = limits
+        self._settings = settings
 
     def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
+        self.nodes.clear()
+        self._steppers.clear()
         for own, other in zip(entries, reversed(entries), strict=True):
             peer_id = bytes.fromhex(own["peerId"])
             core = Node(
@@ -41,7 +43,7 @@ class Cores:
                 mono_us=mono_us,
                 wall_ms=wall_ms,
                 indexed_peers=[(other["address"], other["port"], bytes.fromhex(other["peerId"]))],
-                **self._limits,
+                **self._settings,
             )
             self.nodes.append(core)
             self._steppers.append(Stepper(core))
@@ -90,6 +92,7 @@ class Model:
         *,
         habit: str = "",
         limits: dict[str, int] | None = None,
+        cores: Cores | None = None,
     ) -> Run:
         """Runs a population once.
 
@@ -98,8 +101,9 @@ class Model:
                  To talk differently, it returns `send(event, value)` or `publish(event, value)`
                  in an object.
         limits   those of the node that differ from the defaults
+        cores    a node that the caller has prepared
         """
-        cores = Cores(limits or {})
+        cores = cores or Cores(limits or {})
         request = {"server": server, "seed": seed, "habit": habit}
         self._write(request | {"population": dataclasses.asdict(population)})
         while True:

@@ -1,0 +1,86 @@
+"""Finds the peer that an operator names, at each identity."""
+
+import ipaddress
+import itertools
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from srpnode import parse
+from srpnode.daemon.commands.info import endpoints
+from srpnode.daemon.node.peer_table import Membership, PeerTable, Row
+from srpnode.errors import OperatorError
+
+ID_PREFIX = "(?:[0-9a-f]{2}){4,32}"
+ROWS_MAX = 16  # that are read at each identity
+
+
+@dataclass
+class Sighting:
+    """A peer at one identity."""
+
+    table: PeerTable
+    row: Row
+    memberships: list[Membership]
+
+    @property
+    def rooms(self) -> list[Membership]:
+        return [each for each in self.memberships if each.is_room]
+
+    @property
+    def clusters(self) -> list[Membership]:
+        return [each for each in self.memberships if not each.is_room]
+
+
+@dataclass
+class Whereabouts:
+    """All that the identities know of one peer."""
+
+    query: str
+    sightings: dict[str, Sighting] = field(default_factory=dict)  # by identity
+    rivals: list[Row] = field(default_factory=list)  # other endpoints with the same peer ID
+
+
+def locate(tables: Sequence[PeerTable], query: str) -> Whereabouts:
+    """`query` is an address, perhaps with a port, or the start of an ID. Raises OperatorError."""
+    found = Whereabouts(query.strip().lower())
+    asked = _search(tables, found.query)
+    peer_ids = {id_of(row) for row in asked}
+    if len(peer_ids) > 1:
+        places = ", ".join(dict.fromkeys(map(endpoints, asked)))
+        raise OperatorError(f"{found.query} fits several peers; name one of these: {places}")
+    if not peer_ids:
+        return found
+    peer_id = bytes.fromhex(peer_ids.pop())
+    # Behind a symmetric NAT, a peer has another port at each identity.
+    is_by_id = re.fullmatch(ID_PREFIX, found.query)
+    own = set() if is_by_id else set(map(endpoints, asked))
+    for table in tables:
+        rows = _first(table.find(peer_id)) if peer_id else []
+        rows = rows or [row for row in asked if row["identity"] == table.identity]
+        if rows:
+            best = max(rows, key=lambda row: (endpoints(row) in own, bool(row["peerId"])))
+            found.sightings[table.identity] = Sighting(table, best, table.memberships(best))
+            found.rivals += [row for row in rows if row is not best]
+    return found
+
+
+def id_of(row: Row) -> str:
+    """The peer ID that an endpoint holds or claims, or ""."""
+    return str(row["peerId"] or row.get("claimedPeerId", ""))
+
+
+def _search(tables: Sequence[PeerTable], query: str) -> list[Row]:
+    if re.fullmatch(ID_PREFIX, query):
+        return [row for table in tables for row in _first(table.find(bytes.fromhex(query)))]
+    try:
+        host, port = parse.endpoint(query)
+        address = str(ipaddress.ip_address(host))
+    except ValueError:
+        wanted = "an IP address, ADDRESS:PORT or a peer ID, as `srpnode peers` prints them"
+        raise OperatorError(f"{query!r}: must be {wanted}") from None
+    return [row for table in tables for row in _first(table.find(b"", address, port or 0))]
+
+
+def _first(rows: Iterable[Row]) -> list[Row]:
+    return list(itertools.islice(rows, ROWS_MAX))

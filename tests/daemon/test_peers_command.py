@@ -1,0 +1,128 @@
+"""An operator asks a running node why two of our own clients do not meet."""
+
+import dataclasses
+import json
+import os
+import socket
+
+import pytest
+
+from tests.support.base.waiting import eventually
+from tests.support.clients.release import TODAY
+from tests.support.servers.command import srpnode
+from tests.support.servers.node import Node
+from tests.support.wire.reference import Client, Entry, ReferenceProcess, sha256_hex
+
+CHAT = sha256_hex(b"chat")
+CLONED = "ab" * 32
+
+
+class Scene:
+    def __init__(self, node, process):
+        self.node = node
+        self.process = process
+        keys = "name", "address", "port", "probePort", "peerId"
+        self.entries = [Entry(*(entry[key] for key in keys)) for entry in node.ask("info")]
+
+    def join(self, cluster="chat", secret="secret", entries=None, **options):
+        name = os.urandom(4).hex()
+        entries = entries or self.entries
+        client = Client(self.process, name, "127.0.0.1", entries, cluster=cluster, **options)
+        client.join(secret)
+        return client.peer_id[:16]
+
+    def run(self, *words):
+        return srpnode(*words, "-c", str(self.node.file), check=True)
+
+    def wait_for(self, expected, a, b):
+        """Waits until the findings on each peer and on the pair have these names."""
+
+        def found():
+            answer = self.node.query("explain", peer=a, other=b)
+            subjects = *answer["peers"], answer["pair"]
+            return [each["name"] for subject in subjects for each in subject["findings"]]
+
+        eventually(lambda: found() == expected, f"the findings {expected}")
+
+    def find_unnamed(self):
+        rows = self.node.ask("peers")
+        return next((f"127.0.0.1:{row['port']}" for row in rows if "claimedPeerId" in row), None)
+
+
+@pytest.fixture(params=["python", pytest.param("javascript", marks=pytest.mark.full)])
+def scene(request, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "200")
+    node = Node()
+    node.write("[access]", f'allow_clusters = ["{CHAT}", "{sha256_hex(b"blog")}"]')
+    process = ReferenceProcess(TODAY.driver(request.param))
+    try:
+        node.start()
+        yield Scene(node, process)
+    finally:
+        process.close()
+        node.close()
+
+
+def test_each_mistake_is_named_and_a_correct_pair_meets(scene):
+    a, b = scene.join(peer_id=CLONED), scene.join()
+    scene.wait_for(["meet"], a, b)
+    scene.wait_for(["other_room"], a, scene.join(secret="other"))
+    scene.wait_for(["other_cluster"], a, scene.join(cluster="blog"))
+    scene.wait_for(["refused", "not_joined"], a, scene.join(cluster="shop"))
+    scene.join(peer_id=CLONED)
+    clone = eventually(scene.find_unnamed, "a peer without its ID")
+    scene.wait_for(["name_claimed", "name_lost", "unnamed"], a, clone)
+
+    assert sha256_hex(b"shop") in scene.node.wait_for("asked for the cluster")
+    text = " ".join(scene.run("peers", a, b).stdout.split())
+    assert "seems to be srpnode" in text
+    assert f"cluster {CHAT[:16]}, " in text
+    assert "no rule keeps them apart" in text
+
+
+@pytest.mark.full
+def test_block_takes_what_the_table_prints_and_warns_of_a_prefix(scene):
+    client = scene.join()
+    eventually(lambda: any(row["roomIds"] for row in scene.node.ask("peers")), "a join")
+    line = next(line for line in scene.run("peers").stdout.splitlines() if CHAT[:16] in line)
+    _, _, peer_id, *_, cluster, room = line.split()
+
+    assert (peer_id, cluster) == (client, CHAT[:16])
+    assert "only the start of an ID" in scene.run("block", room).stderr
+    assert scene.run("block", CHAT).stderr == ""
+    assert scene.run("block", peer_id).stdout.startswith("127.0.0.1/32 is blocked")
+
+
+@pytest.mark.full
+def test_a_client_that_names_old_peer_ids_is_stuck(scene):
+    old = [dataclasses.replace(entry, peer_id=entry.peer_id[::-1]) for entry in scene.entries]
+
+    wrong, right = scene.join(entries=old), scene.join()
+
+    scene.wait_for(["stuck", "not_joined"], wrong, right)
+    assert "names other peer IDs" in scene.node.wait_for("1 of 2 peers never finished")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("scene", ["python"], indirect=True)
+def test_notes_reach_the_operator_but_change_no_verdict(scene):
+    before = scene.node.ask("status")["conditions"], scene.node.http("/readyz?strict")
+    reference = ReferenceProcess()
+    try:
+        Client(reference, "stuck", "127.0.0.1", scene.entries[:1])
+        with socket.socket(type=socket.SOCK_DGRAM) as old:
+            old.sendto(b"\3\5\x0b\x11\1\0\2" + bytes(200), ("127.0.0.1", scene.node.ports[0]))
+
+        scene.node.wait_for("has wire version 2")
+        entry = scene.node.wait_for("1 of 1 peer never finished NAT discovery")
+
+        assert f"closes UDP port {scene.node.ports[1]}" in entry
+        assert " stuck " in scene.run("peers").stdout
+        assert "note  1 of 1 peer never finished" in scene.run("status").stdout
+        doctor = srpnode("doctor", "--json", "-c", str(scene.node.file))
+        (note,) = [each for each in json.loads(doctor.stdout) if each["check"] == "peers_stuck"]
+        assert note["state"] == "fine"
+        assert "127.0.0.1" not in str(note)
+        assert (scene.node.ask("status")["conditions"], scene.node.http("/readyz?strict")) == before
+    finally:
+        reference.close()
