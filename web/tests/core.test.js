@@ -90,6 +90,21 @@ function waysTo({ core, sent }, id) {
   return sent.map(([to]) => to.address)
 }
 
+test('only our own peers get the time in an introduction', () => {
+  const page = start({})
+  const { core, sent } = page
+  const reference = prove(page, { address: '198.51.100.7', port: 9000 }, 'b'.repeat(64))
+  const ours = prove(page, { address: '198.51.100.8', port: 9000 }, 'c'.repeat(64))
+  ours.cookie = 77_777
+  core.joins.membersOf = () => [ours]
+  sent.length = 0
+
+  core.joins.introduce({ sender: reference, hops: 1, sig: new Uint8Array(1) }, 'room')
+
+  const sizes = sent.map(([to, data]) => [to.id, decode(data).usr1.length])
+  assert.deepEqual(Object.fromEntries(sizes), { [ours.id]: 13, [reference.id]: 1 })
+})
+
 test('packets without the cookie of their sender are dropped', () => {
   const page = start({ ready() {} })
   const { core, sent } = page

@@ -1,0 +1,78 @@
+"""A node that serves only listed clusters tells a refused peer nothing about them."""
+
+import pytest
+
+from srpnode.core import codec, node
+from tests.core.joins import join
+from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only
+
+PACKET_ID = codec.sha256(b"secret")
+
+
+def closed():
+    return World(rules=node.pack_rules(clusters=[CLUSTER], clusters_allow=True))
+
+
+def connect_stranger(world, is_refused):
+    stranger = world.connect(Peer("192.0.2.7", cluster=None, subcluster=SUB))
+    if is_refused:
+        stranger.cluster = named("other")
+        world.send(stranger, stranger.join())
+        stranger.cluster = None
+    return stranger
+
+
+def overhear(world, stranger):
+    """The types of packet that a stranger gets from a member's room, by all ways."""
+    member = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    world.send(member, member.join())
+    world.send(member, member.publish(b"secret"))
+    world.send(stranger, stranger.summary([], wall_ms=world.wall_ms))
+    world.send(stranger, stranger.query(PACKET_ID, named("question"), world.wall_ms))
+    world.advance(1)
+    return {item.type for item in stranger.received if item.frame["cluster_id"] == CLUSTER}
+
+
+@pytest.mark.parametrize("keep_alives", [0, 20])
+def test_a_refused_peer_gets_no_introduction_publish_or_cached_packet(keep_alives):
+    world = closed()
+    stranger = connect_stranger(world, is_refused=True)
+    world.advance(keep_alives * KEEP_ALIVE)
+
+    assert overhear(world, stranger) == set()
+    assert only(world.send(stranger, stranger.ping()), codec.PONG)
+
+
+def test_a_peer_whose_join_has_not_arrived_is_served_like_a_member():
+    world = closed()
+
+    heard = overhear(world, connect_stranger(world, is_refused=False))
+
+    assert heard == {codec.INTRO, codec.PUBLISH, codec.QUERY}
+
+
+def test_an_open_node_that_denies_one_cluster_keeps_its_peers_as_carriers():
+    world = World(rules=node.pack_rules(denied=[named("other")]))
+
+    assert codec.PUBLISH in overhear(world, connect_stranger(world, is_refused=True))
+
+
+def test_a_refused_peer_meets_the_members_as_soon_as_it_joins_a_listed_cluster():
+    world = closed()
+    peer = connect_stranger(world, is_refused=True)
+    member = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    peer.cluster = CLUSTER
+
+    assert join(world, peer) == [member.endpoint]
+    assert only(world.send(member, member.publish(b"secret")), codec.PUBLISH)
+
+
+def test_a_member_keeps_its_responses_although_another_of_its_clusters_is_refused():
+    world = closed()
+    member = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    world.send(member, member.publish(b"secret"))
+    world.send(member, Peer(member.address, cluster=named("other")).join())
+
+    sent = world.send(member, member.query(PACKET_ID, named("question"), world.wall_ms))
+
+    assert only(sent, codec.QUERY)
