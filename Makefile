@@ -16,6 +16,8 @@ ifeq ($(MAKELEVEL)$(word 2,$(MAKECMDGOALS))$(IS_SMALL),0)
 MAKEFLAGS += --jobs=4
 endif
 MAKEFLAGS += --no-print-directory
+# A bare name in PYTHON has to be looked up before the venv comes first.
+BASE_PYTHON := $(or $(realpath $(shell command -v $(PYTHON))),$(PYTHON))
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 # Container images often set this, and each command of each test would compile the package again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -144,10 +146,12 @@ $(STAMPS)/optimize-%: | $(STAMPS)
 	@rm -rf $(STAMPS)/optimize-* build/lib.* build/temp.*
 	@touch $@
 
+CHECK_PYTHON = $(BASE_PYTHON) -c 'import sys; sys.version_info >= (3, 11) or sys.exit(sys.argv[1] % sys.version_info[:2])' \
+  "srpnode needs Python 3.11 or later, as in Debian 12 and Ubuntu 24.04, but this is Python %d.%d."
+
 # The check comes first, because an old system also lacks some of the packages.
 $(STAMPS)/base-packages: Makefile | $(STAMPS)
-	@[ ! -x $(PYTHON) ] || $(PYTHON) -c 'import sys; sys.version_info >= (3, 11) or sys.exit(sys.argv[1] % sys.version_info[:2])' \
-	  "srpnode needs Python 3.11 or later, as in Debian 12 and Ubuntu 24.04, but this is Python %d.%d."
+	@[ ! -x $(BASE_PYTHON) ] || $(CHECK_PYTHON)
 	$(call install,$(BASE_PACKAGES))
 	@touch $@
 
@@ -165,12 +169,14 @@ $(STAMPS)/gnupg $(STAMPS)/lintian $(STAMPS)/mmdebstrap: | $(STAMPS)
 
 # A venv serves one version of Python. An upgrade of the system changes the version behind its link,
 # and so does `make PYTHON=...`. Each step whose result depends on that version depends on this file.
-WANTED_PYTHON  := $(if $(filter file,$(origin PYTHON)),$(VENV)/bin/python,$(PYTHON))
+WANTED_PYTHON  := $(if $(filter file,$(origin PYTHON)),$(VENV)/bin/python,$(BASE_PYTHON))
 PYTHON_VERSION := $(shell $(WANTED_PYTHON) -S -c 'import sys; print(*sys.version_info[:2], sep=".")' 2>/dev/null)
 
 $(VENV)/pyvenv.cfg: $(if $(wildcard $(VENV)/lib/python$(PYTHON_VERSION)),,always) | $(STAMPS)/base-packages
-	@echo "Creating $(VENV) for $$($(PYTHON) --version)"
-	@$(PYTHON) -m venv --clear $(VENV)
+	@$(CHECK_PYTHON)
+	@echo "Creating $(VENV) for $$($(BASE_PYTHON) --version)"
+	@rm -rf $(VENV)
+	@$(BASE_PYTHON) -m venv $(VENV)
 
 # The venv finds the package in this directory by a .pth file, so that an edited .py needs no new build.
 $(STAMPS)/bare-venv: $(VENV)/pyvenv.cfg pyproject.toml requirements/project.py requirements/lock.txt $(STAMPS)/packages-$(PACKAGES)

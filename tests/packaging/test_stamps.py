@@ -45,7 +45,7 @@ def plan_after_a_build(folder, version, *words):
 def test_an_upgrade_of_python_replaces_the_venv_and_what_pip_has_installed(tmp_path):
     steps = plan_after_a_build(tmp_path, "3.9")
 
-    assert steps.index("-m venv --clear") < steps.index("project.py build")
+    assert steps.index("-m venv") < steps.index("project.py build")
     assert "--target build/docs-tools" in steps
 
 
@@ -54,7 +54,7 @@ def test_naming_another_python_replaces_the_venv(tmp_path):
     other.write_text("#!/bin/sh\necho 3.99\n")
     other.chmod(0o755)
 
-    assert f"{other} -m venv --clear" in plan_after_a_build(tmp_path, VERSION, f"PYTHON={other}")
+    assert f"{other} -m venv" in plan_after_a_build(tmp_path, VERSION, f"PYTHON={other}")
 
 
 def test_the_same_python_keeps_the_venv(tmp_path):
@@ -62,3 +62,33 @@ def test_the_same_python_keeps_the_venv(tmp_path):
 
     assert "-m venv" not in steps
     assert "pip " not in steps
+
+
+def replace_linked_venv(folder, script):
+    """Runs make with a stand-in for Python on the PATH. The venv is a link to the user's own."""
+    for name in ("own", "stamps", "bin"):
+        (folder / name).mkdir()
+    (folder / "own/work").touch()
+    (folder / "stamps/base-packages").touch()
+    (folder / "venv").symlink_to("own")
+    (folder / "bin/python3").write_text(f"#!/bin/sh\n{script}\n")
+    (folder / "bin/python3").chmod(0o755)
+    settings = [f"STAMPS={folder}/stamps", f"VENV={folder}/venv", "PYTHON=python3"]
+    path = {"PATH": f"{folder}/bin:{os.environ['PATH']}"}
+    command = ["make", *settings, f"{folder}/venv/pyvenv.cfg"]
+    return subprocess.run(command, cwd=ROOT, env=path, capture_output=True, check=False)
+
+
+def test_a_new_venv_replaces_only_the_link_to_another_one(tmp_path):
+    done = replace_linked_venv(tmp_path, '[ "$1" != -m ] || mkdir "$3"')
+
+    assert done.returncode == 0
+    assert not (tmp_path / "venv").is_symlink()
+    assert (tmp_path / "own/work").exists()
+
+
+def test_a_python_that_fails_the_check_leaves_the_venv_alone(tmp_path):
+    done = replace_linked_venv(tmp_path, "exit 1")
+
+    assert done.returncode != 0
+    assert (tmp_path / "venv/work").exists()
