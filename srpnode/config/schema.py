@@ -226,8 +226,9 @@ class Limits:
     keeps forged reports from directing the node's traffic at a third party.
     """
     introductions: int = key(16, low=1, high=64)
-    """Members introduced to the sender of one join; a third as many if the room has more. With up
-    to twice as many, a new reference peer or an srpnode client from 0.2.0 on meets them all.
+    """Members introduced to the sender of one join. A room with more members gets a third of this
+    number. If the room has at most twice this number, a new reference peer or an srpnode client
+    from 0.2.0 on meets every member.
     """
     room_members: int = key(128, low=1, high=129)
     """Size up to which a room of join() has a complete list of members. A larger room follows
