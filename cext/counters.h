@@ -97,12 +97,12 @@
     X(rendezvous)         /* pairs introduced through a rendezvous request */                      \
     X(introductions_full) /* introductions, reminders and relay pongs skipped at their limit */    \
     X(members_postponed)  /* skipped introductions between members of one room */                  \
-    X(apart_unnamed)      /* meetings refused: another endpoint holds a peer's ID */               \
-    X(apart_scope)        /* meetings refused: a loopback or private address is unusable */        \
-    X(apart_roomless)     /* strangers not introduced: a client has joined no room */              \
-    X(apart_metered)      /* strangers not introduced: the joiner wants only its rooms */          \
-    X(apart_costly)       /* strangers not introduced: a hard NAT makes the path costly */         \
-    X(apart_early)        /* strangers not introduced: 0.5.4 would miss their later rooms */       \
+    X(apart_unnamed)      /* pairs not introduced: another endpoint holds a peer's ID */           \
+    X(apart_scope)        /* pairs or joins left out for a private or loopback address */          \
+    X(apart_roomless)     /* non-members not introduced: a client has joined no room */            \
+    X(apart_metered)      /* non-members not introduced: the joiner wants only its rooms */        \
+    X(apart_costly)       /* non-members not introduced: a symmetric NAT makes it costly */        \
+    X(apart_early)        /* non-members not introduced: 0.5.4 would miss later rooms */           \
     X(joins_relayed)      /* joins relayed to other peers */                                       \
     X(joins_known)        /* relayed joins whose origin is already connected */                    \
     X(joins_echoed)       /* joins that tell a reference peer of a member or remind it of one */   \

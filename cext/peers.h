@@ -27,7 +27,7 @@ enum {
     SRP_PEER_NAMED = 4, /* found by its peerId */
     /* connected: valid NAT type, in the live array (INDEXED ones have an array of their own) */
     SRP_PEER_LIVE = 8,
-    SRP_PEER_JOINED = 16, /* has joined a subcluster: later ones need an echo (echoes.pxd) */
+    SRP_PEER_JOINED = 16,       /* has joined a subcluster: later ones need an echo (echoes.pxd) */
     SRP_PEER_SENDS_COOKIE = 32, /* sends our cookie back (validation.pxd) */
     SRP_PEER_METERED = 64,      /* takes no packets of other rooms (traits.pxd) */
     SRP_PEER_SERVED = 128       /* takes them from its bootstrap nodes only */

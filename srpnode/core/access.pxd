@@ -236,17 +236,16 @@ cdef inline bint is_token_due(const State *s, const srp.Peer *p, int64_t every_u
     return (s.now.us - p.added_us) // every_us % SHOW_HEARTBEATS == 0
 
 cdef inline void confine(const State *s, srp.Peer *p) noexcept nogil:
-    if admission.confinement_of(s, p) != 0 or admission.is_shut_out(s, p):
+    if admission.confinement_of(s, p) != 0:
         p.flags |= srp.PEER_METERED  # so it gets no packets or introductions of other rooms
 
 cdef inline void refuse_join(State *s, Packet *join) noexcept nogil:
     """Handles a join for a cluster that the rules refuse."""
     cdef srp.Peer *p = join.sender
     verdicts.refuse_join(s, join, verdicts.CLUSTER)
-    if p == NULL or join.frame.hops > 1 or validation.lacks_cookie(s, join):
+    if p == NULL or join.frame.hops > 1 or not validation.check_sender(s, join):
         return
     p.is_refused = True
-    confine(s, p)
     events.note_refused_cluster(s, join)
 
 # --- settings ---
@@ -269,7 +268,15 @@ cdef inline void update_stream_checks(State *s) noexcept nogil:
     """Keeps the cost for each relayed datagram at one test."""
     s.access.checks_streams = s.access.confines or s.rules.clusters != 0
 
+cdef inline void forget_refusals(State *s) noexcept nogil:
+    cdef uint32_t at = s.peers.due_first
+    while at != srp.NONE:
+        s.peers.peer[at].is_refused = False
+        at = s.peers.peer[at].due_next
+
 cdef inline void use_rules(State *s, const state.Rules *rules) noexcept nogil:
+    if srp.memcmp(rules.cluster, s.rules.cluster, sizeof(rules.cluster)) != 0:
+        forget_refusals(s)  # a peer whose cluster is now allowed does not wait for its next join
     s.rules = rules[0]
     if rules.clusters != 0 or rules.clusters_allow:
         s.rejoin_before_s = s.now.s + 1  # only a join passes the new rules

@@ -10,7 +10,7 @@ While the driver is overloaded the budget is halved each quarter of a second. It
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, ipv6, membership, rate, srp, state, volume
+from srpnode.core cimport counters, ipv6, membership, rate, srp, state
 from srpnode.core.state cimport Packet, Refused, Rules, State
 
 cdef enum:
@@ -84,12 +84,14 @@ cdef inline bint is_outside_issuer(const State *s, const srp.Peer *p,
     return i != 0
 
 cdef inline bint is_shut_out(const State *s, const srp.Peer *p) noexcept nogil:
-    """Whether a peer has asked only for refused clusters, on a node that serves only listed ones.
+    """Whether we serve only listed clusters, and the present rules have refused a peer's joins.
 
     A missing membership alone proves nothing. An honest reference peer has none at an identity that
     its join has missed, or after our restart, and then meets its members as a stranger.
     """
-    return p.is_refused and volume.is_outsider(s, p)
+    return s.rules.clusters_allow and p.is_refused and p.issuer == 0 \
+        and not p.flags & srp.PEER_INDEXED \
+        and not membership.has_joined_since(s, p, s.rejoin_before_s)
 
 cdef inline bint may_read(const State *s, const srp.Peer *p, const Packet *packet) noexcept nogil:
     """Whether a peer gets a packet that it has asked for."""

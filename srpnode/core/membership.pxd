@@ -6,7 +6,7 @@ introductions, but only for subclusters that it has joined itself.
 A node serves cluster IDs of 1 to 32 bytes. IDs that differ only in trailing zeros are one cluster,
 so rules and quotas cannot be evaded. Their subclusters differ, as they do for the peers.
 """
-from libc.stdint cimport uint8_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, events, srp
 from srpnode.core.client cimport routes
@@ -108,6 +108,15 @@ cdef inline bint is_in_a_room(const State *s, const srp.Peer *p) noexcept nogil:
     cdef uint32_t at = p.members
     while at != srp.NONE:
         if s.peers.cluster[s.peers.member[at].cluster].key & srp.ROOM_BIT:
+            return True
+        at = s.peers.member[at].peer_next
+    return False
+
+cdef inline bint has_joined_since(const State *s, const srp.Peer *p,
+                                  uint32_t since_s) noexcept nogil:
+    cdef uint32_t at = p.members
+    while at != srp.NONE:
+        if <int32_t>(s.peers.member[at].renewed_s - since_s) >= 0:
             return True
         at = s.peers.member[at].peer_next
     return False

@@ -170,7 +170,7 @@ cdef inline bint refuse_name(State *s, srp.Peer *p, srp.Peer *holder,
     state.drop(s, counters.DROP_NAME_TAKEN)
     events.log(s, events.NAME_TAKEN, counters.DROP_NAME_TAKEN, p.endpoint, peer_id)
     if not s.is_client and p.named_us == 0:
-        srp.copy_id(p.id, peer_id)  # only for the operator: without PEER_NAMED, it is no name
+        srp.copy_id(p.id, peer_id)  # shows the operator its claim; it stays unnamed
     if not holder.flags & srp.PEER_INDEXED:
         validation.ask_unless_asked(s, holder, True)
     return False

@@ -10,8 +10,9 @@ use catchup.pxd instead.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, events, labels, membership, output, pages, publish, rate
-from srpnode.core cimport retention, selection, srp, state, summary, traits, validation
+from srpnode.core cimport admission, counters, dedup, events, labels, membership, output, pages
+from srpnode.core cimport publish, rate, retention, selection, srp, state, summary, traits
+from srpnode.core cimport validation, volume
 from srpnode.core.state cimport Cells, Packet, Range, State, SyncJob
 
 cdef enum:
@@ -241,6 +242,11 @@ cdef inline bint add_lacking(State *s, srp.Peer *p, const srp.Prefix *bucket) no
         job.has_reported = True
     return job != NULL
 
+cdef inline bint takes_other_rooms(const State *s, const srp.Peer *p) noexcept nogil:
+    """An outsider that turns out to be a member loses nothing: its join brings its room."""
+    return not p.flags & srp.PEER_METERED and not volume.is_outsider(s, p) \
+        and not admission.is_shut_out(s, p)
+
 cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
     """Starts a pass through the peer's rooms, for the packets that it has reported as lacking."""
     cdef uint32_t i, m = p.members
@@ -248,7 +254,7 @@ cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept 
     srp.memset(&job.reported, 0, sizeof(Cells))
     job.has_reported = False
     job.in_pass = True
-    if not p.flags & srp.PEER_METERED:
+    if takes_other_rooms(s, p):
         for i in range(CELLS // 64):
             job.others.word[i] |= job.lacks.word[i] & ~job.taken.word[i]
             job.taken.word[i] |= job.lacks.word[i]
@@ -300,7 +306,7 @@ cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogi
         if not allow_refill(s, p):
             return False
     elif not is_of_member(s, p, entry):
-        if p.flags & srp.PEER_METERED:
+        if not takes_other_rooms(s, p):
             return True
         share = output.FOREIGN
         if not selection.allow_stored_crossing(s, entry, False):

@@ -152,13 +152,13 @@ cdef inline bint check_cookie(State *s, Packet *packet) noexcept nogil:
     packet.sender.flags |= srp.PEER_SENDS_COOKIE
     return True
 
-cdef inline bint lacks_cookie(State *s, Packet *packet) noexcept nogil:
-    """Whether a packet lacks our cookie, although its sender has sent it before."""
-    return not check_cookie(s, packet) and packet.sender.flags & srp.PEER_SENDS_COOKIE != 0
+cdef inline bint check_sender(State *s, Packet *packet) noexcept nogil:
+    """Whether a packet has our cookie if its sender has sent it before."""
+    return check_cookie(s, packet) or not packet.sender.flags & srp.PEER_SENDS_COOKIE
 
 cdef inline bint require_cookie(State *s, Packet *packet) noexcept nogil:
-    """Whether a packet has our cookie if its sender has sent it before (counted if not)."""
-    if not lacks_cookie(s, packet):
+    """Like check_sender(), but counts a forged packet."""
+    if check_sender(s, packet):
         return True
     state.drop(s, counters.DROP_FORGED)
     return False

@@ -51,7 +51,7 @@ def test_both_peers_of_an_introduction_get_the_endpoint_of_the_other(world: Worl
         assert frame["clock"] == 1
         assert frame["cluster_id"] == joiner.cluster
         assert frame["subcluster_id"] == joiner.subcluster
-        assert frame["usr1"] == str(world.wall_ms).encode()
+        assert frame["usr1"] == b"\0"  # reference peers get no time
         assert len(frame["packet_id"]) == 32
     assert sent[0].frame["packet_id"] != sent[1].frame["packet_id"]
 
@@ -440,3 +440,13 @@ def test_a_joiner_that_leaves_gets_no_echo(world: World) -> None:
     world.pass_time(1000)
     assert only(world.tick(), codec.JOIN) == []
     inside.check(world.node)
+
+
+def test_our_own_client_gets_the_time_in_its_introduction(world):
+    ours = world.connect(Peer("198.51.100.8", cookie=77_777))
+    joiner = world.connect(Peer("198.51.100.7"))
+
+    intros = only(world.send(joiner, joiner.join()), codec.INTRO)
+
+    times = {item.to: item.frame["usr1"] for item in intros}
+    assert times == {ours.endpoint: str(world.wall_ms).encode(), joiner.endpoint: b"\0"}

@@ -9,8 +9,8 @@ from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, name
 PACKET_ID = codec.sha256(b"secret")
 
 
-def closed():
-    return World(rules=node.pack_rules(clusters=[CLUSTER], clusters_allow=True))
+def closed(**settings):
+    return World(rules=node.pack_rules(clusters=[CLUSTER], clusters_allow=True), **settings)
 
 
 def connect_stranger(world, is_refused):
@@ -51,6 +51,55 @@ def test_a_peer_whose_join_has_not_arrived_is_served_like_a_member():
     assert heard == {codec.INTRO, codec.PUBLISH, codec.QUERY}
 
 
+def test_a_peer_whose_join_has_not_arrived_gets_the_publishes_of_a_linked_server():
+    linked = Peer("203.0.113.6", 3511, subcluster=SUB)
+    world = closed(siblings=(linked,))
+    world.advance(1)
+    members = world.connect_many(2, cluster=None)
+
+    sent = world.send(linked, linked.publish(b"secret", hops=2))
+
+    assert {item.to for item in only(sent, codec.PUBLISH)} == {peer.endpoint for peer in members}
+
+
+def test_cached_packets_wait_for_a_join():
+    world = closed()
+    writer = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    world.send(writer, writer.publish(b"secret"))
+    peer = connect_stranger(world, is_refused=False)
+    world.send(peer, peer.summary([]))
+    world.advance(5)
+    assert only(peer.received, codec.PUBLISH) == []
+
+    peer.cluster = CLUSTER
+    world.send(peer, peer.join())
+    world.advance(1)
+
+    assert len(only(peer.received, codec.PUBLISH)) == 1
+
+
+def test_a_reload_shuts_out_a_former_member_at_its_next_join():
+    world = World()
+    stranger = world.connect(Peer("192.0.2.7", cluster=named("other"), subcluster=SUB))
+    world.node.set_rules(clusters=[CLUSTER], clusters_allow=True)
+
+    world.send(stranger, stranger.join())
+
+    stranger.cluster = None
+    assert overhear(world, stranger) == set()
+
+
+@pytest.mark.parametrize(("added", "is_served"), [([named("other")], True), ([], False)])
+def test_only_a_new_list_of_clusters_ends_a_refusal_before_the_next_join(added, is_served):
+    world = closed()
+    peer = connect_stranger(world, is_refused=True)
+    blocked = "203.0.113.99", 32, False
+
+    world.node.set_rules(blocked, clusters=[CLUSTER, *added], clusters_allow=True)
+
+    assert (codec.INTRO in overhear(world, peer)) == is_served
+
+
 def test_an_open_node_that_denies_one_cluster_keeps_its_peers_as_carriers():
     world = World(rules=node.pack_rules(denied=[named("other")]))
 
@@ -69,6 +118,7 @@ def test_a_refused_peer_meets_the_members_as_soon_as_it_joins_a_listed_cluster()
 
 def test_a_member_keeps_its_responses_although_another_of_its_clusters_is_refused():
     world = closed()
+    world.advance(2)
     member = world.connect(Peer("198.51.100.7", subcluster=SUB))
     world.send(member, member.publish(b"secret"))
     world.send(member, Peer(member.address, cluster=named("other")).join())

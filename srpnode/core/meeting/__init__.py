@@ -1,6 +1,6 @@
 """Who meets whom: a peer joins a room, and the node introduces it to other peers.
 
-To learn why two peers do or do not meet, read policy.pxd. It has every rule, and asks two files:
+To learn why two peers do or do not meet, read policy.pxd. It has the rules, and asks two files:
 
     pairs.pxd         what the addresses and NATs of two peers mean for their path
     faults.pxd        which program a peer runs, and the faults of that program

@@ -48,20 +48,20 @@ cdef inline void tell_further_room(State *s, Packet *join, srp.Peer *to,
     cdef bint is_late = has_fault(to, faults.LISTS_PARTNER_LATE) and pairs.may_fall_back(to, about)
     send_later(s, join, to, about, ECHO_US, deferred.ECHO_TWICE if is_late else deferred.ECHO)
 
-cdef inline void follow_introduction(State *s, Packet *join, srp.Peer *other, bint is_member,
+cdef inline void follow_introduction(State *s, Packet *join, srp.Peer *other, bint shares_cluster,
                                      bint is_further_room) noexcept nogil:
     """Queues the echoes that a joiner and the peer that it was introduced to need.
 
-    is_member: the other peer was chosen from the joiner's room or cluster
+    shares_cluster: the other peer was chosen from the joiner's room or cluster
     """
     cdef srp.Peer *joiner = join.sender
-    if is_member and pairs.meets_by_pong(joiner, other):
+    if shares_cluster and pairs.meets_by_pong(joiner, other):
         send_later(s, join, joiner, other, ECHO_US)
         send_later(s, join, joiner, other, SLOW_ECHO_US)
     # The joiner repeats its join after a second, but only to a few of its peers.
     if pairs.meets_by_pong(other, joiner) and has_fault(other, faults.MISSES_ROOM_AFTER_PONG) \
             and membership.has_joined(s, other, join):
         send_later(s, join, other, joiner, SLOW_ECHO_US)
-    if is_member and is_further_room:
+    if shares_cluster and is_further_room:
         tell_further_room(s, join, joiner, other)
         tell_further_room(s, join, other, joiner)

@@ -211,7 +211,7 @@ cdef inline void bridge(State *s, Packet *join, srp.Peer *other, bint is_whole) 
     x.is_whole = is_whole
     introduce(s, &x, join.sender, other)
 
-cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint is_member,
+cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint shares_cluster,
                       Choice *met) noexcept nogil:
     """Introduces a joiner to one chosen peer, if the policy and the rate limits allow it."""
     cdef Packet *join = x.join
@@ -229,7 +229,7 @@ cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint is_member
         bridge(s, join, other, x.is_whole)
         return
     introduce(s, x, joiner, other)
-    echoes.follow_introduction(s, join, other, is_member, x.is_further_room)
+    echoes.follow_introduction(s, join, other, shares_cluster, x.is_further_room)
     selection.add(met, other)
 
 cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,

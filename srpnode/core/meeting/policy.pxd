@@ -4,8 +4,9 @@ Members meet if their addresses allow it. Strangers carry packets for each other
 but only if that is cheap and harmless.
 
 A decision changes nothing, so `srpnode peers` can ask for it. It comes after the selection of
-candidates, which takes only connected peers, and only some members of a large room. Rate limits
-may still postpone a meeting. Both are in introduce.pxd.
+candidates, which takes only connected peers, and only some members of a large room. It never takes
+a stranger that is metered, confined or shut out (selection.may_carry). Rate limits may still
+postpone a meeting (introduce.pxd).
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 

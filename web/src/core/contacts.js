@@ -35,6 +35,12 @@ export const NO_COOKIE = 1
 const COOKIES = 1e9
 const CONSTANT_TRAITS = SERVES_ROOMS | FETCHES_ROOMS | READS_VERDICTS | SHORT_KEEP_ALIVES
 
+/**
+ * Whether a peer is no reference peer. Our version 0.1.0 gives no cookie either.
+ * @param {{cookie: number, traits: number}} peer
+ */
+export const isOurs = peer => peer.cookie > NO_COOKIE || Boolean(peer.traits & EARLY_RELEASE)
+
 /** @typedef {import('./core.js').Received} Received */
 /** @typedef {import('./core.js').Endpoint} Endpoint */
 /** @typedef {import('./peers.js').Known} Known */

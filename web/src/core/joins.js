@@ -5,7 +5,7 @@
 
 import { isIpv6, scopeOf } from '../wire/address.js'
 import { isEqual, randomBytes, toBytes } from '../base/bytes.js'
-import { NO_COOKIE } from './contacts.js'
+import { isOurs } from './contacts.js'
 import { HAS_SESSIONS, NOT_MEMBER } from './membership.js'
 import { HOPS_MAX, INTRO, JOIN } from '../wire/packet.js'
 import { describe, describedIn, isInFilter, writeFilter } from '../wire/pathwire.js'
@@ -249,15 +249,13 @@ export class Joins {
   introduce({ sender, clusterId, subclusterId, hops, sig }, subcluster) {
     const { core } = this
     const time = toBytes(String(Math.round(core.clock.time())))
-    // A reference peer drops an introduction whose time is 30 s behind its own clock.
-    const isReference = ({ cookie, traits }) => cookie === NO_COOKIE && traits === 0
     const tell = (to, { id, natType, address, port }) =>
       core.send(to, {
         type: INTRO,
         hops: hops + 1,
         clusterId,
         subclusterId,
-        usr1: isReference(to) ? undefined : time,
+        usr1: isOurs(to) ? time : undefined, // a reference peer would drop it if our clock is behind
         packetId: randomBytes(32),
         json: {
           requesterPeerId: id,

@@ -1,7 +1,7 @@
 /** Packets with events: published for all members of a subcluster, or streamed to one peer. */
 
 import { fromHex, randomBytes, toBytes, toHex, toText } from '../base/bytes.js'
-import { NO_COOKIE } from './contacts.js'
+import { NO_COOKIE, isOurs } from './contacts.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { HOPS_MAX, QUERY, SYNC, decode, fingerprint, forward, withTtl } from '../wire/packet.js'
 import { EARLY_RELEASE, METERED, SERVED } from '../wire/pathwire.js'
@@ -90,9 +90,8 @@ export class Relay {
     for (const peer of receivers) core.send(peer, forward(packet))
     if (tries) core.nodes.check()
     for (const peer of witnesses) {
-      // Version 0.1.0 gives no cookie either, but it rations echoes and answers queries safely.
-      const isOurs = peer.cookie > NO_COOKIE || peer.traits & EARLY_RELEASE
-      if (isOurs) this.askForReceipt(peer, toHex(packet.packetId))
+      // Version 0.1.0 too rations echoes and answers queries safely.
+      if (isOurs(peer)) this.askForReceipt(peer, toHex(packet.packetId))
       else this.askForEcho(peer, toHex(packet.packetId))
     }
   }
