@@ -27,13 +27,8 @@ from srpnode.process.units import amount, duration
 from srpnode.terminal import printable
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
-STATES = (
-    "indexed",
-    "stuck",
-    "browser",
-    "connected",
-    "validated",
-)  # the first that is true is shown
+# The table shows the first of these that is true.
+STATES = ("indexed", "stuck", "refused", "browser", "connected", "validated")
 
 Figures = dict[str, Any]
 Counters = Mapping[str, float]
@@ -301,11 +296,11 @@ def _peer(row: Figures) -> tuple[str | Text, ...]:
         endpoints(row),
         (row["peerId"] or "-")[:16],
         NAT_NAMES.get(row["natType"], str(row["natType"])) if row["natType"] else "-",
-        Text(state, "warning" if state == "stuck" or not row["validated"] else "fine"),
+        Text(state, "warning" if state in ("stuck", "refused") or not row["validated"] else "fine"),
         row.get("path", "-"),  # an older node does not tell
         "-" if row["distance"] is None else f"{row['distance']} ms",
         duration(row["age"]),
-        " ".join(row.get("clusterIds", row["clusters"])) or "-",
+        " ".join(row["clusterIds" if "clusterIds" in row else "clusters"]) or "-",
     )
 
 

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from srpnode.cli.formatting import fields
 from srpnode.daemon.commands.info import NAT_NAMES, endpoints
-from srpnode.process.units import count
+from srpnode.process.units import count, duration
 
 Figures = dict[str, Any]
 
@@ -39,7 +39,9 @@ def _peer(peer: Figures) -> Iterator[RenderableType]:
 
 
 def _sighting(at: Figures) -> str:
-    lines = [at["state"] + (f", from {endpoints(at)}" if "address" in at else "")]
+    if "address" not in at:
+        return str(at["state"])
+    lines = [f"{at['state']}, seen at {endpoints(at)} {duration(at['age'])} ago"]
     for kind in ("cluster", "room"):
         lines += [f"{kind} {it['id']}, {count(it['members'], 'member')}" for it in at[kind + "s"]]
     return "\n".join(lines)

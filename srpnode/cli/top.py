@@ -98,8 +98,9 @@ def frame(figures: Figures, overview: Figures, history: History) -> Group:
         answers.packets(now, "/s"),
         _drops(now, new),
         _shares("NAT type", _by_name(overview["natTypes"])),
-        _shares("cluster", overview.get("clusterIds", overview["clusters"])),
-        _shares("room", overview.get("roomIds", {})),  # an older node does not tell
+        # An older node lists the rooms among the clusters.
+        _shares("cluster", overview["clusterIds" if "clusterIds" in overview else "clusters"]),
+        _shares("room", overview.get("roomIds", {})),
     )
     clients = _browsers(figures, now) + history_clients(figures)
     return Group(

@@ -85,6 +85,7 @@ ctypedef struct PeerView:
     uint8_t program             # faults.classify()
     uint8_t is_stuck
     uint8_t is_refused
+    uint8_t is_silent
     uint8_t validated
     uint8_t is_browser
     uint16_t max_datagram       # 0: unknown

@@ -54,6 +54,7 @@ cdef inline void view_peer(State *s, const srp.Peer *p, PeerView *view) noexcept
     view.program = <uint8_t>faults.classify(p)
     view.is_stuck = is_stuck(s, p)
     view.is_refused = p.is_refused
+    view.is_silent = validation.is_silent(s, p)
     view.is_browser = state.is_browser(s, p.endpoint.addr)
     view.max_datagram = p.max_datagram
     view.validated = validation.is_validated(s, p)
@@ -110,10 +111,13 @@ cdef inline int32_t judge_pair(State *s, PairQuestion *q) noexcept nogil:
     cdef const srp.Peer *a = find(s, q.a)
     cdef const srp.Peer *b = find(s, q.b)
     cdef uint32_t room = srp.find_cluster(&s.peers, q.room)
+    cdef int pages
     if a == NULL or b == NULL or room == srp.NONE:
         return 0
+    # A page reaches a program only through the gateway, and another page also by WebRTC.
+    pages = state.is_browser(s, a.endpoint.addr) + state.is_browser(s, b.endpoint.addr)
     q.outcome = max(policy.judge(s, a, b, q.room), policy.judge(s, b, a, q.room))
-    q.has_only_relay = pairs.has_only_relay(s, a, b)
-    q.may_fall_back = pairs.may_fall_back(a, b)
+    q.has_only_relay = pairs.has_only_relay(s, a, b) or pages == 1
+    q.may_fall_back = pairs.may_fall_back(a, b) or pages == 2
     q.is_sampled = not meets_all(s, a, room) or not meets_all(s, b, room)
     return 1

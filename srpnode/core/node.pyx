@@ -683,6 +683,7 @@ cdef dict unpack_details(const commands.PeerView *v):
         "program": PROGRAMS[v.program],
         "stuck": bool(v.is_stuck),
         "refused": bool(v.is_refused),
+        "silent": bool(v.is_silent),
     }
     if not v.flags & srp.PEER_NAMED and any(peer_id):
         details["claimedPeerId"] = peer_id.hex()

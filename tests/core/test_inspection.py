@@ -11,7 +11,17 @@ from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.errors import OperatorError
 from srpnode.process.journal import Journal
 from tests.core import meetings
-from tests.support.core.world import CLUSTER, KEEP_ALIVE, NODE_PORT, SUB, Peer, World, named, only
+from tests.support.core.world import (
+    CLUSTER,
+    KEEP_ALIVE,
+    NODE_PORT,
+    SUB,
+    Peer,
+    World,
+    named,
+    number,
+    only,
+)
 
 
 def table_of(world, identity="a"):
@@ -26,9 +36,9 @@ def names(subject):
     return [finding["name"] for finding in subject["findings"]]
 
 
-def with_version(number):
+def with_version(version):
     ping = Peer("192.0.2.7").ping()
-    return ping[:5] + number.to_bytes(2) + ping[7:]
+    return ping[:5] + version.to_bytes(2) + ping[7:]
 
 
 def logged_notes(world, addresses="full"):
@@ -84,6 +94,72 @@ def test_in_a_large_room_only_some_members_meet(members, expected):
     assert names(ask(world, a, b)["pair"]) == expected
 
 
+@pytest.mark.parametrize(("other", "path"), [("198.51.100.2", "relay"), ("127.64.0.2", "either")])
+def test_a_page_is_not_promised_a_direct_path(other, path):
+    world = World(browsers=(number("127.64.0.0"), number("255.192.0.0")))
+    a, b = (world.connect(Peer(address, subcluster=SUB)) for address in ("127.64.0.1", other))
+
+    assert ask(world, a, b)["pair"]["path"] == path
+
+
+def test_members_of_a_blocked_cluster_are_not_said_to_meet():
+    world = World()
+    a, b = world.connect_many(2, subcluster=SUB)
+    world.node.set_rules(denied=[CLUSTER])
+
+    world.send(a, a.join())
+
+    assert names(ask(world, a, b)["pair"]) == ["not_served"]
+
+
+def test_a_peer_that_has_stopped_is_called_silent():
+    world = World()
+    peer = world.connect(Peer("198.51.100.1", subcluster=SUB, alive=False))
+
+    world.advance(1.5 * KEEP_ALIVE)
+    world.tick()
+
+    assert names(ask(world, peer)["peers"][0]) == ["silent"]
+
+
+@pytest.mark.parametrize("keeps_id", [True, False])
+def test_the_old_endpoint_of_a_restarted_peer_is_no_rival(keeps_id):
+    world = World()
+    old = world.connect(Peer("198.51.100.1", subcluster=SUB, alive=False))
+    world.advance(1.5 * KEEP_ALIVE)
+    new = world.connect(Peer(old.address, 9001, old.peer_id if keeps_id else b"", subcluster=SUB))
+    world.advance(2)
+    world.tick()  # commands of this world do not move its clock
+
+    (peer,) = explain([table_of(world)], [new.address])["peers"]
+
+    assert (peer["identities"][0]["port"], names(peer)) == (new.port, [])
+
+
+def test_a_clone_behind_a_symmetric_nat_is_not_mixed_up_with_the_holder():
+    worlds = World(), World()
+    for port, world in enumerate(worlds, 9001):
+        holder = world.connect(Peer("198.51.100.1", subcluster=SUB))
+        world.pass_time(1)
+        world.prove(Peer("198.51.100.2", port, holder.peer_id, nat_type=5))
+
+    answer = explain(list(map(table_of, worlds, "ab")), ["198.51.100.2:9001"])
+
+    (peer,) = answer["peers"]
+    assert [at["port"] for at in peer["identities"]] == [9001, 9002]
+    assert "lost its peer ID to 198.51.100.1:9000," in peer["findings"][0]["text"]
+
+
+def test_a_node_with_one_identity_names_that_as_a_cause():
+    world = World()
+    peer = world.prove(Peer("192.0.2.7"))
+    world.advance(1.5 * KEEP_ALIVE)
+
+    (finding,) = ask(world, peer)["peers"][0]["findings"]
+
+    assert "only one identity" in finding["causes"][0]
+
+
 def test_clusters_that_print_alike_are_told_apart():
     world = World()
     a, b = (
@@ -107,8 +183,8 @@ def test_members_at_different_identities_are_not_called_strangers():
 def test_a_peer_in_many_rooms_shows_its_cluster_and_all_its_rooms():
     world = World()
     peer = world.connect(Peer("2001:db8::7"))
-    for number in range(100):
-        world.send(peer, meetings.join_of(peer, named(str(number))))
+    for room in range(100):
+        world.send(peer, meetings.join_of(peer, named(str(room))))
 
     (row,) = table_of(world).find(address="2001:db8::7", port=peer.port)
     (at,) = ask(world, peer)["peers"][0]["identities"]
@@ -123,7 +199,9 @@ def test_an_address_with_several_peers_asks_for_the_port():
     for port in (9000, 9001):
         world.connect(Peer("198.51.100.1", port))
 
-    with pytest.raises(OperatorError, match=r"198\.51\.100\.1:9000, 198\.51\.100\.1:9001"):
+    with pytest.raises(
+        OperatorError, match=r" at 198\.51\.100\.1:9000, \w+ at 198\.51\.100\.1:9001"
+    ):
         explain([table_of(world)], ["198.51.100.1"])
     assert explain([table_of(world)], ["198.51.100.1:9001"])["peers"][0]["peerId"]
 

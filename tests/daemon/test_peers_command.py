@@ -68,7 +68,7 @@ def test_each_mistake_is_named_and_a_correct_pair_meets(scene):
     scene.wait_for(["meet"], a, b)
     scene.wait_for(["other_room"], a, scene.join(secret="other"))
     scene.wait_for(["other_cluster"], a, scene.join(cluster="blog"))
-    scene.wait_for(["refused", "not_joined"], a, scene.join(cluster="shop"))
+    scene.wait_for(["refused", "not_served"], a, scene.join(cluster="shop"))
     scene.join(peer_id=CLONED)
     clone = eventually(scene.find_unnamed, "a peer without its ID")
     scene.wait_for(["name_claimed", "name_lost", "unnamed"], a, clone)
@@ -99,8 +99,8 @@ def test_a_client_that_names_old_peer_ids_is_stuck(scene):
 
     wrong, right = scene.join(entries=old), scene.join()
 
-    scene.wait_for(["stuck", "not_joined"], wrong, right)
     assert "names other peer IDs" in scene.node.wait_for("1 of 2 peers never finished")
+    scene.wait_for(["stuck", "not_joined"], wrong, right)
 
 
 @pytest.mark.full

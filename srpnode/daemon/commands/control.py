@@ -133,7 +133,9 @@ def ask(config: Config, command: str, timeout_s: float = TIMEOUT_S, **arguments:
             f"{path}: the node sent no response ({error}); see its journal"
         ) from None
     if not answer["ok"]:
-        raise OperatorError(answer["error"])
+        is_older = answer["error"].startswith("unknown command")
+        remedy = "; if you have upgraded srpnode, restart it" if is_older else ""
+        raise OperatorError(answer["error"] + remedy)
     return answer["result"]
 
 

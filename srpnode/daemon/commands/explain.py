@@ -20,11 +20,15 @@ UNSEEN = (
     "or what an application does with its messages."
 )
 UNKNOWN_CAUSES = (
-    "it has stopped, or has another address or peer ID",
+    "it has stopped, or this is not its address or peer ID",
     "it uses other servers, or a linked one: compare its entries with `srpnode info`",
     "a firewall closes the node's UDP ports, or [access] refuses its address or token",
     f"it has Socket 0.4 or older, whose wire version {NOTES} shows",
     "it uses only the events and values of join(), which need no peer",
+)
+SILENT_CAUSES = (
+    "it has stopped or sleeps, or a packet was lost",
+    "a firewall, [access] or a block now refuses its address",
 )
 ROOMLESS_CAUSES = (
     "the application has not joined a room yet, or the node has just restarted",
@@ -74,6 +78,7 @@ def _describe_at(table: PeerTable, at: Sighting | None) -> dict[str, Any]:
         "state": _state(at),
         "address": at.row["address"],
         "port": at.row["port"],
+        "age": at.row["age"],
         "clusters": [{"id": each.prefix, "members": each.members} for each in at.clusters],
         "rooms": [{"id": each.prefix, "members": each.members} for each in at.rooms],
     }
@@ -100,7 +105,9 @@ def _examine(peer: Whereabouts, tables: Sequence[PeerTable]) -> Iterator[Finding
         yield _finding("indexed", "This is an identity of a server, which is never introduced.")
     elif "stuck" in states:
         unreached = [table for table in tables if table.identity not in peer.sightings]
-        yield _finding("stuck", "It never finished NAT discovery.", *list_stuck_causes(unreached))
+        yield _finding(
+            "stuck", "It never finished NAT discovery.", *list_stuck_causes(tables, unreached)
+        )
     elif "refused" in states:
         text = (
             f"[access] or a block has refused the cluster of its last join. {NOTES} shows that ID: "
@@ -111,13 +118,17 @@ def _examine(peer: Whereabouts, tables: Sequence[PeerTable]) -> Iterator[Finding
         yield _finding("roomless", "It is connected, but in no room here.", *ROOMLESS_CAUSES)
     elif states <= {"validated", "unvalidated"}:
         yield _finding("starting", "It has not finished NAT discovery yet; ask again in a minute.")
+    if states and all(at.row["silent"] for at in peer.sightings.values()):
+        yield _finding("silent", "It has not responded to the node's last ping.", *SILENT_CAUSES)
     if peer.rivals or "unnamed" in states:
         yield _examine_name(peer, "unnamed" in states)
 
 
 def _examine_name(peer: Whereabouts, has_lost: bool) -> Finding:
     others = " and ".join(dict.fromkeys(map(endpoints, peer.rivals))) or "another endpoint"
-    text = f"It holds its peer ID, but {others} claims the same one, and meets nobody."
+    text = (
+        f"It holds its peer ID, but {others} claims the same one, and is therefore not introduced."
+    )
     if has_lost:
         text = f"It has lost its peer ID to {others}, and meets nobody."
     return _finding(
@@ -135,6 +146,9 @@ def _describe_pair(a: Whereabouts, b: Whereabouts) -> dict[str, Any]:
     both = [(at, b.sightings[name]) for name, at in a.sightings.items() if name in b.sightings]
     if both and all(endpoints(one.row) == endpoints(other.row) for one, other in both):
         return {"sharedRooms": [], "findings": [_finding("same_peer", "These are the same peer.")]}
+    if _is_refused(a) or _is_refused(b):
+        text = "They cannot meet in a cluster that the node refuses."
+        return {"sharedRooms": [], "findings": [_finding("not_served", text)]}
     shared: dict[str, Verdict] = {}  # by room; a refusal at any identity counts
     for one, other in both:
         keys = {room.key for room in other.rooms}
@@ -151,6 +165,10 @@ def _describe_pair(a: Whereabouts, b: Whereabouts) -> dict[str, Any]:
         "path": verdict.path if verdict.outcome in ("meet", "bridge") else None,
         "findings": list(_put_into_words(verdict)),
     }
+
+
+def _is_refused(peer: Whereabouts) -> bool:
+    return any(at.row["refused"] for at in peer.sightings.values())
 
 
 def _put_into_words(verdict: Verdict) -> Iterator[Finding]:
@@ -180,9 +198,11 @@ def _examine_strangers(
     a: Whereabouts, b: Whereabouts, both: list[tuple[Sighting, Sighting]]
 ) -> Finding:
     if not all(any(at.rooms for at in peer.sightings.values()) for peer in (a, b)):
-        return _finding(
-            "not_joined", "They do not meet as members, because one is in no room here."
+        text = (
+            "One of them is in no room at this node. If it uses a linked server, "
+            "they may still meet: ask there too."
         )
+        return _finding("not_joined", text)
     # Only the keys of one identity tell whether two IDs are equal beyond their first digits.
     comparable = [(one, other) for one, other in both if one.rooms and other.rooms]
     if not comparable:

@@ -44,25 +44,37 @@ class Whereabouts:
 def locate(tables: Sequence[PeerTable], query: str) -> Whereabouts:
     """`query` is an address, perhaps with a port, or the start of an ID. Raises OperatorError."""
     found = Whereabouts(query.strip().lower())
-    asked = _search(tables, found.query)
+    asked = _prefer_responsive(_search(tables, found.query))
     peer_ids = {id_of(row) for row in asked}
     if len(peer_ids) > 1:
-        places = ", ".join(dict.fromkeys(map(endpoints, asked)))
-        raise OperatorError(f"{found.query} fits several peers; name one of these: {places}")
-    if not peer_ids:
+        names = ", ".join(dict.fromkeys(f"{id_of(row)[:16]} at {endpoints(row)}" for row in asked))
+        raise OperatorError(f"{found.query} fits several peers; name one of these: {names}")
+    if not asked:
         return found
-    peer_id = bytes.fromhex(peer_ids.pop())
-    # Behind a symmetric NAT, a peer has another port at each identity.
-    is_by_id = re.fullmatch(ID_PREFIX, found.query)
-    own = set() if is_by_id else set(map(endpoints, asked))
+    meant = max(asked, key=lambda row: bool(row["peerId"]))
+    peer_id = bytes.fromhex(id_of(meant))
     for table in tables:
-        rows = _first(table.find(peer_id)) if peer_id else []
-        rows = rows or [row for row in asked if row["identity"] == table.identity]
-        if rows:
-            best = max(rows, key=lambda row: (endpoints(row) in own, bool(row["peerId"])))
+        same_id = _first(table.find(peer_id)) if peer_id else []
+        if rows := same_id or [row for row in asked if row["identity"] == table.identity]:
+            best = max(rows, key=lambda row: _measure_likeness(row, meant))
             found.sightings[table.identity] = Sighting(table, best, table.memberships(best))
-            found.rivals += [row for row in rows if row is not best]
+            found.rivals += [row for row in rows if row is not best and not row["silent"]]
     return found
+
+
+def _prefer_responsive(rows: list[Row]) -> list[Row]:
+    """The old endpoint of a peer that has moved or restarted stays listed for a while."""
+    return [row for row in rows if not row["silent"]] or rows
+
+
+def _measure_likeness(row: Row, meant: Row) -> tuple[bool, ...]:
+    """Behind a symmetric NAT, a peer has another port at each identity."""
+    return (
+        endpoints(row) == endpoints(meant),
+        not row["silent"],
+        row["address"] == meant["address"],
+        row["peerId"] == meant["peerId"],
+    )
 
 
 def id_of(row: Row) -> str:

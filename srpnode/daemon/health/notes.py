@@ -18,10 +18,12 @@ REPEAT_S = 600.0  # the least time between two journal entries on stuck peers
 NEXT_STEP = "`srpnode peers` marks them as stuck, and `srpnode peers ADDRESS` has the likely causes"
 
 
-def list_stuck_causes(unreached: Sequence[PeerTable]) -> list[str]:
+def list_stuck_causes(tables: Sequence[PeerTable], unreached: Sequence[PeerTable]) -> list[str]:
     """Why peers may not finish NAT discovery. `unreached`: the identities that do not know them."""
     if not unreached:
+        alone = ["the application has no second entry, because this node has only one identity"]
         return [
+            *(alone if len(tables) == 1 else []),
             "the application names other peer IDs than `srpnode info`, as after a new installation",
             "a peer with Socket 0.5 lost a packet while it started, and has to reconnect",
         ]
@@ -59,7 +61,7 @@ class StuckPeers:
             self._quiet_until_s = now_s + REPEAT_S
             pairs = zip(tables, gauges, strict=True)
             unreached = [table for table, at in pairs if 2 * _count_unconnected(at) < stuck]
-            causes = "; or ".join(list_stuck_causes(unreached))
+            causes = "; or ".join(list_stuck_causes(tables, unreached))
             self._log.write(
                 journal.NOTE,
                 f"{text}. Likely causes: {causes}",
@@ -90,7 +92,7 @@ def log_note(log: Journal, identity: str, event: dict[str, Any]) -> None:
         text = (
             f"a packet from {where}, an address that may be forged, has wire version "
             f"{int(value, 16)} instead of {codec.VERSION}; if one of your applications does not "
-            "connect, check that it has Socket 0.5 or later"
+            "connect, check that it has Socket 0.5 or 0.6"
         )
     fields = {"address": where, "reason": event["event"]}
     log.write(journal.NOTE, f"{identity}: {text}", source=value, fields=fields)

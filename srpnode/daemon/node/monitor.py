@@ -121,5 +121,5 @@ class Monitor:
         if new:
             reasons = new.most_common(REASONS)
             most = ", ".join(f"{name} ({count(number, 'packet')})" for name, number in reasons)
-            text = f"{worker.name}: dropped {new.total()} packets in a minute: {most}"
+            text = f"{worker.name}: dropped {count(new.total(), 'packet')} in a minute: {most}"
             self._log.write(journal.DROPS, text)
