@@ -16,8 +16,10 @@ ifeq ($(MAKELEVEL)$(word 2,$(MAKECMDGOALS))$(IS_SMALL),0)
 MAKEFLAGS += --jobs=4
 endif
 MAKEFLAGS += --no-print-directory
-# A bare name in PYTHON has to be looked up before the venv comes first.
-BASE_PYTHON := $(or $(realpath $(shell command -v $(PYTHON))),$(PYTHON))
+# A bare name in PYTHON has to be looked up before the venv comes first. If it leads into an
+# activated venv, only the interpreter behind that link can make a new one.
+FOUND_PYTHON := $(or $(shell command -v $(PYTHON)),$(PYTHON))
+BASE_PYTHON  := $(if $(filter $(abspath $(VENV))/%,$(FOUND_PYTHON)),$(realpath $(FOUND_PYTHON)),$(FOUND_PYTHON))
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 # Container images often set this, and each command of each test would compile the package again.
 unexport PYTHONDONTWRITEBYTECODE
