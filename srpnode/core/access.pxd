@@ -268,15 +268,37 @@ cdef inline void update_stream_checks(State *s) noexcept nogil:
     """Keeps the cost for each relayed datagram at one test."""
     s.access.checks_streams = s.access.confines or s.rules.clusters != 0
 
+cdef inline bint has_rule(const state.Rules *rules, const uint8_t *cluster,
+                          bint allows) noexcept nogil:
+    cdef uint32_t i
+    for i in range(rules.clusters):
+        if rules.cluster_allow[i] == allows and srp.is_same_id(rules.cluster[i], cluster):
+            return True
+    return False
+
+cdef inline bint allows_more(const state.Rules *rules, const state.Rules *other) noexcept nogil:
+    """Whether some rules may serve a cluster that other rules refuse."""
+    cdef uint32_t i
+    for i in range(rules.clusters):
+        if rules.cluster_allow[i] and not has_rule(other, rules.cluster[i], True):
+            return True
+    for i in range(other.clusters):
+        if not other.cluster_allow[i] and not has_rule(rules, other.cluster[i], False):
+            return True
+    return other.clusters_allow and not rules.clusters_allow
+
 cdef inline void forget_refusals(State *s) noexcept nogil:
+    """Spares the peers of a newly allowed cluster the wait for their next join."""
     cdef uint32_t at = s.peers.due_first
     while at != srp.NONE:
         s.peers.peer[at].is_refused = False
         at = s.peers.peer[at].due_next
 
 cdef inline void use_rules(State *s, const state.Rules *rules) noexcept nogil:
-    if srp.memcmp(rules.cluster, s.rules.cluster, sizeof(rules.cluster)) != 0:
-        forget_refusals(s)  # a peer whose cluster is now allowed does not wait for its next join
+    if allows_more(rules, &s.rules):
+        forget_refusals(s)
+    if allows_more(&s.rules, rules):
+        s.access.listed_since_s = s.now.s + 1
     s.rules = rules[0]
     if rules.clusters != 0 or rules.clusters_allow:
         s.rejoin_before_s = s.now.s + 1  # only a join passes the new rules

@@ -83,15 +83,18 @@ cdef inline bint is_outside_issuer(const State *s, const srp.Peer *p,
         i += 1
     return i != 0
 
+cdef inline bint is_entitled(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether a peer has a token or has joined a listed cluster, if we serve only such peers."""
+    return not s.rules.clusters_allow or p.issuer != 0 or p.flags & srp.PEER_INDEXED \
+        or membership.has_joined_since(s, p, s.access.listed_since_s)
+
 cdef inline bint is_shut_out(const State *s, const srp.Peer *p) noexcept nogil:
-    """Whether we serve only listed clusters, and the present rules have refused a peer's joins.
+    """Whether a peer is not entitled, and its last join was refused.
 
     A missing membership alone proves nothing. An honest reference peer has none at an identity that
     its join has missed, or after our restart, and then meets its members as a stranger.
     """
-    return s.rules.clusters_allow and p.is_refused and p.issuer == 0 \
-        and not p.flags & srp.PEER_INDEXED \
-        and not membership.has_joined_since(s, p, s.rejoin_before_s)
+    return s.rules.clusters_allow and p.is_refused and not is_entitled(s, p)
 
 cdef inline bint may_read(const State *s, const srp.Peer *p, const Packet *packet) noexcept nogil:
     """Whether a peer gets a packet that it has asked for."""

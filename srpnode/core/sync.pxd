@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport admission, counters, dedup, events, labels, membership, output, pages
 from srpnode.core cimport publish, rate, retention, selection, srp, state, summary, traits
-from srpnode.core cimport validation, volume
+from srpnode.core cimport validation
 from srpnode.core.state cimport Cells, Packet, Range, State, SyncJob
 
 cdef enum:
@@ -167,7 +167,7 @@ cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
     of other clusters.
     """
     cdef SyncJob *job
-    if s.now.us < p.next_sync_us or not may_start(s, p) \
+    if s.now.us < p.next_sync_us or not may_start(s, p) or admission.is_shut_out(s, p) \
             or (p.flags & srp.PEER_METERED and p.members == srp.NONE):
         return
     job = job_of(s, p)
@@ -243,9 +243,8 @@ cdef inline bint add_lacking(State *s, srp.Peer *p, const srp.Prefix *bucket) no
     return job != NULL
 
 cdef inline bint takes_other_rooms(const State *s, const srp.Peer *p) noexcept nogil:
-    """An outsider that turns out to be a member loses nothing: its join brings its room."""
-    return not p.flags & srp.PEER_METERED and not volume.is_outsider(s, p) \
-        and not admission.is_shut_out(s, p)
+    """A member that is not entitled yet loses nothing, because its join brings its room."""
+    return not p.flags & srp.PEER_METERED and admission.is_entitled(s, p)
 
 cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
     """Starts a pass through the peer's rooms, for the packets that it has reported as lacking."""

@@ -109,7 +109,7 @@ def test_members_of_a_blocked_cluster_are_not_said_to_meet():
 
     world.send(a, a.join())
 
-    assert names(ask(world, a, b)["pair"]) == ["not_served"]
+    assert names(ask(world, a, b)["pair"]) == ["partly_refused"]
 
 
 def test_a_peer_that_has_stopped_is_called_silent():

@@ -7,6 +7,7 @@ from tests.core.joins import join
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only
 
 PACKET_ID = codec.sha256(b"secret")
+BLOCKED = "203.0.113.99", 32, False
 
 
 def closed(**settings):
@@ -40,7 +41,9 @@ def test_a_refused_peer_gets_no_introduction_publish_or_cached_packet(keep_alive
     world.advance(keep_alives * KEEP_ALIVE)
 
     assert overhear(world, stranger) == set()
-    assert only(world.send(stranger, stranger.ping()), codec.PONG)
+    pong, *others = world.send(stranger, stranger.connection_ping()) + world.advance(10)
+    assert pong.type == codec.PONG
+    assert [item for item in only(others, codec.SYNC) if item.to == stranger.endpoint] == []
 
 
 def test_a_peer_whose_join_has_not_arrived_is_served_like_a_member():
@@ -62,11 +65,14 @@ def test_a_peer_whose_join_has_not_arrived_gets_the_publishes_of_a_linked_server
     assert {item.to for item in only(sent, codec.PUBLISH)} == {peer.endpoint for peer in members}
 
 
-def test_cached_packets_wait_for_a_join():
-    world = closed()
+@pytest.mark.parametrize("former_cluster", [None, named("other")])
+def test_cached_packets_wait_for_a_listed_join(former_cluster):
+    world = World()
+    peer = world.connect(Peer("192.0.2.7", cluster=former_cluster, subcluster=SUB))
+    world.node.set_rules(clusters=[CLUSTER], clusters_allow=True)
     writer = world.connect(Peer("198.51.100.7", subcluster=SUB))
     world.send(writer, writer.publish(b"secret"))
-    peer = connect_stranger(world, is_refused=False)
+    peer.received.clear()  # it has carried the live publish
     world.send(peer, peer.summary([]))
     world.advance(5)
     assert only(peer.received, codec.PUBLISH) == []
@@ -89,13 +95,20 @@ def test_a_reload_shuts_out_a_former_member_at_its_next_join():
     assert overhear(world, stranger) == set()
 
 
-@pytest.mark.parametrize(("added", "is_served"), [([named("other")], True), ([], False)])
-def test_only_a_new_list_of_clusters_ends_a_refusal_before_the_next_join(added, is_served):
+@pytest.mark.parametrize(
+    ("change", "is_served"),
+    [
+        ({"clusters": [CLUSTER, named("other")]}, True),
+        ({"clusters": [], "clusters_allow": False}, True),
+        ({"denied": [named("third")]}, False),
+        ({}, False),
+    ],
+)
+def test_only_rules_that_allow_more_end_a_refusal_before_the_next_join(change, is_served):
     world = closed()
     peer = connect_stranger(world, is_refused=True)
-    blocked = "203.0.113.99", 32, False
 
-    world.node.set_rules(blocked, clusters=[CLUSTER, *added], clusters_allow=True)
+    world.node.set_rules(BLOCKED, **{"clusters": [CLUSTER], "clusters_allow": True} | change)
 
     assert (codec.INTRO in overhear(world, peer)) == is_served
 
@@ -122,6 +135,7 @@ def test_a_member_keeps_its_responses_although_another_of_its_clusters_is_refuse
     member = world.connect(Peer("198.51.100.7", subcluster=SUB))
     world.send(member, member.publish(b"secret"))
     world.send(member, Peer(member.address, cluster=named("other")).join())
+    world.node.set_rules(BLOCKED, clusters=[CLUSTER], clusters_allow=True)
 
     sent = world.send(member, member.query(PACKET_ID, named("question"), world.wall_ms))
 

@@ -146,9 +146,6 @@ def _describe_pair(a: Whereabouts, b: Whereabouts) -> dict[str, Any]:
     both = [(at, b.sightings[name]) for name, at in a.sightings.items() if name in b.sightings]
     if both and all(endpoints(one.row) == endpoints(other.row) for one, other in both):
         return {"sharedRooms": [], "findings": [_finding("same_peer", "These are the same peer.")]}
-    if _is_refused(a) or _is_refused(b):
-        text = "They cannot meet in a cluster that the node refuses."
-        return {"sharedRooms": [], "findings": [_finding("not_served", text)]}
     shared: dict[str, Verdict] = {}  # by room; a refusal at any identity counts
     for one, other in both:
         keys = {room.key for room in other.rooms}
@@ -158,6 +155,12 @@ def _describe_pair(a: Whereabouts, b: Whereabouts) -> dict[str, Any]:
                 shared[room.prefix] = verdict
     if not shared:
         return {"sharedRooms": [], "findings": [_examine_strangers(a, b, both)]}
+    if _is_refused(a) or _is_refused(b):  # memberships outlast a new rule
+        text = (
+            "They share a room, but the node has refused the last join of at least one. "
+            "If that join was for this room, they are no longer introduced."
+        )
+        return {"sharedRooms": list(shared), "findings": [_finding("partly_refused", text)]}
     verdict = min(shared.values(), key=lambda each: each.is_sampled)  # one small room is enough
     return {
         "sharedRooms": list(shared),
@@ -197,6 +200,8 @@ def _put_into_words(verdict: Verdict) -> Iterator[Finding]:
 def _examine_strangers(
     a: Whereabouts, b: Whereabouts, both: list[tuple[Sighting, Sighting]]
 ) -> Finding:
+    if _is_refused(a) or _is_refused(b):
+        return _finding("not_served", "They cannot meet in a cluster that the node refuses.")
     if not all(any(at.rooms for at in peer.sightings.values()) for peer in (a, b)):
         text = (
             "One of them is in no room at this node. If it uses a linked server, "
