@@ -39,6 +39,12 @@ AS_PEER: Figures = {
     "uptime": 0,
     "path": "websocket",
     "maxDatagram": None,
+    "roomIds": [],
+    "roomCount": 0,
+    "program": "srpnode",
+    "stuck": False,
+    "refused": False,
+    "silent": False,
 }
 
 
@@ -91,7 +97,7 @@ def read(config: Config) -> Iterator[Figures]:
         except (FileNotFoundError, ConnectionRefusedError):  # it is stopped, or an older release
             return iter(())
         clients = exchange.decode(_receive_all(connection), list[HistoryClient])
-    return ({**AS_PEER, **client} for client in clients)
+    return ({**AS_PEER, **client, "clusterIds": client["clusters"]} for client in clients)
 
 
 def _receive_all(connection: socket.socket) -> bytes:
