@@ -54,10 +54,10 @@ def test_the_wall_clock_jumps(jump_ms: int) -> None:
     world.advance(3 * KEEP_ALIVE)
     assert world.node.gauges()["connected"] == len(peers)
     assert world.cached() == len(peers)
-    joiner = Peer("203.0.113.77")
+    joiner = Peer("203.0.113.77", cookie=77_777)  # only our own clients get the time
     world.peers[joiner.endpoint] = joiner
     sent = world.send(joiner, joiner.join(), follow=True)
-    intros = only(sent, codec.INTRO)
+    intros = [item for item in only(sent, codec.INTRO) if item.to == joiner.endpoint]
     assert intros
     assert {int(item.frame["usr1"]) for item in intros} == {world.wall_ms}
     assert only(world.send(peers[0], peers[0].publish(b"after the jump")), codec.PUBLISH)
