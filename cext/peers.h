@@ -91,6 +91,7 @@ typedef struct srp_peer {
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
     bool has_join_key : 1;  /* one of its joins had the field "key" (faults.pxd) */
     bool is_refused : 1;    /* the rules refused the cluster of its last join (access.pxd) */
+    bool is_unlisted : 1;   /* new rules list none of its memberships (access.pxd) */
 } srp_peer;
 
 typedef struct srp_member {

@@ -287,18 +287,41 @@ cdef inline bint allows_more(const state.Rules *rules, const state.Rules *other)
             return True
     return other.clusters_allow and not rules.clusters_allow
 
-cdef inline void forget_refusals(State *s) noexcept nogil:
-    """Spares the peers of a newly allowed cluster the wait for their next join."""
-    cdef uint32_t at = s.peers.due_first
+cdef inline bint is_listed(const state.Rules *rules, const srp.Cluster *c) noexcept nogil:
+    """Applies the first rule that matches. As for a packet, only a short rule matches a room."""
+    cdef uint32_t i
+    cdef bint is_room = c.key & srp.ROOM_BIT != 0
+    for i in range(rules.clusters):
+        if is_room and not rules.cluster_is_short[i]:
+            continue
+        if srp.memcmp(rules.cluster[i], c.prefix, sizeof(c.prefix)) == 0:
+            return rules.cluster_allow[i]
+    return False
+
+cdef inline bint has_listed_membership(const State *s, const state.Rules *rules,
+                                       const srp.Peer *p) noexcept nogil:
+    cdef uint32_t at = p.members
     while at != srp.NONE:
-        s.peers.peer[at].is_refused = False
-        at = s.peers.peer[at].due_next
+        if is_listed(rules, &s.peers.cluster[s.peers.member[at].cluster]):
+            return True
+        at = s.peers.member[at].peer_next
+    return False
+
+cdef inline void review_peers(State *s, const state.Rules *rules) noexcept nogil:
+    """Applies new cluster rules to the peers, so that none has to wait for its next join."""
+    cdef bint ends_refusals = allows_more(rules, &s.rules)
+    cdef uint32_t at = s.peers.due_first
+    cdef srp.Peer *p
+    while at != srp.NONE:
+        p = &s.peers.peer[at]
+        p.is_unlisted = rules.clusters_allow and not has_listed_membership(s, rules, p)
+        if ends_refusals:
+            p.is_refused = False
+        at = p.due_next
 
 cdef inline void use_rules(State *s, const state.Rules *rules) noexcept nogil:
-    if allows_more(rules, &s.rules):
-        forget_refusals(s)
-    if allows_more(&s.rules, rules):
-        s.access.listed_since_s = s.now.s + 1
+    if allows_more(rules, &s.rules) or allows_more(&s.rules, rules):
+        review_peers(s, rules)
     s.rules = rules[0]
     if rules.clusters != 0 or rules.clusters_allow:
         s.rejoin_before_s = s.now.s + 1  # only a join passes the new rules

@@ -86,7 +86,7 @@ cdef inline bint is_outside_issuer(const State *s, const srp.Peer *p,
 cdef inline bint is_entitled(const State *s, const srp.Peer *p) noexcept nogil:
     """Whether a peer has a token or has joined a listed cluster, if we serve only such peers."""
     return not s.rules.clusters_allow or p.issuer != 0 or p.flags & srp.PEER_INDEXED \
-        or membership.has_joined_since(s, p, s.access.listed_since_s)
+        or (p.members != srp.NONE and not p.is_unlisted)
 
 cdef inline bint is_shut_out(const State *s, const srp.Peer *p) noexcept nogil:
     """Whether a peer is not entitled, and its last join was refused.

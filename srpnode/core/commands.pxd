@@ -58,7 +58,7 @@ cdef enum:
 # The peers that a PeersQuestion lists.
 cdef enum:
     EVERY_PEER
-    BY_ID                       # whose peer ID begins with some bytes, also if they have lost it
+    BY_ID                       # with a prefix of their peer ID, even if another peer now holds it
     BY_ADDRESS                  # at an address, and at its port unless that is 0
     NO_PEER                     # the question only counts
 

@@ -6,7 +6,7 @@ introductions, but only for subclusters that it has joined itself.
 A node serves cluster IDs of 1 to 32 bytes. IDs that differ only in trailing zeros are one cluster,
 so rules and quotas cannot be evaded. Their subclusters differ, as they do for the peers.
 """
-from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, events, srp
 from srpnode.core.client cimport routes
@@ -112,15 +112,6 @@ cdef inline bint is_in_a_room(const State *s, const srp.Peer *p) noexcept nogil:
         at = s.peers.member[at].peer_next
     return False
 
-cdef inline bint has_joined_since(const State *s, const srp.Peer *p,
-                                  uint32_t since_s) noexcept nogil:
-    cdef uint32_t at = p.members
-    while at != srp.NONE:
-        if <int32_t>(s.peers.member[at].renewed_s - since_s) >= 0:
-            return True
-        at = s.peers.member[at].peer_next
-    return False
-
 cdef inline uint64_t room_of(const Packet *packet) noexcept nogil:
     """The key of a packet's subcluster, or of its cluster if it has none."""
     return packet.subcluster if packet.subcluster != 0 else packet.cluster
@@ -135,6 +126,7 @@ cdef inline void add_by_join(State *s, Packet *packet) noexcept nogil:
     cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
     if packet.sender.flags & srp.PEER_INDEXED:
         return
+    packet.sender.is_unlisted = False  # the join has passed the rules
     add(s, packet.sender, packet.cluster, packet.data + c.at, c.len)
     if packet.subcluster != 0:
         add(s, packet.sender, packet.subcluster, packet.data + u.at, u.len)

@@ -566,7 +566,6 @@ ctypedef struct Access:
     bint checks_tokens
     bint confines               # some issuer is confined to clusters
     bint checks_streams         # for that reason, or because there are cluster rules
-    uint32_t listed_since_s     # older memberships may be of clusters that the rules now refuse
     bint challenges             # for tokens or for the federation secret
     bint is_checked             # one of a client's bootstrap nodes checks tokens
     AccessSettings *settings    # NULL in a client

@@ -2,8 +2,10 @@
 
 import pytest
 
+from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from tests.core.joins import join
+from tests.support.core.applications import Host
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only
 
 PACKET_ID = codec.sha256(b"secret")
@@ -129,14 +131,49 @@ def test_a_refused_peer_meets_the_members_as_soon_as_it_joins_a_listed_cluster()
     assert only(world.send(member, member.publish(b"secret")), codec.PUBLISH)
 
 
-def test_a_member_keeps_its_responses_although_another_of_its_clusters_is_refused():
+@pytest.mark.parametrize("uptime_s", [0, 2])
+@pytest.mark.parametrize(
+    "change",
+    [{}, {"denied": [named("third")]}, {"denied": [named("third")[:8]]}],
+    ids=["address", "cluster", "short ID"],
+)
+def test_a_block_spares_a_member_although_another_of_its_clusters_is_refused(uptime_s, change):
     world = closed()
-    world.advance(2)
+    world.advance(uptime_s)
     member = world.connect(Peer("198.51.100.7", subcluster=SUB))
     world.send(member, member.publish(b"secret"))
     world.send(member, Peer(member.address, cluster=named("other")).join())
-    world.node.set_rules(BLOCKED, clusters=[CLUSTER], clusters_allow=True)
+    world.node.set_rules(BLOCKED, clusters=[CLUSTER], clusters_allow=True, **change)
 
     sent = world.send(member, member.query(PACKET_ID, named("question"), world.wall_ms))
 
     assert only(sent, codec.QUERY)
+
+
+@pytest.mark.parametrize("listed", [CLUSTER, CLUSTER[:8], SUB[:8]], ids=["whole", "short", "room"])
+def test_a_member_that_a_new_list_names_needs_no_further_join(listed):
+    world = World()
+    member = world.connect(Peer("192.0.2.7", subcluster=SUB))
+    world.node.set_rules(clusters=[listed], clusters_allow=True)
+
+    world.send(member, Peer(member.address, cluster=named("other")).join())
+
+    member.cluster = None  # the rules would refuse a query that names only an unlisted cluster
+    assert codec.QUERY in overhear(world, member)
+
+
+@pytest.mark.parametrize("keep_alives", [0, 40])
+@pytest.mark.parametrize("denied", [named("other"), named("other")[:8]], ids=["whole", "short"])
+def test_retained_packets_do_not_keep_a_blocked_peer_listening(denied, keep_alives):
+    host = Host(Application("other", cache_retention="7d"))
+    host.publish("other", 1, size=100, subcluster_id=SUB)
+    host.pass_time(86_400)
+    host.advance(200)
+    peer = host.join("other", 1)
+    host.node.set_rules(clusters=[CLUSTER, named("other")], clusters_allow=True, denied=[denied])
+
+    host.send(peer, peer.join())
+    host.advance(keep_alives * KEEP_ALIVE)
+
+    peer.cluster = None
+    assert overhear(host, peer) == set()
