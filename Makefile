@@ -19,7 +19,7 @@ MAKEFLAGS += --no-print-directory
 # A bare name in PYTHON has to be looked up before the venv comes first. If it leads into an
 # activated venv, only the interpreter behind that link can make a new one.
 FOUND_PYTHON := $(or $(shell command -v $(PYTHON)),$(PYTHON))
-BASE_PYTHON  := $(if $(filter $(abspath $(VENV))/%,$(FOUND_PYTHON)),$(realpath $(FOUND_PYTHON)),$(FOUND_PYTHON))
+BASE_PYTHON  := $(if $(filter $(abspath $(VENV))/%,$(abspath $(FOUND_PYTHON))),$(realpath $(FOUND_PYTHON)),$(FOUND_PYTHON))
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 # Container images often set this, and each command of each test would compile the package again.
 unexport PYTHONDONTWRITEBYTECODE

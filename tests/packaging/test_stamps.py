@@ -92,3 +92,13 @@ def test_a_python_that_fails_the_check_leaves_the_venv_alone(tmp_path):
 
     assert done.returncode != 0
     assert (tmp_path / "venv/work").exists()
+
+
+@pytest.mark.parametrize("is_relative", [False, True])
+def test_the_python_of_an_outdated_venv_is_not_needed_after_its_removal(tmp_path, is_relative):
+    link = tmp_path / "venv/bin/python"
+    named = os.path.relpath(link, ROOT) if is_relative else link
+
+    steps = plan_after_a_build(tmp_path, "3.9", f"PYTHON={named}")
+
+    assert f"{link.resolve()} -m venv" in steps
