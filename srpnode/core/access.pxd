@@ -287,14 +287,15 @@ cdef inline bint allows_more(const state.Rules *rules, const state.Rules *other)
             return True
     return other.clusters_allow and not rules.clusters_allow
 
-cdef inline bint is_listed(const state.Rules *rules, const srp.Cluster *c) noexcept nogil:
-    """Applies the first rule that matches. As for a packet, only a short rule matches a room."""
+cdef inline bint is_listed(const State *s, const state.Rules *rules,
+                           const srp.Cluster *c) noexcept nogil:
+    """Applies the first rule that matches a cluster. Only a short rule can match a room."""
     cdef uint32_t i
-    cdef bint is_room = c.key & srp.ROOM_BIT != 0
     for i in range(rules.clusters):
-        if is_room and not rules.cluster_is_short[i]:
+        if srp.memcmp(rules.cluster[i], c.prefix, sizeof(c.prefix)) != 0:
             continue
-        if srp.memcmp(rules.cluster[i], c.prefix, sizeof(c.prefix)) == 0:
+        if rules.cluster_is_short[i] \
+                or c.key == srp.cluster_key(&s.peers, rules.cluster[i], 32, NULL, 0):
             return rules.cluster_allow[i]
     return False
 
@@ -302,7 +303,7 @@ cdef inline bint has_listed_membership(const State *s, const state.Rules *rules,
                                        const srp.Peer *p) noexcept nogil:
     cdef uint32_t at = p.members
     while at != srp.NONE:
-        if is_listed(rules, &s.peers.cluster[s.peers.member[at].cluster]):
+        if is_listed(s, rules, &s.peers.cluster[s.peers.member[at].cluster]):
             return True
         at = s.peers.member[at].peer_next
     return False

@@ -177,3 +177,28 @@ def test_retained_packets_do_not_keep_a_blocked_peer_listening(denied, keep_aliv
 
     peer.cluster = None
     assert overhear(host, peer) == set()
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+def test_a_block_tells_apart_cluster_ids_that_begin_alike(is_blocked):
+    """Socket 0.5.4 takes a name as the ID, such as com.example.chat and com.example.game."""
+    similar = CLUSTER[:8] + b"x" * 24
+    world = World()
+    peer = world.connect(Peer("192.0.2.7", cluster=similar if is_blocked else CLUSTER))
+    world.node.set_rules(clusters=[CLUSTER, similar], clusters_allow=True, denied=[similar])
+
+    world.send(peer, Peer(peer.address, cluster=similar).join())
+
+    peer.cluster = None
+    assert (codec.QUERY not in overhear(world, peer)) == is_blocked
+
+
+def test_a_new_peer_at_the_same_endpoint_inherits_no_refusal():
+    world = closed()
+    refused = connect_stranger(world, is_refused=True)
+    world.advance(3)
+
+    successor = world.prove(Peer(refused.address, cluster=None, peer_id=named("successor")))
+    world.send(successor, successor.connection_ping(), follow=True)
+
+    assert overhear(world, successor) == {codec.INTRO, codec.PUBLISH, codec.QUERY}
