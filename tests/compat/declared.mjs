@@ -1,4 +1,4 @@
-// Finds the members of the classes and types that the TypeScript declarations of srpnode.js export.
+// Finds the members and options of what the TypeScript declarations of srpnode.js export.
 
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -44,7 +44,7 @@ function findMembers(file, name) {
   const [, source] = text.match(new RegExp(imported, 'm')) ?? []
   if (source) return findMembers(resolve(file, source), name)
 
-  const own = `^(?:export )?(?:declare )?(?:class|type) ${name}\\b.*\\n(?:[ }].*\\n)*`
+  const own = `^(?:export )?(?:declare )?(?:class|function|type) ${name}\\b.*\\n(?:[ }].*\\n)*`
   const [declaration = ''] = text.match(new RegExp(own, 'm')) ?? []
   const [head] = declaration.split('\n')
   return [...listMembers(file, declaration), ...follow(file, removeTypeArguments(head), BASE)]
@@ -53,7 +53,7 @@ function findMembers(file, name) {
 /** Returns pairs of an exported name and its members. */
 export function findExports(file) {
   const text = read(file)
-  const own = [...text.matchAll(/^export (?:declare )?(?:class|type) (\w+)/gm)]
+  const own = [...text.matchAll(/^export (?:declare )?(?:class|function|type) (\w+)/gm)]
   const lists = [...text.matchAll(/^export \{(.*)\} from/gm)]
   const names = [...own, ...lists].flatMap(([, list]) => list.match(/\w+/g))
   const modules = [...text.matchAll(/^export \* from '(.*)'/gm)]
