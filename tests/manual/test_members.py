@@ -17,12 +17,13 @@ pytestmark = pytest.mark.full
 
 # A program runs a sample, and then calls one of its functions for each line of its input.
 PYTHON = """
-import json, sys
+import json, os, sys
 from srpnode.sync import connect, create_secret
 client = connect(sys.argv[1], "hello")
 admin_secret = private_secret = sys.argv[2]
 room = client.join(sys.argv[2])
-show = lambda event: print(event.data, flush=True)
+# Each room calls it in another thread, and print() writes the end of a line separately.
+show = lambda event: os.write(1, f"{event.data}\\n".encode())
 SAMPLE
 unread = lambda *seen: count_unread(room, *seen)
 send = lambda name: room.send(name).cursor
