@@ -66,7 +66,7 @@ class Scene(contextlib.AsyncExitStack):
 
     def start(self, own: Iterable[bytes] = (), foreign: int = used.FULL_PACKETS) -> None:
         packets = used.foreign_packets([CLUSTER], foreign, self.foreign_rooms)
-        # The padding charges each room to an address of its own (core/cache_records.pxd).
+        # The padding charges each room to an address of its own (core/cache/cache_records.pxd).
         payers = itertools.cycle(number.to_bytes(4) for number in range(1, self.foreign_rooms + 1))
         cached = itertools.chain(map(operator.add, packets, payers), own)
         self.node = SrpNode(("127.128.0.2", "127.128.0.3"), "127.128.0.8", Settings(cached=cached))

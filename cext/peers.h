@@ -82,16 +82,16 @@ typedef struct srp_peer {
     uint8_t mtu_round;
     uint8_t traits;         /* of its last pong (traits.pxd) */
     uint8_t verdict;        /* of or about an indexed peer (verdicts.pxd) */
-    uint8_t issuer;         /* of its token: position + 1; 0: it has none (access.pxd) */
+    uint8_t issuer;         /* of its token: position + 1; 0: it has none (token_check.pxd) */
     bool has_traits : 1;    /* its pongs tell its clock */
     bool has_pinged : 1;    /* with our cookie, since our last heartbeat was due */
     bool is_synced : 1;     /* a node whose cache we have received since our start */
-    bool is_rendezvous : 1; /* may ask for our token (proofs.pxd) */
+    bool is_rendezvous : 1; /* may ask for our token (token_proof.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
     bool has_join_key : 1;  /* one of its joins had the field "key" (faults.pxd) */
-    bool is_refused : 1;    /* the rules refused the cluster of its last join (access.pxd) */
-    bool is_unlisted : 1;   /* new rules list none of its memberships (access.pxd) */
+    bool is_refused : 1;    /* the rules refused the cluster of its last join (token_check.pxd) */
+    bool is_unlisted : 1;   /* new rules list none of its memberships (token_check.pxd) */
 } srp_peer;
 
 typedef struct srp_member {

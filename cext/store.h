@@ -17,7 +17,7 @@
  * An application may reserve part of the cache. Its packets then stay outside the shared order:
  * they evict only each other, by the same rule.
  *
- * An application may also retain its packets after their expiry (core/retention.pxd). These form a
+ * An application may also retain its packets after their expiry (cache/retention.pxd). These form a
  * room of their own beside the current packets, and are evicted first. So that they are found at
  * once, an address has one share for its current packets and one for its retained packets. */
 #ifndef SRP_STORE_H

@@ -13,7 +13,7 @@ def dependants(name):
 
 
 def test_a_packet_handler_rebuilds_only_the_core():
-    assert dependants("core/ping.pxd") == {"node"}
+    assert dependants("core/contact/ping.pxd") == {"node"}
     assert "node" in dependants("core/client/paths.pxd")
 
 

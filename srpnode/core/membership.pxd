@@ -8,8 +8,9 @@ so rules and quotas cannot be evaded. Their subclusters differ, as they do for t
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, events, srp
+from srpnode.core cimport counters, srp
 from srpnode.core.client cimport routes
+from srpnode.core.control cimport events
 from srpnode.core.state cimport Names, Packet, State, Subscription
 
 cdef enum:

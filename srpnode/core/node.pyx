@@ -12,11 +12,13 @@ call the system: all memory is allocated at construction, and random numbers com
 """
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, bootstrap, commands, counters, events, execution, ipv6
-from srpnode.core cimport lookup, membership, output, ping, publish, receive, reflection, selection
-from srpnode.core cimport srp, state, stream, summary, sync
+from srpnode.core cimport counters, ipv6, membership, output, receive, selection, srp, state, stream
+from srpnode.core.access cimport admission
+from srpnode.core.cache cimport publish, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
-from srpnode.core.meeting cimport faults, join, policy
+from srpnode.core.contact cimport bootstrap, ping, reflection
+from srpnode.core.control cimport commands, events, execution
+from srpnode.core.meeting cimport faults, join, lookup, policy
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 

@@ -8,7 +8,8 @@ Payloads are in the slab or in the receive buffers. Several datagrams may share 
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport applications, counters, ipv6, rate, srp, state, volume
+from srpnode.core cimport counters, ipv6, srp, state
+from srpnode.core.access cimport applications, rate, volume
 from srpnode.core.state cimport Packet, State
 
 cdef enum:

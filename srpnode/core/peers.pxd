@@ -1,8 +1,12 @@
 """The table of peers: admits endpoints, connects peers and assigns peerIds."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, events, membership, rate, retention, srp, state, validation
+from srpnode.core cimport counters, membership, srp, state
+from srpnode.core.access cimport rate
+from srpnode.core.cache cimport retention
 from srpnode.core.client cimport punch, rebinding, routes
+from srpnode.core.contact cimport validation
+from srpnode.core.control cimport events
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:

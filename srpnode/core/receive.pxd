@@ -11,11 +11,13 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport access, admission, applications, counters, events, ipv6, keepalive, labels
-from srpnode.core cimport membership, pages, ping, presence, publish, query, rate, reflection
-from srpnode.core cimport selection, srp, state, stream, sync, validation, verdicts, volume
+from srpnode.core cimport counters, ipv6, membership, selection, srp, state, stream
+from srpnode.core.access cimport admission, applications, rate, token_check, verdicts, volume
+from srpnode.core.cache cimport labels, pages, publish, query, sync
 from srpnode.core.client cimport catchup, custody, paths, routes
-from srpnode.core.meeting cimport join
+from srpnode.core.contact cimport keepalive, ping, reflection, validation
+from srpnode.core.control cimport events
+from srpnode.core.meeting cimport join, presence
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -113,7 +115,7 @@ cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
     if admission.check_cluster(s, packet):
         return True
     if packet.frame.type == srp.JOIN:
-        access.refuse_join(s, packet)
+        token_check.refuse_join(s, packet)
     return False
 
 # --- handling ---

@@ -6,11 +6,13 @@ docs/internals/simulation.md has the figures behind these rules.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, counters, membership, rate, srp, state, traits
+from srpnode.core cimport counters, membership, srp, state
+from srpnode.core.access cimport admission, rate
 from srpnode.core.client cimport routes
+from srpnode.core.contact cimport traits
+from srpnode.core.contact.validation cimport is_silent, is_validated
 from srpnode.core.output cimport LIVE, STORED
 from srpnode.core.state cimport Choice, Packet, Run, State
-from srpnode.core.validation cimport is_silent, is_validated
 
 cdef enum:
     CHOICE_MAX = 128

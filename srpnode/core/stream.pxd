@@ -1,9 +1,12 @@
 """Streams: packets for a single peer. Peers without a direct path use us as their proxy."""
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport counters, dedup, events, output, presence, publish, srp, state, validation
+from srpnode.core cimport counters, dedup, output, srp, state
+from srpnode.core.cache cimport publish
 from srpnode.core.client cimport paths, punch, relay_probe, routes
-from srpnode.core.meeting cimport relay_pongs
+from srpnode.core.contact cimport validation
+from srpnode.core.control cimport events
+from srpnode.core.meeting cimport presence, relay_pongs
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:

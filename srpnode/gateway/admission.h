@@ -1,5 +1,5 @@
 /* Whether a session may reach other peers. The node checks access tokens, and marks the result in
- * its pongs (core/verdicts.pxd). A session can always reach the node, to learn why it is refused.
+ * its pongs (access/verdicts.pxd). A session can always reach the node, to learn why it is refused.
  *
  * A peer that has left the node gets no verdict, and a UDP peer is no session. So pongs and
  * introductions also have the hash of the subject, which the gateway compares with the revoked
@@ -25,7 +25,7 @@ uint32_t web_admission_read_intro(const web_endpoint *endpoint, web_contact *con
 void web_admission_read_pong(web_endpoint *endpoint, size_t node, const uint8_t *data,
                              uint32_t size);
 
-/* Reads a sync packet from there. A response to a short keep-alive (core/keepalive.pxd) prolongs
+/* Reads a sync packet from there. A response to a short keep-alive (contact/keepalive.pxd) prolongs
  * the mark and tells the cookie, as a pong does. */
 void web_admission_read_sync(web_endpoint *endpoint, size_t node, const uint8_t *data,
                              uint32_t size);

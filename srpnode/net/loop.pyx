@@ -20,7 +20,8 @@ from posix.fcntl cimport O_CLOEXEC
 from posix.time cimport CLOCK_BOOTTIME, CLOCK_REALTIME, clock_gettime, timespec
 from posix.unistd cimport close, usleep, write
 
-from srpnode.core cimport commands, counters, ipv6, srp
+from srpnode.core cimport counters, ipv6, srp
+from srpnode.core.control cimport commands
 from srpnode.core.node cimport Node
 from srpnode.core.state cimport Admission
 from srpnode.net cimport mailbox, tunnel, udp

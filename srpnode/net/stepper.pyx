@@ -7,7 +7,8 @@ from libc.errno cimport EAGAIN, EEXIST, EHOSTUNREACH, EINVAL, EMSGSIZE, ENOBUFS,
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memcpy
 
-from srpnode.core cimport commands, srp
+from srpnode.core cimport srp
+from srpnode.core.control cimport commands
 from srpnode.core.node cimport Node
 
 cdef enum:

@@ -12,7 +12,9 @@ from libc.string cimport memcpy, memset
 
 from array import array
 
-from srpnode.core cimport commands, events, labels, srp
+from srpnode.core cimport srp
+from srpnode.core.cache cimport labels
+from srpnode.core.control cimport commands, events
 from srpnode.core.node cimport Node
 from srpnode.sim.draws cimport KNOTS, below, chance, draw, mix, quantile
 from srpnode.sim.memory cimport make_room

@@ -276,7 +276,7 @@ function startNode(host, port) {
   return { address, address6, port, peerId }
 }
 
-/** As renew_at_node() in srpnode/core/digests.pxd. */
+/** As renew_at_node() in srpnode/core/contact/digests.pxd. */
 function compareAtNode({ cache, clock, peers }, asker, { challenge, digests }) {
   const ours = new Digests(challenge)
   for (const [id, key] of asker.rooms ?? []) {

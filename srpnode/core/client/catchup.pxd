@@ -13,8 +13,10 @@ read for the first time.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, digests, events, labels, output, pages, selection, srp, state
-from srpnode.core cimport traits, validation
+from srpnode.core cimport counters, output, selection, srp, state
+from srpnode.core.cache cimport labels, pages
+from srpnode.core.contact cimport digests, traits, validation
+from srpnode.core.control cimport events
 from srpnode.core.state cimport Catchup, Choice, Packet, Source, State, Subscription, Walk
 
 cdef enum:

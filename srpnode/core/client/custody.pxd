@@ -6,8 +6,10 @@ responds with an echo: the packet itself.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport dedup, events, output, publish, query, selection, srp, state, traits
-from srpnode.core cimport validation
+from srpnode.core cimport dedup, output, selection, srp, state
+from srpnode.core.cache cimport publish, query
+from srpnode.core.contact cimport traits, validation
+from srpnode.core.control cimport events
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:

@@ -1,8 +1,9 @@
 """Connects to members that the application has discovered on its LAN, without any introducer."""
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport membership, output, reflection, srp, state, validation
+from srpnode.core cimport membership, output, srp, state
 from srpnode.core.client cimport routes
+from srpnode.core.contact cimport reflection, validation
 from srpnode.core.state cimport Route, State, Subscription
 
 ctypedef struct Neighbour:

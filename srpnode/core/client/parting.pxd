@@ -17,8 +17,9 @@ us up as if we had crashed, whatever its implementation. Otherwise its retries w
 """
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport events, membership, srp
+from srpnode.core cimport membership, srp
 from srpnode.core.client cimport routes
+from srpnode.core.control cimport events
 from srpnode.core.state cimport Packet, Route, State, Subscription
 
 cdef enum:

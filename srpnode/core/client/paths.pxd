@@ -29,11 +29,12 @@ it answers pings, and introductions and streams are the signs of life.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport bootstrap, counters, events, ipv6, membership, mtu, output, peers
-from srpnode.core cimport presence, reflection, srp, state, validation
-from srpnode.core.client cimport parting, punch, rebinding, relay_probe, routes, stream_check
-from srpnode.core.client cimport confirmation, subscriptions
-from srpnode.core.meeting cimport pairs
+from srpnode.core cimport counters, ipv6, membership, output, peers, srp, state
+from srpnode.core.client cimport confirmation, parting, punch, rebinding, relay_probe, routes
+from srpnode.core.client cimport stream_check, subscriptions
+from srpnode.core.contact cimport bootstrap, mtu, reflection, validation
+from srpnode.core.control cimport events
+from srpnode.core.meeting cimport pairs, presence
 from srpnode.core.state cimport Names, Packet, Route, State, Subscription
 
 cdef enum:

@@ -23,9 +23,12 @@ again, but not for ever.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, events, ipv6, membership, output, presence, rate, srp
-from srpnode.core cimport state, traits, validation
+from srpnode.core cimport counters, dedup, ipv6, membership, output, srp, state
+from srpnode.core.access cimport rate
 from srpnode.core.client cimport routes
+from srpnode.core.contact cimport traits, validation
+from srpnode.core.control cimport events
+from srpnode.core.meeting cimport presence
 from srpnode.core.meeting.pairs cimport CONNECT, DIRECT, OPEN, PROXY, strategy_for
 from srpnode.core.state cimport Attempt, Packet, Route, State, Subscription
 

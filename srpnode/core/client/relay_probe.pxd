@@ -12,8 +12,9 @@ address, and count only inside one of our subnets: customers of a carrier share 
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, ipv6, output, srp, state, validation
+from srpnode.core cimport counters, ipv6, output, srp, state
 from srpnode.core.client cimport routes
+from srpnode.core.contact cimport validation
 from srpnode.core.state cimport Interfaces, Packet, Route, State
 
 cdef enum:

@@ -5,7 +5,9 @@ paths to a peer, and the subclusters that we share with it. Only applications ha
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, events, srp, state, traits, validation
+from srpnode.core cimport counters, srp, state
+from srpnode.core.contact cimport traits, validation
+from srpnode.core.control cimport events
 from srpnode.core.state cimport Rooms, Route, State, Subscription
 
 cdef enum:                      # weights in Route.punches

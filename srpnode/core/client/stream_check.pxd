@@ -8,8 +8,9 @@ paths.pxd leaves a mute path once a relay answers, and returns only after the an
 """
 from libc.stdint cimport int64_t
 
-from srpnode.core cimport srp, validation
+from srpnode.core cimport srp
 from srpnode.core.client cimport confirmation, relay_probe
+from srpnode.core.contact cimport validation
 from srpnode.core.state cimport Route, State
 
 cdef enum:

@@ -1,9 +1,12 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, digests, ipv6, membership, output, presence, proofs, renewal
-from srpnode.core cimport selection, srp, state, sync, validation, whole_room
+from srpnode.core cimport counters, ipv6, membership, output, selection, srp, state
+from srpnode.core.access cimport token_proof
+from srpnode.core.cache cimport sync
 from srpnode.core.client cimport catchup, parting, routes
+from srpnode.core.contact cimport digests, validation
+from srpnode.core.meeting cimport presence, renewal, whole_room
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -264,7 +267,7 @@ cdef inline void answer_rendezvous(State *s, Packet *packet,
     to.port = m.rendezvous_port
     to.socket = srp.SOCKET_MAIN
     if packet.sender.flags & srp.PEER_INDEXED:
-        proofs.expect_rendezvous(s, to)
+        token_proof.expect_rendezvous(s, to)
         validate_rendezvous(s, to)
         if srp.has(m, srp.RENDEZVOUS_PEER_ID):
             parting.consider(s, m.rendezvous_peer_id)

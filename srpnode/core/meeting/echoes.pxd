@@ -5,8 +5,8 @@ relays it. It waits until the pair has connected.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t
 
-from srpnode.core cimport counters, membership, output, presence, srp
-from srpnode.core.meeting cimport deferred, faults, pairs
+from srpnode.core cimport counters, membership, output, srp
+from srpnode.core.meeting cimport deferred, faults, pairs, presence
 from srpnode.core.meeting.faults cimport has_fault
 from srpnode.core.state cimport Deferred, Packet, State
 

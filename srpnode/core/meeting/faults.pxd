@@ -3,7 +3,9 @@
 Search for the name of a fault to find its workarounds. docs/internals/introductions.md says what
 they cost.
 """
-from srpnode.core cimport presence, srp, traits
+from srpnode.core cimport srp
+from srpnode.core.contact cimport traits
+from srpnode.core.meeting cimport presence
 
 # Programs. Each is a bit, so that a fault can be the set of the programs that have it.
 cdef enum:

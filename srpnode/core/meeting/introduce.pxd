@@ -4,9 +4,11 @@ policy.pxd decides about each chosen pair.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, lookup, membership, output, presence, rate, renewal, selection
-from srpnode.core cimport srp, state, validation, verdicts, whole_room
-from srpnode.core.meeting cimport echoes, faults, pairs, policy
+from srpnode.core cimport counters, membership, output, selection, srp, state
+from srpnode.core.access cimport rate, verdicts
+from srpnode.core.contact cimport validation
+from srpnode.core.meeting cimport echoes, faults, lookup, pairs, policy, presence, renewal
+from srpnode.core.meeting cimport whole_room
 from srpnode.core.meeting.faults cimport has_fault
 from srpnode.core.state cimport Choice, Packet, State
 

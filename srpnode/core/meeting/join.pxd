@@ -7,11 +7,13 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport applications, counters, dedup, ipv6, lookup, membership, output, peers
-from srpnode.core cimport presence, publish, rate, renewal, selection, srp, state, sync, traits
-from srpnode.core cimport validation, verdicts, whole_room
+from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, selection, srp, state
+from srpnode.core.access cimport applications, rate, verdicts
+from srpnode.core.cache cimport publish, sync
 from srpnode.core.client cimport parting, punch, subscriptions
-from srpnode.core.meeting cimport deferred, echoes, introduce, pairs, policy, reminders
+from srpnode.core.contact cimport traits, validation
+from srpnode.core.meeting cimport deferred, echoes, introduce, lookup, pairs, policy, presence
+from srpnode.core.meeting cimport reminders, renewal, whole_room
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:

@@ -12,9 +12,10 @@ an endpoint decides for good whether a reference peer limits that endpoint to 10
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, membership, output, renewal, selection, srp, state
-from srpnode.core cimport validation, whole_room
-from srpnode.core.meeting cimport deferred, echoes, introduce, pairs, relay_pongs
+from srpnode.core cimport counters, dedup, membership, output, selection, srp, state
+from srpnode.core.contact cimport validation
+from srpnode.core.meeting cimport deferred, echoes, introduce, pairs, relay_pongs, renewal
+from srpnode.core.meeting cimport whole_room
 from srpnode.core.meeting.faults cimport FORGETS_RELAYED_PARTNERS, IGNORES_MOVES
 from srpnode.core.meeting.faults cimport has_fault, is_reference
 from srpnode.core.state cimport Choice, Packet, State

@@ -1,6 +1,6 @@
 """Checks access tokens for the HTTP service, which therefore needs no secret.
 
-The rules are those of core/access.pxd. A response reveals no more than the node's UDP port does,
+The rules are those of token_check.pxd. A response reveals no more than the node's UDP port does,
 so any local user may ask.
 """
 

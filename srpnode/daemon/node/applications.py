@@ -6,7 +6,7 @@ from typing import Any
 from srpnode.config.applications import OTHER, cache_retention_s, cluster_id
 from srpnode.config.schema import Application
 
-# Setting and Usage of core/applications.pxd.
+# Setting and Usage of core/access/applications.pxd.
 SETTING = struct.Struct("32s4Q")
 USAGE_KEYS = ("peers", "cache_packets", "cache_bytes", "in_bytes", "out_bytes", "dropped")
 USAGE = struct.Struct(f"{len(USAGE_KEYS)}Q")

@@ -94,7 +94,7 @@ class Purges:
     def _find(
         self, worker: Worker, cluster: bytes, room: bytes | None, age_s: int, deadline_s: float
     ) -> Iterator[CacheRecord]:
-        """The packets that core/forget.pxd is about to forget."""
+        """The packets that core/cache/forget.pxd is about to forget."""
         now_s = cache_records.now_s()
         ttl_s = self._identities.config.cache.ttl
         for record in worker.each_cached():

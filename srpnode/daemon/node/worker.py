@@ -45,7 +45,7 @@ EXPORT_BYTES = 65_536  # of cached packets, likewise
 RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
 NAT_UNKNOWN = 0
 IP_PKTINFO = 8
-FORGETTING = struct.Struct("32s32s4I")  # Question of core/forget.pxd
+FORGETTING = struct.Struct("32s32s4I")  # Question of core/cache/forget.pxd
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Reads and writes the records that core/cache_records.pxd describes."""
+"""Reads and writes the records that core/cache/cache_records.pxd describes."""
 
 import struct
 from collections.abc import Iterator

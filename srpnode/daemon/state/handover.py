@@ -1,6 +1,6 @@
 """Hands each identity's cache to the next process, as a memfd in systemd's descriptor store.
 
-The file is MAGIC, a version byte, and chunks of the records that core/cache_records.pxd describes.
+The file is MAGIC, a version byte, and chunks of the records that cache/cache_records.pxd describes.
 Each chunk starts with its size and its CRC-32. An empty chunk marks the end.
 
 A core recognises a packet by a hash with a key of its own. So that the next core also refuses the

@@ -12,7 +12,7 @@ from srpnode.process.state_files import StateFile
 
 # For each identity. This is enough to answer pings, so that peers find other nodes.
 THROTTLED_BYTES_PER_SECOND = 16_384
-HEADER_BYTES = 28  # IPv4 and UDP, as in core/volume.pxd
+HEADER_BYTES = 28  # IPv4 and UDP, as in core/access/volume.pxd
 
 
 class Volume:

@@ -24,7 +24,7 @@ from srpnode.peer.transport.probe import Pong
 from srpnode.peer.transport.service import Service
 
 NEEDED = 2  # for a complete NAT discovery
-PATIENCE_S = 5.0  # for a second node, as in core/reflection.pxd
+PATIENCE_S = 5.0  # for a second node, as in core/contact/reflection.pxd
 SEARCH_S = 4.0  # of pings after one lookup
 PAUSE_MAX_S = 15.0
 FETCH_AGAIN_S = 2.0

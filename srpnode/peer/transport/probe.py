@@ -16,9 +16,9 @@ from srpnode.parse import format_endpoint
 from srpnode.peer.clock import wall_s
 from srpnode.peer.errors import UnreachableError
 
-TRAILER_MARK = b"srp1"  # in the packetId of a pong that tells its time (core/traits.pxd)
+TRAILER_MARK = b"srp1"  # in the packetId of a pong that tells its time (core/contact/traits.pxd)
 ENDPOINT6_BYTES = 18
-# A ping of one of these sizes gets a pong of the same size (core/mtu.pxd).
+# A ping of one of these sizes gets a pong of the same size (core/contact/mtu.pxd).
 SIZES = (1421, 1392, 1372, 1352, 1332, 1312, 1292, 1272, 1252, 1232, 1000, 548)
 
 

@@ -19,7 +19,7 @@ const RENEWAL_MAX_MS = 240_000 // nodes forget a membership after eight minutes 
 const RESPITE_KEEP_ALIVES = [0, 0, 0, 1, 3] // by the number of joins sent
 const INDEXED = 4 // well-known peers that a join goes to
 const INTRODUCED = 2 // members that a joiner is told of
-const WHOLE_ROOM = Uint8Array.of(1) // in usr4: srpnode/core/whole_room.pxd explains it
+const WHOLE_ROOM = Uint8Array.of(1) // in usr4: srpnode/core/meeting/whole_room.pxd explains it
 
 /** @typedef {import('./core.js').Received} Received */
 /** @typedef {import('./core.js').Endpoint} Endpoint */

@@ -1,7 +1,7 @@
 /**
  * Short keep-alives: one small exchange in place of pings, pongs and renewals. They only prolong
  * what pings have set up: a peer that has restarted or forgotten us does not respond, and
- * liveness.js repeats with pings. srpnode/core/keepalive.pxd explains the rules.
+ * liveness.js repeats with pings. srpnode/core/contact/keepalive.pxd explains the rules.
  */
 
 import {

@@ -1,4 +1,4 @@
-/** Serves the cached packets of one room, page by page. srpnode/core/pages.pxd has the format. */
+/** Serves the cached packets of one room, page by page. core/cache/pages.pxd has the format. */
 
 import { concat, fromHex, readUint, toHex, toUint } from '../base/bytes.js'
 import { SYNC, withTtl } from '../wire/packet.js'

@@ -1,4 +1,4 @@
-/** Digests of a client's rooms, sorted into buckets. srpnode/core/digests.pxd has the rules. */
+/** Digests of a client's rooms, sorted into buckets. core/contact/digests.pxd has the rules. */
 
 import { concat, toUint } from '../base/bytes.js'
 

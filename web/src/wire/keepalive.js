@@ -1,4 +1,4 @@
-/** The messages of short keep-alives. srpnode/core/keepalive.pxd has the format. */
+/** The messages of short keep-alives. srpnode/core/contact/keepalive.pxd has the format. */
 
 import { concat, readUint, toUint } from '../base/bytes.js'
 import { EACH_BUCKET, hasBucket } from './digests.js'

@@ -52,7 +52,7 @@ CANDIDATES_MAX = 1024
 
 
 class Claim(IntEnum):
-    """What a peer's join says, first hand or through a bootstrap node (core/presence.pxd)."""
+    """What a peer's join says, first hand or through a bootstrap node (meeting/presence.pxd)."""
 
     UNKNOWN = 0  # the bootstrap node does not tell members from other peers
     STRANGER = 1

@@ -1,0 +1,112 @@
+"""Accounts for named applications, and applies their limits. cext/store.c reserves their cache."""
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+
+from srpnode.core cimport counters, srp, state
+from srpnode.core.access cimport rate
+from srpnode.core.state cimport Packet, State
+
+# Rows of the commands APPLICATIONS and USAGE. daemon/node/applications.py packs and unpacks them.
+ctypedef struct Setting:
+    uint8_t cluster_id[32]
+    uint64_t peers
+    uint64_t cache_bytes
+    uint64_t bytes_per_second
+    uint64_t retention_s
+
+ctypedef struct Usage:
+    uint64_t peers
+    uint64_t cache_packets
+    uint64_t cache_bytes
+    uint64_t in_bytes
+    uint64_t out_bytes
+    uint64_t dropped
+
+cdef inline bint are_configured(const State *s) noexcept nogil:
+    return s.cache.applications != NULL
+
+cdef inline srp.Application *find(State *s, const uint8_t *data, uint32_t size) noexcept nogil:
+    return &s.applications.slot[srp.application_of(&s.applications, data, size)]
+
+cdef inline void count_received(State *s, const Packet *packet) noexcept nogil:
+    if are_configured(s):
+        find(s, packet.data, packet.size).in_bytes += packet.size
+
+cdef inline bint allow_sending(State *s, const uint8_t *data, uint32_t size) noexcept nogil:
+    """Charges a datagram to its application. Returns False (counted) above the bandwidth limit.
+
+    Only payload is refused, so that the peers of a busy application can still connect.
+    """
+    cdef srp.Application *a = find(s, data, size)
+    cdef uint8_t kind = data[srp.TYPE_OFFSET] if size > srp.TYPE_OFFSET else 0
+    if (kind == srp.PUBLISH or kind == srp.STREAM or kind == srp.QUERY) \
+            and not rate.take(s, &a.sent, &a.bandwidth, size, rate.ALL):
+        a.dropped += 1
+        state.drop(s, counters.DROP_APPLICATION_BANDWIDTH)
+        return False
+    a.out_bytes += size
+    return True
+
+cdef inline bint admit_member(State *s, const Packet *join) noexcept nogil:
+    """Returns False (counted) if the sender of a join would exceed the application's peer limit."""
+    cdef srp.Application *a
+    cdef uint32_t cluster
+    if not are_configured(s) or join.sender.flags & srp.PEER_INDEXED:
+        return True
+    a = find(s, join.data, join.frame.size)
+    cluster = srp.find_cluster(&s.peers, join.cluster)
+    if a.peers_max == 0 or cluster == srp.NONE or s.peers.cluster[cluster].members < a.peers_max \
+            or srp.is_member(&s.peers, join.sender, cluster):
+        return True
+    a.dropped += 1
+    state.drop(s, counters.DROP_APPLICATION_PEERS)
+    return False
+
+cdef inline int32_t configure(State *s, const Setting *rows, uint32_t count) noexcept nogil:
+    """Replaces the table. An application that stays keeps its counters and its cached packets."""
+    cdef srp.Applications table
+    cdef srp.Application *a
+    cdef uint32_t i
+    cdef uint8_t before
+    cdef uint32_t old_count = s.applications.count
+    if count >= srp.APPLICATION_SLOTS:
+        return -srp.EINVAL
+    srp.memset(&table, 0, sizeof(table))
+    table.count = count
+    table.slot[srp.OTHER] = s.applications.slot[srp.OTHER]
+    for i in range(count):
+        a = &table.slot[i + 1]
+        before = s.applications.index[srp.application_cell(&s.applications, rows[i].cluster_id)]
+        if before != srp.OTHER:
+            a[0] = s.applications.slot[before]
+        srp.copy_id(a.cluster_id, rows[i].cluster_id)
+        a.peers_max = <uint32_t>rows[i].peers
+        a.retention_s = <uint32_t>rows[i].retention_s
+        a.blocks_max = <uint32_t>(rows[i].cache_bytes // srp.BLOCK)
+        a.bandwidth = srp.rate_of(rows[i].bytes_per_second, 1000 * <int64_t>state.SECOND_US)
+        table.index[srp.application_cell(&table, a.cluster_id)] = <uint8_t>(i + 1)
+    if not srp.store_can_reserve(&s.cache, &table):
+        return -srp.ENOSPC
+    srp.store_unreserve(&s.cache)
+    s.applications = table
+    if count != 0 or old_count != 0:
+        s.counter[counters.CACHE_EJECTED] += srp.store_reserve(&s.cache, &s.applications)
+    if count == 0:  # the empty table has ended all retentions, and would now only cost time
+        srp.store_unreserve(&s.cache)
+    return 0
+
+cdef inline int32_t read_usage(State *s, Usage *rows, uint32_t count) noexcept nogil:
+    """Fills one row for each slot, starting with OTHER."""
+    cdef const srp.Application *a
+    cdef uint32_t i, cluster
+    cdef uint64_t others = s.peers.live_count
+    if count != s.applications.count + 1:
+        return -srp.EINVAL
+    for i in range(count):
+        a = &s.applications.slot[i]
+        rows[i] = Usage(0, a.packets, a.bytes, a.in_bytes, a.out_bytes, a.dropped)
+        cluster = srp.find_cluster(&s.peers, srp.cluster_key(&s.peers, a.cluster_id, 32, NULL, 0))
+        if i != srp.OTHER and cluster != srp.NONE:
+            rows[i].peers = s.peers.cluster[cluster].members
+            others -= min(others, rows[i].peers)
+    rows[srp.OTHER].peers = others
+    return 0

@@ -1,0 +1,1 @@
+"""Which packets are kept, and who gets them."""

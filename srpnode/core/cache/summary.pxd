@@ -1,0 +1,120 @@
+"""Keeps the summary of our whole cache, and sends it within a CPU budget. sync.pxd compares it."""
+from libc.stdint cimport int64_t, uint8_t, uint32_t
+
+from srpnode.core cimport counters, output, srp, state
+from srpnode.core.access cimport rate
+from srpnode.core.contact cimport traits
+from srpnode.core.state cimport State
+
+cdef enum:
+    STEP_US = 10000             # time between two steps of a job
+    REFRESH_US = 250000         # time until a changed cache is hashed again …
+    REFRESH_ID_US = 40          # … longer by this for each packetId (each costs 0.1 us) …
+    REFRESH_MAX_US = 3000000    # … but not longer than this
+    REFRESH_IDS = 512           # packetIds hashed in one slice
+    WORK_AT_ONCE = 125000       # packetIds hashed for summaries; eight times as many in a second
+    BASE_WORK = 32              # cost of a summary without packetIds
+    STEP_WORK = 2048            # packetIds hashed in one step (0.3 ms)
+    LITTLE = 64                 # a summary of fewer packetIds never waits for the next step
+    SINCE_MS = 21600000
+    NS_PER_US = 1000
+
+cdef inline bint is_exchanged_with(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether we compare whole caches with a peer, which costs in proportion to the larger one.
+
+    A client fetches its rooms instead, unless a node may lack our packets or one of us has no node.
+    """
+    if not s.is_client or not p.traits & traits.SERVES_ROOMS:
+        return True
+    if p.flags & srp.PEER_INDEXED:
+        return s.now.us < s.sync.refill_until_us
+    return s.bootstrap.up == 0 or not p.flags & srp.PEER_SERVED
+
+cdef inline bint is_stale(State *s) noexcept nogil:
+    return s.cache.top_dirty or s.cache.refreshing
+
+cdef inline int64_t refresh(State *s) noexcept nogil:
+    """Hashes a changed cache again after a while, in slices. Pongs carry this summary."""
+    if not is_stale(s):
+        return s.now.us + state.MINUTE_US  # a change of the cache wakes this task
+    if s.now.us >= s.sync.refresh_us:
+        if not srp.store_refresh(&s.cache, REFRESH_IDS + s.cache.count // 256) \
+                and s.cache.refreshing:
+            return s.now.us + state.SECOND_US // 1000
+        s.sync.refresh_us = s.now.us + min(REFRESH_US + REFRESH_ID_US * <int64_t>s.cache.count,
+                                           <int64_t>REFRESH_MAX_US)
+    return s.sync.refresh_us
+
+cdef inline bint take_work(State *s, srp.Peer *p, uint32_t units,
+                           uint32_t part=rate.ALL) noexcept nogil:
+    """Limits the work for one peer, and for all peers. The unit is one hashed packetId."""
+    cdef srp.Rate limit = srp.rate_of(WORK_AT_ONCE, state.SECOND_US * NS_PER_US // 8)
+    return rate.take_share(s, &s.sync.work, &p.sync_work, &limit, units, part)
+
+cdef inline bint allow_work(State *s, srp.Peer *p, uint32_t units, uint32_t part) noexcept nogil:
+    if take_work(s, p, units, part):
+        return True
+    state.drop(s, counters.DROP_SYNC_WORK)
+    return False
+
+cdef inline bint allow_hashing(State *s, srp.Peer *p, uint32_t ids) noexcept nogil:
+    return allow_work(s, p, min(ids + BASE_WORK, <uint32_t>WORK_AT_ONCE), rate.ALL)
+
+cdef inline bint allow_in_step(State *s, const srp.Prefix *prefix) noexcept nogil:
+    """Whether a summary may be made in this step. Other peers wait while it is made."""
+    cdef srp.Rate step = srp.rate_of(STEP_WORK, STEP_US * NS_PER_US)
+    cdef uint32_t ids = srp.store_summary_work(&s.cache, prefix)
+    if ids <= LITTLE:
+        return True
+    return rate.take(s, &s.sync.step, &step, min(ids, <uint32_t>STEP_WORK), rate.ALL)
+
+cdef inline bint takes_all_from(State *s, const srp.Peer *p) noexcept nogil:
+    """Whether a peer sends us all its packets now. The first configured peer does, once.
+
+    Caches are compared by packetId, and anybody can send a newcomer invented packets with the
+    packetIds of all that it lacks. So we tell this peer that we have nothing.
+    """
+    if s.subscriptions.count == 0 or not p.flags & srp.PEER_INDEXED \
+            or p.traits & traits.SERVES_ROOMS:
+        return False
+    if s.backfill.giver == 0:
+        s.backfill.giver = srp.handle_of(&s.peers, p)
+        s.backfill.giver_until_us = s.now.us + state.SECOND_US
+    return s.backfill.giver == srp.handle_of(&s.peers, p) and s.now.us < s.backfill.giver_until_us
+
+cdef inline uint32_t summarize(State *s, const srp.Peer *p, const srp.Prefix *prefix,
+                               uint8_t (*bucket)[20], uint8_t *digest) noexcept nogil:
+    """Computes our summary for a peer. Returns the mask of the buckets that are not empty."""
+    cdef uint32_t work = 0
+    if takes_all_from(s, p):
+        srp.memset(digest, 0, 20)
+        return 0
+    return srp.store_summary(&s.cache, prefix, bucket, digest, &work)
+
+cdef inline bint send(State *s, srp.Peer *p, const srp.Prefix *prefix) noexcept nogil:
+    """Sends our summary for a prefix. The peer answers with packets that we lack."""
+    cdef uint8_t bucket[16][20]
+    cdef uint8_t digest[20]
+    cdef uint8_t since[20]
+    cdef uint32_t mask, at
+    cdef output.Writer w
+    if not rate.take(s, &p.summaries, &s.limits.sync_summaries_per_minute, 1, rate.ALL):
+        state.drop(s, counters.DROP_SYNC_SUMMARIES)
+        return False
+    if not allow_hashing(s, p, srp.store_summary_work(&s.cache, prefix)):
+        return False
+    w.data = output.reserve(s)
+    if w.data == NULL:
+        return False
+    mask = summarize(s, p, prefix, bucket, digest)
+    output.start(&w, srp.SYNC)
+    output.set_field(&w, srp.USR4, since, srp.write_decimal(s.now.wall_ms - SINCE_MS, since))
+    at = srp.message_offset(&w.draft)
+    output.set_field(&w, srp.MESSAGE, w.data + at,
+                     srp.write_summary(prefix, digest, mask, <const uint8_t (*)[20]>bucket,
+                                       w.data + at))
+    w.size = srp.encode(&w.draft, w.data, srp.DATAGRAM_MAX)
+    if w.size == 0 or not output.send_with_cookie(s, p, w.data, w.size, output.BULK):
+        return False
+    s.counter[counters.SYNC_SUMMARIES] += 1
+    return True

@@ -1,0 +1,103 @@
+"""What a pong says about its sender: its wall clock, and which foreign packets it accepts.
+
+Both travel in the last 12 bytes of the packetId, which other implementations do not interpret:
+"srp1", the traits, the mark of verdicts.pxd, and milliseconds since 1970 in six bytes.
+
+A timestamp is judged on the clock of the peer that sent it. Wall clocks therefore need not agree,
+and a replayed packet still expires.
+"""
+from libc.stdint cimport int64_t, uint8_t, uint32_t
+
+from srpnode.core cimport srp
+from srpnode.core.contact cimport validation
+from srpnode.core.state cimport Packet, State
+
+cdef enum:
+    TRAILER_AT = 20             # in the packetId
+    MARK = 0x73727031           # "srp1"
+    METERED = 1
+    SERVED = 2
+    SERVES_ROOMS = 4            # responds to requests for pages (pages.pxd)
+    FETCHES_ROOMS = 8           # requests the packets of its rooms itself (catchup.pxd)
+    READS_VERDICTS = 16
+    SHORT_KEEP_ALIVES = 32      # responds to them (keepalive.pxd)
+    BEHIND_GATEWAY = 64         # a gateway forwards all that is neither local nor IPv6
+    EARLY_RELEASE = 128         # never sent: we infer it from a pong without a trailer
+    NAMED_AT = 8                # from here on, the packetIds of such a release repeat its peerId
+    AGREE_MS = 1000             # clocks that differ by less count as equal
+
+cdef inline uint8_t own(const State *s) noexcept nogil:
+    cdef uint8_t bits = 0
+    if s.me.is_metered:
+        bits |= METERED
+    if s.bootstrap.up != 0:
+        bits |= SERVED
+    if s.reflection.is_assigned:
+        bits |= BEHIND_GATEWAY
+    if not s.selection.as_reference:
+        bits |= SERVES_ROOMS | READS_VERDICTS | SHORT_KEEP_ALIVES
+        if s.is_client:
+            bits |= FETCHES_ROOMS
+    return bits & ~s.me.hidden_traits
+
+cdef inline void write_clock(const State *s, uint8_t *at) noexcept nogil:
+    at[0] = <uint8_t>(s.now.wall_ms >> 40)
+    at[1] = <uint8_t>(s.now.wall_ms >> 32)
+    srp.put32(at + 2, <uint32_t>s.now.wall_ms)
+
+cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
+    cdef uint8_t *at = packet_id + TRAILER_AT
+    srp.put32(at, MARK)
+    at[4] = own(s)
+    at[5] = 0
+    write_clock(s, at + 6)
+
+cdef inline uint8_t shown_in(const Packet *pong) noexcept nogil:
+    cdef srp.Span id = pong.frame.field[srp.PACKET_ID]
+    cdef const uint8_t *at = pong.data + id.at + TRAILER_AT
+    return at[4] if id.len == 32 and srp.get32(at) == MARK else 0
+
+cdef inline void take(const State *s, srp.Peer *p, uint8_t bits,
+                      const uint8_t *clock) noexcept nogil:
+    p.traits = bits
+    p.clock_ms = (<int64_t>(clock[0] << 8 | clock[1]) << 32 | srp.get32(clock + 2)) - s.now.ms
+    p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
+    if bits & METERED:
+        p.flags |= srp.PEER_METERED
+    if bits & SERVED:
+        p.flags |= srp.PEER_SERVED
+
+cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
+    """Takes the trailer of a pong that has validated its sender."""
+    cdef srp.Span id = pong.frame.field[srp.PACKET_ID]
+    cdef const uint8_t *at = pong.data + id.at + TRAILER_AT
+    cdef srp.Peer *p = pong.sender
+    p.has_traits = id.len == 32 and srp.get32(at) == MARK
+    if p.has_traits:
+        take(s, p, at[4], at + 6)
+        return
+    p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
+    p.traits = 0
+    if id.len == 32 and srp.memcmp(pong.data + id.at + NAMED_AT,
+                                   <const uint8_t *>pong.message.responder_peer_id + NAMED_AT,
+                                   32 - NAMED_AT) == 0:
+        p.traits = EARLY_RELEASE
+
+cdef inline int64_t skew_ms(const State *s, const srp.Peer *p) noexcept nogil:
+    """How far a peer's wall clock is ahead of ours. 0 if they agree, or if it has not told."""
+    cdef int64_t skew = p.clock_ms + s.now.ms - s.now.wall_ms
+    return skew if p.has_traits and not -AGREE_MS < skew < AGREE_MS else 0
+
+cdef inline bint check_deadline(State *s, Packet *packet, double deadline_ms) noexcept nogil:
+    """Whether a time on the sender's clock is still to come.
+
+    If not, the sender is pinged, because its clock may have been set back. Older releases do not
+    tell their time. Their packets expire with our cookie instead.
+    """
+    cdef srp.Peer *p = packet.sender
+    if deadline_ms >= <double>(s.now.wall_ms + skew_ms(s, p)):
+        return True
+    if not p.has_traits:
+        return validation.check_cookie(s, packet)
+    validation.ask_unless_asked(s, p, True)
+    return False

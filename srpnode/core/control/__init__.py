@@ -1,0 +1,1 @@
+"""What passes between the core and its driver."""
