@@ -13,7 +13,7 @@ call the system: all memory is allocated at construction, and random numbers com
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, membership, output, receive, selection, srp, state, stream
-from srpnode.core.access cimport admission
+from srpnode.core.access cimport admission, permissions
 from srpnode.core.cache cimport publish, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
 from srpnode.core.contact cimport bootstrap, ping, reflection
@@ -608,7 +608,7 @@ def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_
             rules.addr[i] = address_number(address) & rules.mask[i]
         rules.allow[i] = bool(allow)
     for i, cluster in enumerate(clusters):
-        rules.cluster_is_short[i] = len(cluster) == admission.SHORT_ID_BYTES
+        rules.cluster_is_short[i] = len(cluster) == permissions.SHORT_ID_BYTES
         if not rules.cluster_is_short[i]:
             check_range("bytes of a cluster id", len(cluster), 32, 32)
         rules.cluster_allow[i] = clusters_allow and i >= len(denied)

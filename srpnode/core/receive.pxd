@@ -12,7 +12,8 @@ Each refusal has a counter of its own (cext/counters.h).
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, membership, selection, srp, state, stream
-from srpnode.core.access cimport admission, applications, rate, token_check, verdicts, volume
+from srpnode.core.access cimport admission, applications, permissions, rate, token_check, verdicts
+from srpnode.core.access cimport volume
 from srpnode.core.cache cimport labels, pages, publish, query, sync
 from srpnode.core.client cimport catchup, custody, paths, routes
 from srpnode.core.contact cimport keepalive, ping, reflection, validation
@@ -39,7 +40,7 @@ cdef inline bint is_refused_unread(State *s, const Packet *packet) noexcept nogi
             s.counter[counters.SELF_TESTS] += 1
         else:
             state.drop(s, counters.DROP_OWN_SOURCE)
-    elif not admission.is_prefix_allowed(&s.rules, source):
+    elif not permissions.is_prefix_allowed(&s.rules, source):
         state.drop(s, counters.DROP_DENIED_PREFIX)
         if s.access.settings != NULL and s.access.settings.is_exhausted:
             verdicts.report_quota(s, packet, REPLY_FACTOR * <int64_t>packet.size)
@@ -112,7 +113,7 @@ cdef inline void note_life(State *s, const Packet *packet) noexcept nogil:
 cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.STREAM and not s.access.checks_streams:
         return True  # without rules, a relayed stream needs no cluster hashes
-    if admission.check_cluster(s, packet):
+    if permissions.check_cluster(s, packet):
         return True
     if packet.frame.type == srp.JOIN:
         token_check.refuse_join(s, packet)

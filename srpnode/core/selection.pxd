@@ -7,7 +7,7 @@ docs/internals/simulation.md has the figures behind these rules.
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, srp, state
-from srpnode.core.access cimport admission, rate
+from srpnode.core.access cimport permissions, rate
 from srpnode.core.client cimport routes
 from srpnode.core.contact cimport traits
 from srpnode.core.contact.validation cimport is_silent, is_validated
@@ -269,7 +269,7 @@ cdef inline bint may_be_introduced(const State *s, const srp.Peer *p) noexcept n
     return not p.traits & traits.FETCHES_ROOMS or membership.is_in_a_room(s, p)
 
 cdef inline bint may_carry(State *s, const srp.Peer *p, bint to_introduce) noexcept nogil:
-    return not p.flags & srp.PEER_METERED and not admission.is_shut_out(s, p) \
+    return not p.flags & srp.PEER_METERED and not permissions.is_shut_out(s, p) \
         and not is_silent(s, p) and (not to_introduce or may_be_introduced(s, p))
 
 cdef inline void take_others(State *s, Choice *choice, uint32_t want, const Choice *exclude,

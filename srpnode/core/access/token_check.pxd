@@ -7,7 +7,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
 from srpnode.core cimport counters, ipv6, peers, srp, state
-from srpnode.core.access cimport admission, rate, token_proof, verdicts
+from srpnode.core.access cimport admission, permissions, rate, token_proof, verdicts
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.control cimport events
 from srpnode.core.state cimport AccessSettings, Holder, Packet, State, Token
@@ -92,7 +92,7 @@ cdef inline bint admit_server(State *s, srp.Peer *p, const Packet *pong) noexcep
 cdef inline bint needs_token(State *s, const AccessSettings *settings,
                              const srp.Endpoint *at) noexcept nogil:
     return settings.requires_token \
-        and (state.is_browser(s, at.addr) or not admission.is_prefix_allowed(&settings.open, at))
+        and (state.is_browser(s, at.addr) or not permissions.is_prefix_allowed(&settings.open, at))
 
 cdef inline uint8_t judge_without_token(State *s, const AccessSettings *settings,
                                         const srp.Endpoint *at) noexcept nogil:
@@ -238,7 +238,7 @@ cdef inline bint is_token_due(const State *s, const srp.Peer *p, int64_t every_u
     return (s.now.us - p.added_us) // every_us % SHOW_HEARTBEATS == 0
 
 cdef inline void confine(const State *s, srp.Peer *p) noexcept nogil:
-    if admission.confinement_of(s, p) != 0:
+    if permissions.confinement_of(s, p) != 0:
         p.flags |= srp.PEER_METERED  # so it gets no packets or introductions of other rooms
 
 cdef inline void refuse_join(State *s, Packet *join) noexcept nogil:

@@ -2,7 +2,7 @@
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, membership, output, selection, srp, state
-from srpnode.core.access cimport admission
+from srpnode.core.access cimport admission, permissions
 from srpnode.core.cache cimport publish
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.control cimport events
@@ -75,7 +75,7 @@ cdef inline bint answer(State *s, Packet *question) noexcept nogil:
         if entry == srp.NONE:
             break
         if membership.read_kept(s, &found, NULL, copy, srp.store_copy(&s.cache, entry, copy)) \
-                and admission.may_read(s, question.sender, &found):
+                and permissions.may_read(s, question.sender, &found):
             output.copy_packet(&w, &found)
             output.copy_field(&w, srp.USR3, question)
             output.set_field(&w, srp.USR4, &mark, 1)
@@ -151,7 +151,7 @@ cdef inline void on_answer(State *s, Packet *packet) noexcept nogil:
                 and (to == NULL or to == packet.sender or not validation.is_validated(s, to))):
         state.drop(s, counters.DROP_NO_ROUTE)
         return
-    if to != NULL and not admission.may_read(s, to, packet):
+    if to != NULL and not permissions.may_read(s, to, packet):
         state.drop(s, counters.DROP_DENIED_CLUSTER)
         return
     if packet.frame.hops >= srp.HOPS_MAX:

@@ -11,7 +11,7 @@ use catchup.pxd instead.
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, membership, output, selection, srp, state
-from srpnode.core.access cimport admission, rate
+from srpnode.core.access cimport permissions, rate
 from srpnode.core.cache cimport labels, pages, publish, retention, summary
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.control cimport events
@@ -169,7 +169,7 @@ cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
     of other clusters.
     """
     cdef SyncJob *job
-    if s.now.us < p.next_sync_us or not may_start(s, p) or admission.is_shut_out(s, p) \
+    if s.now.us < p.next_sync_us or not may_start(s, p) or permissions.is_shut_out(s, p) \
             or (p.flags & srp.PEER_METERED and p.members == srp.NONE):
         return
     job = job_of(s, p)
@@ -246,7 +246,7 @@ cdef inline bint add_lacking(State *s, srp.Peer *p, const srp.Prefix *bucket) no
 
 cdef inline bint takes_other_rooms(const State *s, const srp.Peer *p) noexcept nogil:
     """A member that is not entitled yet loses nothing, because its join brings its room."""
-    return not p.flags & srp.PEER_METERED and admission.is_entitled(s, p)
+    return not p.flags & srp.PEER_METERED and permissions.is_entitled(s, p)
 
 cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
     """Starts a pass through the peer's rooms, for the packets that it has reported as lacking."""
