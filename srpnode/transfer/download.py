@@ -139,6 +139,8 @@ async def _finish_in_thread(work: Callable[[], None]) -> None:
     """Waits for the work even when cancelled, because it needs the lock of the staging folder."""
     future = asyncio.get_running_loop().run_in_executor(None, work)
     try:
-        await asyncio.shield(future)
-    finally:
         await asyncio.wait([future])
+    except asyncio.CancelledError:
+        await asyncio.gather(future, return_exceptions=True)
+        raise
+    future.result()

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import gc
 from unittest import mock
 
 import pytest
@@ -185,7 +186,7 @@ async def test_a_slow_upload_of_a_large_value_causes_no_pause_after_a_conflict(w
         await asyncio.gather(bob.set_value("board", count), asyncio.sleep(upload_s))
         wire.socket.send_now(request)
         sent_s = monotonic()
-        await asyncio.shield(wire.held)
+        await asyncio.wait([wire.held])
         gaps_s.append(monotonic() - sent_s)
     await wire.release()
 
@@ -477,3 +478,22 @@ async def test_beyond_the_daily_limit_reads_skip_their_renewals_until_it_refills
     room._shared.values._open("a")._setbacks.limit_ends_s = monotonic()
     await room.get_value("b")
     assert wire.ops[3:] == ["back", "replace"]
+
+
+@simulated
+async def test_a_renewal_that_fails_after_its_reader_has_left_logs_no_traceback(world):
+    logged = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context))
+    await world.configure(history="1h")
+    bob = await join(world)
+    alice, wire = await join_on_wire(world)
+    await alice.set_value("door", "locked")
+    await asyncio.sleep(400)
+    wire.holds_next = True
+    await alice.get_value("door")
+
+    await bob.set_value("door", "open")
+    await wire.release()
+    gc.collect()
+
+    assert logged == []

@@ -1,15 +1,17 @@
 """What `srpnode receive` makes of a sender's bytes, including those that no srpnode would send."""
 
 import asyncio
+import gc
 import json
 import os
+import threading
 from hashlib import sha256
 from unittest.mock import create_autospec
 
 import pytest
 
 from srpnode.transfer import Observer, OperatorError
-from srpnode.transfer.download import Download
+from srpnode.transfer.download import Download, _finish_in_thread
 from srpnode.transfer.listing import Entry
 from srpnode.transfer.protocol import Wire
 from srpnode.transfer.staging import Staging
@@ -177,3 +179,25 @@ def test_a_file_that_was_delivered_just_before_a_crash_is_not_written_again(tmp_
         (tree / "file").hardlink_to(tmp_path / "renamed")
     receive(tmp_path, [FILE], *contents(b"data"))
     assert (tmp_path / "renamed").read_bytes() == b"mine"
+
+
+def test_a_cancelled_download_awaits_its_disk_and_logs_no_traceback_if_that_fails(caplog):
+    """Only a substitute for the disk can fail at that moment."""
+    may_fail = threading.Event()
+
+    def fail():
+        may_fail.wait()
+        raise OSError("the disk is full")
+
+    async def cancel():
+        saving = asyncio.create_task(_finish_in_thread(fail))
+        await asyncio.sleep(0)
+        saving.cancel()
+        early, _ = await asyncio.wait([saving], timeout=0.01)
+        may_fail.set()
+        await asyncio.wait([saving])
+        return bool(early), saving.cancelled()
+
+    assert asyncio.run(cancel()) == (False, True)
+    gc.collect()
+    assert caplog.text == ""

@@ -195,7 +195,9 @@ class RoomLog:
         if not self._bounds:
             self._bounds = asyncio.create_task(self._engine.bounds(self.room))
             self._bounds.add_done_callback(self._keep_bounds)
-        return await asyncio.shield(self._bounds)
+        query = self._bounds
+        await asyncio.wait([query])  # a reader that is cancelled leaves the query to the others
+        return query.result()
 
     def _keep_bounds(self, query: asyncio.Task[Bounds]) -> None:
         """Also keeps asyncio from logging the error of a query whose readers have all gone."""

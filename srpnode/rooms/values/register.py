@@ -241,8 +241,9 @@ class Register:
             response = self._request(connection, reading, record, is_repeat=False)
             response.add_done_callback(self._setbacks.note_response)
             self._rewriting = reading.head, response
+        await asyncio.wait([response])  # a refusal may come after the reader's patience
         try:
-            await asyncio.shield(response)  # a refusal may come after the reader's patience
+            response.result()
         except HistoryError as refusal:
             return refusal
         return None

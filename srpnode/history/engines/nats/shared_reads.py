@@ -21,7 +21,9 @@ class SharedReads:
         if room not in self._waiting:
             self._waiting[room] = asyncio.create_task(self._read_next(room))
             self._waiting[room].add_done_callback(_retrieve_error)
-        return await asyncio.shield(self._waiting[room])
+        task = self._waiting[room]
+        await asyncio.wait([task])  # a caller that is cancelled leaves the read to the others
+        return task.result()
 
     def close(self) -> None:
         for task in *self._waiting.values(), *self._running.values():
