@@ -369,10 +369,11 @@ def test_a_gzipped_backup_gets_every_check(old, new, file):
 
 
 @pytest.mark.parametrize("intact_bytes", [0, 2 * tarfile.BLOCKSIZE])
-def test_a_forged_long_name_is_not_read_into_memory(old, new, file, intact_bytes):
+@pytest.mark.parametrize("kind", [tarfile.GNUTYPE_LONGNAME, tarfile.XHDTYPE], ids=["gnu", "pax"])
+def test_a_forged_long_name_is_not_read_into_memory(old, new, file, kind, intact_bytes):
     old.succeed("backup", file)
     header = tarfile.TarInfo("name")
-    header.type, header.size = tarfile.GNUTYPE_LONGNAME, 32_000_000
+    header.type, header.size = kind, 32_000_000
     forged = file.read_bytes()[:intact_bytes] + header.tobuf() + bytes(header.size)
     file.write_bytes(gzip.compress(forged, 1))
 

@@ -31,6 +31,7 @@ END = bytes(2 * tarfile.BLOCKSIZE)
 MEMBERS_MAX = 4_096
 FILES_BYTES_MAX = 64_000_000  # of all members but the history, because they are read into memory
 HEADERS_BYTES_MAX = MEMBERS_MAX * 4_096
+HEADER_BYTES_MAX = 1_000_000  # below 1 MiB, because a newer tarfile reads in pieces of that size
 CHUNK_BYTES = 1 << 20
 RELEASE = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})[\w.+~-]{0,32}", re.ASCII)
 DAMAGED = "the backup is damaged or incomplete; copy it again, or use an earlier one"
@@ -105,7 +106,7 @@ class _Headers:
         self._left_bytes = HEADERS_BYTES_MAX
 
     def read(self, size: int) -> bytes:
-        if not 0 <= size <= self._left_bytes:
+        if not 0 <= size <= min(HEADER_BYTES_MAX, self._left_bytes):
             raise ValueError("the headers are too large")
         self._left_bytes -= size
         return self._file.read(size)
