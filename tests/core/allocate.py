@@ -1,4 +1,4 @@
-"""What the interpreter of counting.c runs: datagrams of every kind, full and empty tables.
+"""What runs with counting.c preloaded: datagrams of every kind, full and empty tables.
 
 Prints one JSON object: allocations, datagrams received and sent, the counters of the nodes, and
 as a control what ten large objects count.

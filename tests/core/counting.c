@@ -1,11 +1,9 @@
-/* A Python interpreter that counts allocations: its own definitions of malloc and the like come
- * before the C library's, so every library that it loads uses them. Run it as python;
- * srp_allocation_count() is what tests/support/core/inside.pyx asks. */
-#define _GNU_SOURCE
-#include <Python.h>
+/* Preloaded: counts the allocations and mappings of all threads, for allocate.py. */
 #include <dlfcn.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <sys/mman.h>
+#include <sys/types.h>
 
 extern void *__libc_malloc(size_t size);
 extern void *__libc_calloc(size_t count, size_t size);
@@ -56,4 +54,8 @@ void *mmap(void *at, size_t length, int protection, int flags, int fd, off_t off
     return real(at, length, protection, flags, fd, offset);
 }
 
-int main(int argc, char **argv) { return Py_BytesMain(argc, argv); }
+/* Code that includes Python.h calls mmap by this name. */
+void *mmap64(void *at, size_t length, int protection, int flags, int fd, off64_t offset)
+{
+    return mmap(at, length, protection, flags, fd, offset);
+}

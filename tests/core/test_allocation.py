@@ -1,11 +1,11 @@
-"""After construction the core takes no memory: counted by an interpreter of our own."""
+"""After construction the core takes no memory: counted by a preloaded library."""
 
 from __future__ import annotations
 
 import json
 import os
 import subprocess
-import sysconfig
+import sys
 
 import pytest
 
@@ -20,10 +20,9 @@ pytestmark = pytest.mark.full
 )
 def test_no_allocation_after_construction() -> None:
     """Datagrams of every kind, ticks, ejection, expiry, sync: not one call of malloc or mmap."""
-    paths = [str(ROOT), sysconfig.get_paths()["purelib"], sysconfig.get_paths()["platlib"]]
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(paths), "PYTHONHASHSEED": "0"}
+    environment = {**os.environ, "LD_PRELOAD": str(built("counting.so")), "PYTHONHASHSEED": "0"}
     done = subprocess.run(
-        [built("counting"), "-m", "tests.core.allocate"],
+        [sys.executable, "-m", "tests.core.allocate"],
         cwd=ROOT,
         env=environment,
         capture_output=True,
@@ -33,7 +32,7 @@ def test_no_allocation_after_construction() -> None:
     )
     assert done.returncode == 0, done.stderr
     report = json.loads(done.stdout)
-    assert report["control"] >= 10, "the interpreter counts nothing"
+    assert report["control"] >= 10, "the library counts nothing"
     assert report["received"] > 10_000
     assert report["sent"] > 10_000
     assert all(

@@ -9,7 +9,6 @@ import os
 import struct
 import subprocess
 import sys
-import sysconfig
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -62,19 +61,6 @@ class Product:
     objects: Sequence[str] = ()
 
 
-def _python_options() -> list[str]:
-    """For a program that embeds the interpreter."""
-    setting = sysconfig.get_config_var
-    return [
-        f"-isystem{sysconfig.get_paths()['include']}",
-        f"-L{setting('LIBPL')}",
-        f"-L{setting('LIBDIR')}",
-        f"-Wl,-rpath,{setting('LIBDIR')}",
-        "-Wl,--export-dynamic",
-        f"-lpython{setting('LDVERSION')}",
-    ]
-
-
 def _quic_options() -> list[str]:
     ours = [f"-I{NGTCP2}/include", f"-L{NGTCP2}"]
     ngtcp2 = ours if NGTCP2.exists() else ["-lngtcp2_crypto_gnutls"]
@@ -91,7 +77,7 @@ def _find(pattern: str) -> list[str]:
 
 PLAIN = {
     "count_malloc.so": Product(["tests/net/count_malloc.c"], SHARED),
-    "counting": Product(["tests/core/counting.c"], ["-O1", "-w", *_python_options(), "-ldl"]),
+    "counting.so": Product(["tests/core/counting.c"], [*SHARED, "-ldl"]),
     "harness.so": Product(["cext/udp.c", "tests/net/harness.c", "tests/net/inject.c"], SHARED),
     "kill_at.so": Product(["tests/hostile/kill_at.c"], [*SHARED, "-ldl", "-Wno-pedantic"]),
     "link": Product(["tests/support/lab/link.c"], ["-O2"]),

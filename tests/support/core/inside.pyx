@@ -455,8 +455,8 @@ cdef extern from *:
 def allocations(Node node, batches, ticks, int64_t mono_us, int64_t wall_ms):
     """Counts allocations and mappings of memory while the node handles these batches.
 
-    A tick follows each batch, and `ticks` more follow at the end, 10 ms apart. Works in the program
-    that counting.c makes. Returns (allocations, datagrams in, datagrams out).
+    A tick follows each batch, and `ticks` more follow at the end, 10 ms apart. Works only with
+    counting.c preloaded. Returns (allocations, datagrams in, datagrams out).
     """
     cdef srp_count_function count = srp_counting()
     cdef list prepared = [Batch(datagrams) for datagrams in batches]
