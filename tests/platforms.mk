@@ -1,6 +1,14 @@
-# The part of the Makefile that installs other systems and runtimes for `make test-long`.
+# The part of the Makefile that installs other systems and runtimes for `make test-long` and a release.
 
-.PHONY: test-wheels minimal-systems platforms
+.PHONY: test-newest test-wheels minimal-systems platforms
+
+# Runs `make test` for the last commit, on the newest Python and with the newest packages. It works
+# in a clone, because another Python would replace the venv here.
+test-newest:
+	$(call conda,build/newest-python,python)
+	@rm -rf build/newest-clone
+	git clone --quiet . build/newest-clone
+	$(MAKE) -C build/newest-clone test PYTHON=$(CURDIR)/build/newest-python/bin/python PACKAGES=newest
 
 # Runs this machine's wheel in a Debian with only Python, pip and Node.js, and on the newest of
 # these. It also emulates the arm64 one.
