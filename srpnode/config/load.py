@@ -322,28 +322,21 @@ def all_keys(table: Any, prefix: str = "") -> Iterator[tuple[str, Any, Entry]]:
             yield from all_keys(value, f"{prefix}{entry.name}.")
 
 
-def take_over(running: Config, new: Config) -> tuple[list[str], list[str]]:
+def take_over(running: Config, new: Config) -> list[str]:
     """Copies the values of `new` to `running` for every key that needs no restart.
 
-    Returns the copied keys that differ, and the different keys that need a restart.
+    Returns the keys that it has changed.
     """
     taken: list[str] = []
-    restart: list[str] = []
     for tables in ("peer", "application", "issuer"):
         if getattr(running, tables) != getattr(new, tables):
             setattr(running, tables, getattr(new, tables))
             taken.append(tables)
     old = {name: table for name, table, _ in all_keys(running)}
     for name, source, entry in all_keys(new):
-        table = old.pop(name, None)
+        needs_restart = name not in old or (entry.known and entry.known.restart)
         value = getattr(source, entry.name)
-        if table is None:
-            restart.append(name.partition(".")[0])
-        elif value != getattr(table, entry.name):
-            if entry.known and entry.known.restart:
-                restart.append(name)
-            else:
-                setattr(table, entry.name, value)
-                taken.append(name)
-    restart += [name.partition(".")[0] for name in old]
-    return taken, list(dict.fromkeys(restart))
+        if not needs_restart and value != getattr(old[name], entry.name):
+            setattr(old[name], entry.name, value)
+            taken.append(name)
+    return taken

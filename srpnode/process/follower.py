@@ -50,7 +50,7 @@ class Follower:
         self._error = ""
         self._pending = differences(self._settings, fixed_at_start(loaded.config, self._name))
         config = copy.deepcopy(running)
-        if not (applied := configuration.take_over(config, loaded.config)[0]):
+        if not (applied := configuration.take_over(config, loaded.config)):
             return None
         self._log.level = journal.LEVELS[config.log.level]
         if "log.addresses" in applied:

@@ -316,23 +316,26 @@ def test_what_a_reload_can_take_over() -> None:
         schema.Config(listen=schema.default_listen()),
         schema.Config(listen=schema.default_listen()),
     )
-    assert config.take_over(old, new) == ([], [])
+    assert config.take_over(old, new) == []
     new.limits.replicated_per_minute = 5
     new.limits.peers = 17
     new.log.level = "debug"
     new.listen[1].port = 4000
     new.listen[0].advertise = "192.0.2.7"
-    assert config.take_over(old, new) == (
-        ["listen.a.advertise", "limits.replicated_per_minute", "log.level"],
-        ["listen.b.port", "limits.peers"],
-    )
+    assert config.take_over(old, new) == [
+        "listen.a.advertise",
+        "limits.replicated_per_minute",
+        "log.level",
+    ]
     assert (old.log.level, old.limits.peers, old.listen[0].advertise) == (
         "debug",
         100_000,
         "192.0.2.7",
     )
-    new.listen.pop()
-    assert config.take_over(old, new) == ([], ["limits.peers", "listen"])
+    new.listen[1].name = "renamed"
+    new.listen[1].advertise = "192.0.2.8"
+    assert config.take_over(old, new) == []
+    assert old.listen[1] == schema.default_listen()[1]
 
 
 TOML_PIECES = st.sampled_from(

@@ -241,7 +241,7 @@ class Commands:
         config = copy.deepcopy(self.identities.config)
         for warning in loaded.warnings:
             self.log.write(journal.CONFIGURATION, warning)
-        changed = configuration.take_over(config, loaded.config)[0]
+        changed = configuration.take_over(config, loaded.config)
         settings = issuers.load_access_settings(config)
         before = self.identities.access_settings
         self.identities.apply_policy(config, settings)

@@ -65,7 +65,7 @@ class Edits:
         self._is_invalid = False
         self._wanted = _settings_of(wanted)
         self._obstacle = find_reload_obstacle(running, wanted)
-        self._unapplied = configuration.take_over(copy.deepcopy(running), wanted)[0]
+        self._unapplied = configuration.take_over(copy.deepcopy(running), wanted)
 
 
 def _settings_of(config: Config) -> dict[str, Settings]:
