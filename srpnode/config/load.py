@@ -6,6 +6,7 @@ Every error is one line: FILE:LINE: key: reason.
 import dataclasses
 import os
 from collections.abc import Iterator, Sequence
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from srpnode.config import applications, compat, installation, issuers, location
 from srpnode.config.document import Document
 from srpnode.config.keys import Entry, entries
 from srpnode.config.schema import Access, Config, Listen, Peer
+from srpnode.config.syntax import Where
 from srpnode.config.validate import Validator
 from srpnode.config.values import HTTP_PORT
 from srpnode.errors import OperatorError
@@ -25,6 +27,9 @@ EXTRA_PORTS = range(3521, 3700)  # for identities whose default ports are taken
 OVERLAPPING = ("127.0.0.1:", "0.0.0.0:", "[::]:")  # with the default address of the HTTP service
 SESSION_BYTES = 80_000  # of web.memory_bytes, with the reserve for bursts
 ADDRESSES_MIN = 4  # that it takes to fill the gateway
+# Peers send only to these addresses: see srp_scope_at() in cext/endpoint.h.
+UNICAST4 = range(1 << 24, 224 << 24)
+UNICAST6 = [ip_network(text) for text in ("2000::/3", "64:ff9b::/32", "fc00::/7", "::1/128")]
 HTTP_IS_OFF = (
     f"the HTTP service stays off, because TCP port {HTTP_PORT} is in use; "
     'set http.listen to another port, or to ""'
@@ -83,6 +88,7 @@ def _fill(
     _normalize_peers(document)
     validator = Validator(document, compat.RENAMED)
     validator.fill(config)
+    _warn_of_advertised(validator, config)
     _complete_listen(config)
     _check_listen(validator, config.listen)
     _check_peers(validator, config.peer)
@@ -278,6 +284,28 @@ def _warn(validator: Validator, config: Config) -> None:
         if _uses(item, "0.0.0.0", config.web.port):
             reason = f"{item.name} uses port {config.web.port}, so the gateway cannot start"
             validator.warn(("web", "port"), reason)
+
+
+def _warn_of_advertised(validator: Validator, config: Config) -> None:
+    """Points out multicast, broadcast and reserved addresses, and link-local ones of IPv6."""
+    hosts: dict[Where, str] = {("advertise",): config.advertise.partition(":")[0]}
+    for position, item in enumerate(config.listen):
+        hosts["listen", position, "advertise"] = item.advertise.partition(":")[0]
+        hosts["listen", position, "advertise6"] = item.advertise6
+    for where, host in hosts.items():
+        if _is_unusable(host):
+            reason = f"no peer can reach a server at {host}; use this server's public address"
+            validator.warn(where, reason)
+
+
+def _is_unusable(host: str) -> bool:
+    try:
+        address = ip_address(host)
+    except ValueError:  # auto, or a host name
+        return False
+    if address.version == 4:
+        return int(address) not in UNICAST4
+    return not any(address in network for network in UNICAST6)
 
 
 def _warn_of_http(validator: Validator, config: Config) -> None:

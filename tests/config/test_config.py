@@ -305,6 +305,43 @@ def test_check_only_warns(tmp_path: Path, lines: str, warning: str) -> None:
     assert f"warning: {warning}: " in srpnode("check", "-c", str(path), check=True).stderr
 
 
+@pytest.mark.parametrize(
+    ("text", "place"),
+    [
+        ('advertise = "224.0.0.1"', "1: advertise"),
+        ('advertise = "255.255.255.255"', "1: advertise"),
+        ('advertise = "240.0.0.1:4511"', "1: advertise"),
+        ('advertise = "0.1.2.3"', "1: advertise"),
+        ('[[listen]]\nadvertise = "239.1.1.1:4511"\n[[listen]]', "2: listen.advertise"),
+        ('[[listen]]\n[[listen]]\nadvertise6 = "ff02::1"', "3: listen.advertise6"),
+        ('[[listen]]\n[[listen]]\nadvertise6 = "fe80::1"', "3: listen.advertise6"),
+    ],
+)
+def test_check_warns_once_of_an_address_that_no_peer_can_use(tmp_path, capsys, text, place):
+    path = tmp_path / "srpnode.toml"
+    path.write_text(text)
+
+    status = main(["check", "-c", str(path)])
+
+    (warning,) = [line for line in capsys.readouterr().err.splitlines() if "advertise" in line]
+    assert warning.startswith(f"warning: {path}:{place}: no peer can reach a server at ")
+    assert status == 0
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *(f'advertise = "{at}"' for at in ("1.0.0.1", "223.255.255.1", "10.0.0.1", "a.test:4511")),
+        *(f'advertise6 = "{at}"' for at in ("2001:db8::9", "fd00::1", "::1", "a.test")),
+    ],
+)
+def test_a_usable_advertised_address_causes_no_warning(tmp_path, line):
+    path = tmp_path / "srpnode.toml"
+    path.write_text(f"[[listen]]\n{line}\n[[listen]]")
+
+    assert config.load(str(path)).warnings == ()
+
+
 def test_check_prints_json(tmp_path: Path) -> None:
     path = tmp_path / "srpnode.toml"
     path.write_text("")

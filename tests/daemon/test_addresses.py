@@ -190,3 +190,16 @@ def test_a_lying_peer_is_not_believed_over_others(net: Net, make_node: MakeNode)
         assert time.monotonic() < deadline
         time.sleep(0.2)
     assert advertised(node) == "10.9.0.2"
+
+
+def test_the_journal_warns_of_an_advertised_address_that_no_peer_can_use(net, make_node):
+    node = make_node()
+    write(node, 'advertise = "224.0.0.1"')
+    node.start(inside=net.add("in"))
+    assert any("no peer can reach a server at 224.0.0.1" in line for line in node.lines)
+
+    write(node, 'advertise = "255.255.255.255"')
+    node.ask("reload")
+
+    assert "warning" in node.wait_for("no peer can reach a server at 255.255.255.255")
+    assert [each["name"] for each in node.ask("status")["conditions"]] == ["single_identity"]
