@@ -4,6 +4,7 @@ import argparse
 import gc
 import io
 import os
+import re
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -20,6 +21,9 @@ SHARED = {
     **{name: ("processes", name) for name in ("run", "web", "http", "check", "info")},
     **dict.fromkeys(("peers", "block", "unblock", "blocks"), ("answers", "ask")),
 }
+
+# The commands in which an optional argument follows another argument, with its name and type.
+LAST_ARGUMENTS = {"history": ("file", Path), "peers": ("other", str), "publish": ("data", str)}
 
 # The names on PyPI of the modules that we import. Any other name there may be a stranger's.
 PROJECTS = {
@@ -87,12 +91,11 @@ def _warn_of_missing_file(options: argparse.Namespace) -> None:
 
 
 def parse_words(words: list[str]) -> argparse.Namespace:
-    """argparse misses an optional argument after an option: `history import -c CONFIG FILE`."""
+    """Exits with status 2 if the words are no valid command."""
     grammar = add_old_options(parser())
     options, rest = grammar.parse_known_args(words)
-    is_file = rest and (rest[0] == "-" or rest[0][:1] != "-")
-    if is_file and options.command == "history" and not options.file:
-        options.file = Path(rest.pop(0))
+    if rest and options.command in LAST_ARGUMENTS:
+        rest = _take_last_argument(options, rest)
     if options.command == "room":
         rest = room_options.take_words(options, rest)
     if rest:
@@ -104,6 +107,17 @@ def parse_words(words: list[str]) -> argparse.Namespace:
         if not options.subcluster:
             grammar.error("the room's secret is required: set SRPNODE_SECRET, or pass --subcluster")
     return options
+
+
+def _take_last_argument(options: argparse.Namespace, rest: list[str]) -> list[str]:
+    """Python 3.11 misses it after an option, as in `peers A --json B`. Returns the other words."""
+    name, read = LAST_ARGUMENTS[options.command]
+    words = rest[1:] if rest[0] == "--" else rest
+    is_option = re.match(r"-+[A-Za-z]", rest[0])
+    if not words or is_option or getattr(options, name) is not None:
+        return rest
+    setattr(options, name, read(words[0]))
+    return words[1:]
 
 
 def bench(words: list[str]) -> int:

@@ -1,0 +1,44 @@
+"""Options may stand between the arguments of a command, on every version of Python."""
+
+from pathlib import Path
+
+import pytest
+
+from srpnode.cli.main import parse_words
+
+ROOM = "--cluster demo --subcluster room --lan"
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        ("peers A --json B", {"peer": "A", "other": "B", "json": True}),
+        ("peers --json A -c FILE B", {"peer": "A", "other": "B", "config": "FILE"}),
+        ("peers A --json", {"peer": "A", "other": None}),
+        ("history import -c CONFIG FILE", {"action": "import", "file": Path("FILE")}),
+        ("history export --json -", {"file": Path("-")}),
+        (f"publish news {ROOM} hello", {"event": "news", "data": "hello"}),
+        (f"publish news {ROOM} -5", {"data": "-5"}),
+        (f"publish news {ROOM} -- --hello", {"data": "--hello"}),
+    ],
+)
+def test_an_argument_may_follow_an_option(words, expected):
+    options = parse_words(words.split())
+
+    assert {name: getattr(options, name) for name in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ("words", "refused"),
+    [
+        ("peers A --json B C", "C"),
+        ("peers A B --json C", "C"),
+        ("peers A --jsno", "--jsno"),
+        ("history export --json ---json", "---json"),
+    ],
+)
+def test_a_further_word_is_refused(capsys, words, refused):
+    with pytest.raises(SystemExit, match="2"):
+        parse_words(words.split())
+
+    assert capsys.readouterr().err.endswith(f"unrecognized arguments: {refused}\n")
