@@ -2,12 +2,17 @@
 
 from srpnode.terminal import amount
 
-__all__ = ["amount", "count", "duration"]
+__all__ = ["amount", "count", "duration", "plain_count"]
 
 
 def count(number: int, noun: str) -> str:
     """1 peer, 1,200 peers."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def plain_count(number: int, noun: str) -> str:
+    """1 peer, 1200 peers: for the journal, where filters look for digits."""
+    return count(number, noun).replace(",", "")
 
 
 def duration(seconds: float) -> str:

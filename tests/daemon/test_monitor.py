@@ -1,29 +1,66 @@
-"""What the journal says of the counters of a core."""
+"""What the journal says of the counters and events of a core."""
 
 import io
+import time
 from types import SimpleNamespace
+
+import pytest
 
 from srpnode.daemon.node import monitor
 from srpnode.process.journal import Journal
+from tests.support.core.world import Peer, World
 
 
-def test_skipped_log_entries_are_not_called_dropped_packets(monkeypatch):
-    monkeypatch.setattr(monitor, "DROPS_S", 0)
-    counters = {"drop_events_full": 3679, "drop_short": 2}
-    worker = SimpleNamespace(
+def make_worker(node, events=list):
+    return SimpleNamespace(
         name="a",
-        events=list,
-        node=SimpleNamespace(counters=lambda: counters),
+        events=events,
+        node=node,
         loop=SimpleNamespace(counters=lambda: {"in_kernel_drops": 0}),
         filter=SimpleNamespace(state="off"),
     )
+
+
+def summarize(monkeypatch, **counters):
+    monkeypatch.setattr(monitor, "DROPS_S", 0)
+    worker = make_worker(SimpleNamespace(counters=lambda: counters))
     stream = io.StringIO()
     watching = monitor.Monitor(Journal(stream=stream))
-
     watching.look([worker])
     watching.look([worker])
+    return [line.partition(" a: ")[2] for line in stream.getvalue().splitlines()]
 
-    assert [line.partition(" a: ")[2] for line in stream.getvalue().splitlines()] == [
+
+def test_skipped_log_entries_are_not_called_dropped_packets(monkeypatch):
+    assert summarize(monkeypatch, drop_events_full=3679, drop_short=2) == [
         "skipped 3679 log entries in a minute, because they came too fast",
         "dropped 2 packets in a minute: short (2 packets)",
     ]
+
+
+def test_a_flood_is_counted_in_plain_digits(monkeypatch):
+    assert summarize(monkeypatch, drop_short=1_200_000, drop_magic=1) == [
+        "dropped 1200001 packets in a minute: short (1200000 packets), magic (1 packet)",
+    ]
+
+
+@pytest.mark.parametrize(("shared_ids", "warnings"), [(1, 2), (3, 6), (100, 44)])
+def test_warnings_of_shared_ids_are_bounded(monkeypatch, shared_ids, warnings):
+    """A new address claims one of the IDs every two seconds, for eleven minutes."""
+    now_s = 0
+    monkeypatch.setattr(time, "monotonic", lambda: now_s)
+    world = World()
+    worker = make_worker(world.node, world.node.events)
+    stream = io.StringIO()
+    watching = monitor.Monitor(Journal(stream=stream))
+    owners = [world.prove(Peer(f"198.51.{number}.7")) for number in range(shared_ids)]
+
+    for number in range(330):
+        peer_id = owners[number % shared_ids].peer_id
+        world.prove(Peer(f"203.{number // 250}.{number % 250}.9", peer_id=peer_id))
+        watching.look([worker])
+        world.advance(2)
+        now_s += 2
+
+    assert stream.getvalue().count("claims the peerId of another live peer") == warnings
+    assert stream.getvalue().count("name_taken (") == 10

@@ -12,10 +12,13 @@ from srpnode.errors import OperatorError
 from srpnode.net import filter as net_filter
 from srpnode.process import journal
 from srpnode.process.journal import Journal, Kind, Level
-from srpnode.process.units import count
+from srpnode.process.units import plain_count
 
 DROPS_S = 60.0  # between two summaries of drops
 REASONS = 6  # in one summary
+# Anybody can share a peer ID, so those warnings have the limits of the core's notes.
+SHARED_IDS_PER_MINUTE = 4
+REPEAT_SHARED_ID_S = 600.0
 
 # event of the core: kind of log entry, text
 EVENTS: dict[str, tuple[Kind, str]] = {
@@ -36,6 +39,7 @@ class Monitor:
         self._log = log
         self._missing_tokens = MissingTokens(log)
         self._dropped: dict[str, Counter[str]] = {}  # by identity
+        self._warned_s: dict[str, float] = {}  # by shared peer ID
         self._lost: dict[str, int] = {}
         self._lost_by_all = net_filter.overruns()
         self._next_summary_s = time.monotonic() + DROPS_S
@@ -79,6 +83,8 @@ class Monitor:
             self._missing_tokens.forget(event["address"], event["port"])
         if log_refusal(self._log, verdict, event["claims"], event["address"]):
             return
+        if event["event"] == "name_taken" and not self._allow_warning(event["peerId"]):
+            return  # the summary of drops counts it
         kind, text = EVENTS[event["event"]]
         where = self._log.addresses.show(event["address"], event["port"])
         peer = event["peerId"] if event["peerId"].strip("0") else ""
@@ -87,9 +93,20 @@ class Monitor:
         self._log.write(
             kind,
             f"{name}: {who} {text}" + (f": {reason}" if reason else ""),
-            source=event["address"],
+            source=peer if kind is journal.CLAIM else event["address"],
             fields={"peer": peer, "address": where, "reason": reason},
         )
+
+    def _allow_warning(self, shared_id: str) -> bool:
+        now_s = time.monotonic()
+        self._warned_s = {
+            peer: at_s for peer, at_s in self._warned_s.items() if now_s - at_s < REPEAT_SHARED_ID_S
+        }
+        in_last_minute = sum(now_s - at_s < 60 for at_s in self._warned_s.values())
+        if shared_id in self._warned_s or in_last_minute >= SHARED_IDS_PER_MINUTE:
+            return False
+        self._warned_s[shared_id] = now_s
+        return True
 
     def _write_overrun(self, worker: Worker, by_all: int | None) -> None:
         """Logs datagrams that the kernel dropped because the receive buffer was full.
@@ -120,6 +137,7 @@ class Monitor:
             self._log.write(journal.DROPS, f"{worker.name}: {text}")
         if new:
             reasons = new.most_common(REASONS)
-            most = ", ".join(f"{name} ({count(number, 'packet')})" for name, number in reasons)
-            text = f"{worker.name}: dropped {count(new.total(), 'packet')} in a minute: {most}"
+            most = ", ".join(f"{why} ({plain_count(number, 'packet')})" for why, number in reasons)
+            total = plain_count(new.total(), "packet")
+            text = f"{worker.name}: dropped {total} in a minute: {most}"
             self._log.write(journal.DROPS, text)
