@@ -13,6 +13,7 @@ from socket import IPPROTO_UDP
 import pytest
 
 from srpnode.core import codec
+from srpnode.net.driver import SELF_TEST
 from tests.support.base import needs
 from tests.support.wire.vectors import MAXIMA, datagram, frame, load, verdict_on
 
@@ -44,9 +45,9 @@ JOIN = frame(
 )
 
 
-def record(payload, port=3511, captured_bytes=None):
+def record(payload, port=3511, captured_bytes=None, source_port=50_000):
     """A UDP datagram as a record of a pcap file, which may hold only the start of the payload."""
-    udp = struct.pack(">4H", 50_000, port, UDP_BYTES + len(payload), 0)
+    udp = struct.pack(">4H", source_port, port, UDP_BYTES + len(payload), 0)
     size = IP_BYTES + UDP_BYTES + len(payload)
     ip = struct.pack(">BxH4xBB2x", IPV4_WITHOUT_OPTIONS, size, 64, IPPROTO_UDP) + 2 * LOOPBACK
     captured = ip + udp + payload[:captured_bytes]
@@ -200,3 +201,24 @@ def test_a_filter_finds_its_packet(condition, summary):
     output = run_tshark(map(record, samples), "-Y", condition, "-Tfields", "-e_ws.col.Info")
 
     assert output.splitlines() == [summary]
+
+
+def test_a_self_test_is_named_and_is_no_packet_of_another_version():
+    records = record(SELF_TEST, source_port=3511), record(SELF_TEST), record(JOIN, source_port=3511)
+
+    summaries = run_tshark(records, "-Tfields", "-e_ws.col.Info")
+    found = run_tshark(records, "-Y", "srp.version != 6", "-Tfields", "-eframe.number")
+
+    assert summaries.splitlines() == [
+        "self-test of a node",
+        "packet [Wire version 0, not 6]",
+        "join cluster=0001020304050607",
+    ]
+    assert found.split() == ["2"]
+
+
+@pytest.mark.parametrize(("octets", "version"), [("0200", 2), ("0403", 4), ("0600", 1536)])
+def test_the_version_of_socket_0_4_has_one_byte(octets, version):
+    (packet,) = dissect([record(JOIN[:5] + bytes.fromhex(octets) + JOIN[7:])])
+
+    assert (packet["version"], list_problems(packet)) == (str(version), ["other_version"])

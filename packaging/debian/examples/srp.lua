@@ -10,6 +10,7 @@
 local MAGIC = 0x03050b11
 local MAGIC_BYTES = 4
 local VERSION = 6
+local SELF_TEST_BYTES = 48
 local LENGTH_BYTES = 2
 local HEAD_INDEX = 0 -- the first fragment of an event, which describes the others in JSON
 local TYPES = { "ping", "pong", "intro", "join", "publish", "stream", "sync", "query" }
@@ -80,11 +81,19 @@ local function take(packet, bytes, name)
   return tvb(offset, bytes)
 end
 
+-- Socket 0.4 has a version of one byte, where later ones have the upper half of theirs.
+local function shorten_old_version(range)
+  local first = range(0, 1)
+  local is_old = first:uint() > 0 and first:uint() < VERSION
+  return is_old and first or range
+end
+
 -- Returns whether the fields can be read.
 local function add_header(packet)
   for _, part in ipairs(HEADER) do
     local range = take(packet, part.bytes, part.name)
     if not range then return false end
+    if part.name == "version" then range = shorten_old_version(range) end
     packet.tree:add(part.field, range)
     packet[part.name] = range:uint()
     -- Another version may have another layout from here on.
@@ -153,14 +162,21 @@ local function summarize(packet)
   return table.concat(words, " ")
 end
 
+-- A node checks its socket by sending the magic and zeros from its port to the same port.
+local function is_self_test(tvb, pinfo)
+  return pinfo.src_port == pinfo.dst_port and tvb:len() == SELF_TEST_BYTES
+    and tvb:raw(MAGIC_BYTES) == ("\0"):rep(SELF_TEST_BYTES - MAGIC_BYTES)
+end
+
 local function dissect(tvb, pinfo, root)
   if tvb:len() < MAGIC_BYTES or tvb(0, MAGIC_BYTES):uint() ~= MAGIC then return false end
 
   local packet = { tvb = tvb, offset = MAGIC_BYTES, tree = root:add(srp, tvb()) }
-  if add_header(packet) then add_fields(packet) end
+  local is_packet = not is_self_test(tvb, pinfo)
+  if is_packet and add_header(packet) then add_fields(packet) end
   if has_json(packet) then add_json(packet, pinfo) end
   pinfo.cols.protocol = "SRP"
-  pinfo.cols.info = summarize(packet)
+  pinfo.cols.info = is_packet and summarize(packet) or "self-test of a node"
   return true
 end
 
