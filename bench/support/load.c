@@ -33,8 +33,8 @@
  *   --server-pid PID    read the CPU time of this process where the measured time begins and ends
  *
  * p99_us is the median of the 99th percentiles of slices of 20 ms, whole_p99_us that of all.
- * Everything is bounded: time by --seconds and a watchdog, targets to loopback. SIGTERM ends the
- * measured time early. */
+ * Everything is bounded: time by --seconds and a watchdog, targets to loopback. SIGTERM ends any
+ * phase early, and the program reports what it has measured. */
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
 #endif
@@ -101,7 +101,7 @@ static double prepare(load *l)
 {
     int64_t start = now_ns(), deadline = start + (int64_t)(60 + l->endpoint_count / 50) * SECOND;
     unsigned window = l->window < 64 ? l->window : 64, first = 0, next = 0;
-    while (l->known_count < l->endpoint_count) {
+    while (l->known_count < l->endpoint_count && !ended) {
         int64_t now = now_ns();
         if (now > deadline) {
             fprintf(stderr, "load: %u of %u endpoints became known\n", l->known_count,
@@ -117,7 +117,7 @@ static double prepare(load *l)
             send_connection_ping(l, next);
         if (!receive(l, 4)) usleep(50);
     }
-    for (int quiet = 0; quiet < 20; quiet++) { /* syncs and late pongs run out */
+    for (int quiet = 0; quiet < 20 && !ended; quiet++) { /* syncs and late pongs run out */
         usleep(5000);
         if (receive(l, 64)) quiet = 0;
         if (now_ns() > deadline) break;
@@ -184,7 +184,7 @@ static void run(load *l, snapshot *begin, snapshot *end)
     bool begun = false;
     for (uint64_t turn = 0;; turn++) {
         now = now_ns();
-        if (!begun && now >= warm_until) {
+        if (!begun && (now >= warm_until || ended)) {
             *begin = take_snapshot(l);
             begun = l->timing = true;
             l->slice_ns = now;

@@ -10,6 +10,7 @@ import fcntl
 import json
 import os
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -216,6 +217,7 @@ def as_text(contest: Contest, results: list[Result], sheets: dict[str, Sheet]) -
 def main() -> int:
     arguments = parse()
     move_to_quiet_place(arguments)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # cleans up as after Ctrl-C
     try:
         paths = programs.build()
     except RuntimeError as error:
@@ -231,15 +233,17 @@ def main() -> int:
         len(contest.contestants(row)) * (arguments.repetitions + row.latency) for row in rows
     )
     results: list[Result] = []
+    sheets: dict[str, Sheet] = {}
     wanted = [name for name in BARS if name in (arguments.workload or SHEETS[arguments.all])]
     with telling(steps + len(wanted)) as contest.tell:
         try:
             for row in rows:
                 results.append(contest.measure(row))
+            for name in wanted:
+                if sheet := measure_sheet(contest, name):
+                    sheets[name] = sheet
         except KeyboardInterrupt:
             print("interrupted: what there is", file=sys.stderr)
-        measured = {name: measure_sheet(contest, name) for name in wanted}
-        sheets = {name: sheet for name, sheet in measured.items() if sheet}
     if arguments.json:
         text = as_json(results, sheets)
         if str(arguments.json) == "-":

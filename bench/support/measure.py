@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.support.servers import ADDRESS, Server
+from bench.support.servers import ADDRESS, END_WITH_PARENT, Server
 
 LOAD_PORT = 20000
 FIRST_ADDRESS = (127 << 24) | (1 << 16) | 1  # 127.1.0.1
@@ -65,7 +65,7 @@ def run_load(
         command.append("--srp")
     if core is not None:
         command = ["taskset", "-c", str(core), *command]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    done = subprocess.run([*END_WITH_PARENT, *command], capture_output=True, text=True, check=False)
     server.check()
     if done.returncode != 0:
         raise RuntimeError(

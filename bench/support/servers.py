@@ -21,6 +21,7 @@ from types import TracebackType
 ADDRESS = "127.0.0.1"
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 10.0
+END_WITH_PARENT = ("setpriv", "--pdeathsig", "TERM")  # also if the bench is killed
 REFERENCE_DIRECTORY = "SRPNODE_BENCH_REFERENCE"  # environment: where its harness is installed
 REFERENCE_CACHE_PACKETS = 6604  # what fills the reference's cache: ceil(16e6 / 2423)
 
@@ -91,7 +92,7 @@ class Server:
         begin = time.monotonic()
         with (self.directory / "log").open("w") as log:
             self.process = subprocess.Popen(
-                command,
+                [*END_WITH_PARENT, *command],
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 stdin=subprocess.DEVNULL,

@@ -4,6 +4,10 @@ Nothing here depends on how fast the machine is.
 """
 
 import json
+import os
+import select
+import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -15,7 +19,7 @@ from bench.support.measure import figure, paired
 from bench.support.rows import ROWS
 from tests.bench.sending import COUNT, ENDPOINTS, send
 from tests.support.base.ports import free_port
-from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.full
 
@@ -117,3 +121,40 @@ def test_a_quick_run_prints_json(tmp_path: Path) -> None:
             assert 0 < sample["server_busy"] < 1.1
     assert len(rows["ping"]["half_load"]["bare"]) == 2
     assert all(s["p50_us"] > 0 and s["p99_us"] > 0 for s in rows["ping"]["half_load"]["bare"])
+
+
+@pytest.mark.parametrize("phase", ["--srp", "--fill 99999999", "--warm-seconds 600", ""])
+def test_sigterm_ends_the_load_in_every_phase(built, phase):
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.bind(("127.0.0.1", 0))
+        silent.settimeout(DEADLINE_S)
+        words = f"ping --to 127.0.0.1:{silent.getsockname()[1]} --port {free_port()} {phase}"
+        command = [built["load"], *words.split(), "--seconds", "600", "--nap-us", "1000"]
+        with subprocess.Popen([*servers.END_WITH_PARENT, *command]) as load:
+            silent.recv(1)
+
+            load.terminate()
+
+            assert load.wait(DEADLINE_S) == 0
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=lambda each: each.name)
+def test_an_interrupted_bench_leaves_no_process(built, tmp_path, number):
+    words = "--workload", "ping", "--program", "bare", "--seconds", "60"
+    environment = os.environ | {"TMPDIR": str(tmp_path)}
+    with subprocess.Popen([sys.executable, ROOT / "bench/run.py", *words], env=environment) as run:
+        children = Path(f"/proc/{run.pid}/task/{run.pid}/children")
+
+        def find_both():
+            pids = children.read_text().split()
+            names = [Path(f"/proc/{pid}/comm").read_text() for pid in pids[1:]]
+            return names == [built["load"].name[:15] + "\n"] and pids
+
+        server, load = (os.pidfd_open(int(pid)) for pid in eventually(find_both, "the load"))
+
+        run.send_signal(number)
+
+    for child in server, load:
+        assert select.select([child], [], [], DEADLINE_S)[0]
+        os.close(child)
+    assert number == signal.SIGKILL or not list(tmp_path.iterdir())
