@@ -45,7 +45,7 @@ def traffic(node: Node, seconds: float) -> dict[str, int]:
         "garbage": [],
         "publish": ["--srp"],
         "join": ["--srp"],
-        "stream": ["--srp", "--train", "8"],
+        "stream": ["--srp", "--gso-run", "8"],
     }.items():
         command = [
             str(programs.build()["load"]),
