@@ -16,6 +16,9 @@ ifeq ($(MAKELEVEL)$(word 2,$(MAKECMDGOALS))$(IS_SMALL),0)
 MAKEFLAGS += --jobs=4
 endif
 MAKEFLAGS += --no-print-directory
+ifneq ($(and $(filter armel armhf i386,$(ARCH)),$(filter-out clean help sdist,$(or $(MAKECMDGOALS),all))),)
+$(error srpnode needs a 64-bit system, but $(ARCH) has 32 bits. On a Raspberry Pi 3 or later, install the 64-bit Raspberry Pi OS)
+endif
 # A bare name in PYTHON has to be looked up before the venv comes first. If it leads into an
 # activated venv, only the interpreter behind that link can make a new one.
 FOUND_PYTHON := $(or $(shell command -v $(PYTHON)),$(PYTHON))
@@ -94,6 +97,8 @@ endef
 help:
 	@: $(info $(HELP))
 
+SUDO := $(shell [ -w /var/lib/dpkg ] || echo sudo)
+
 # $(call install,PACKAGES)
 define install
 @missing=; for package in $(1); do \
@@ -101,10 +106,9 @@ define install
 done; \
 if [ -n "$$missing" ]; then \
   echo "Installing Debian packages:$$missing"; \
-  sudo=$$([ -w /var/lib/dpkg ] || echo sudo); \
-  $$sudo true 2>/dev/null || { echo "that needs root: ask for apt-get install$$missing" >&2; exit 1; }; \
-  { $(APT) $$sudo apt-get -qq update \
-    && $(APT) $$sudo env DEBIAN_FRONTEND=noninteractive \
+  $(SUDO) true 2>/dev/null || { echo "that needs root: ask for apt-get install$$missing" >&2; exit 1; }; \
+  { $(APT) $(SUDO) packaging/update-lists \
+    && $(APT) $(SUDO) env DEBIAN_FRONTEND=noninteractive \
       apt-get -qq -y -o DPkg::Lock::Timeout=600 --no-install-recommends install $$missing; \
   } >>build/apt.log 2>&1 || { tail -20 build/apt.log; exit 1; }; \
 fi
@@ -165,7 +169,7 @@ $(STAMPS)/test-packages: Makefile | $(STAMPS)
 	$(call install,$(TEST_PACKAGES))
 	@touch $@
 
-$(STAMPS)/gnupg $(STAMPS)/lintian $(STAMPS)/mmdebstrap: | $(STAMPS)
+$(STAMPS)/gnupg $(STAMPS)/lintian $(STAMPS)/mmdebstrap: | $(STAMPS)/base-packages
 	$(call install,$(@F))
 	@touch $@
 
@@ -441,6 +445,8 @@ small-server: $(STAMPS)/venv $(STAMPS)/programs | $(STAMPS)/mmdebstrap
 
 include packaging/packages.mk tests/platforms.mk bench/measuring.mk
 
+# The build roots belong to root, also after another user's `make deb`.
 clean:
-	rm -rf build dist $(VENV) .srpnode
+	rm -rf --one-file-system build 2>/dev/null || $(SUDO) rm -rf --one-file-system build
+	rm -rf dist $(VENV) .srpnode
 	find srpnode -name '*.so' -delete
