@@ -36,6 +36,7 @@ from srpnode.process import interfaces, machine
 from srpnode.process.units import amount
 
 FINE, WARNING, BAD = "fine", "warning", "bad"
+SKIPPED = "skipped"  # only for people: scripts know three states, so JSON has it as FINE
 KNOCKS = 3  # unasked datagrams that another peer sends to test a port
 FIREWALLS = "the provider's firewall, port forwarding"
 PING_TIMEOUT_S = 2.0
@@ -82,8 +83,12 @@ class Port(NamedTuple):
 def doctor(options: argparse.Namespace) -> int:
     """Shows all findings. Status 1: something is bad."""
     findings = [finding._asdict() for finding in _examine(options.config, options.via or [])]
-    show(options, findings, text(findings))
+    show(options, [_for_scripts(finding) for finding in findings], text(findings))
     return int(any(finding["state"] == BAD for finding in findings))
+
+
+def _for_scripts(finding: dict[str, str]) -> dict[str, str]:
+    return finding | {"state": FINE, "remedy": ""} if finding["state"] == SKIPPED else finding
 
 
 def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
@@ -172,7 +177,16 @@ def _test_as_client(
     if others:
         yield from asyncio.run(_outside(config, status, others))
     else:
-        yield Finding("reachable", FINE, "not tested; name a node on another machine with --via")
+        text = "not tested; name a node on another machine with --via"
+        pings = " && ".join(_format_ping(config, identity) for identity in status["identities"])
+        yield Finding("reachable", SKIPPED, text, f"or run this on another machine:\n{pings}")
+
+
+def _format_ping(config: Config, identity: dict[str, Any]) -> str:
+    """Behind a NAT, the node may not know the address under which others reach it."""
+    is_unknown = interfaces.is_private(identity["address"]) and not config.private_network
+    host = "PUBLIC_ADDRESS" if is_unknown else identity["address"]
+    return f"srpnode ping {format_endpoint(host, identity['port'])}"
 
 
 def _choose_observers(

@@ -24,6 +24,7 @@ from srpnode.terminal import printable
 STYLES = {
     "fine": "green",
     "note": "cyan",
+    "skipped": "cyan",
     "warning": "yellow",
     "bad": "red",
     "in": "green",

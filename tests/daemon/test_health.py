@@ -150,6 +150,26 @@ def test_doctor_does_not_take_the_node_for_an_outside_observer(node):
     assert {state for check, state in found.items() if "reachable" in check} == {"warning"}
 
 
+@pytest.mark.parametrize(
+    ("settings", "host"),
+    [
+        ('advertise = "203.0.113.9"', "203.0.113.9"),
+        ('advertise = "10.0.0.2"', "PUBLIC_ADDRESS"),
+        ('advertise = "10.0.0.2"\nprivate_network = true', "10.0.0.2"),
+    ],
+)
+def test_doctor_skips_reachability_without_an_observer_and_gives_the_pings(node, settings, host):
+    node.write(top=settings)
+    node.ask("reload")
+
+    done = srpnode("doctor", "-c", str(node.file))
+
+    assert re.search(r"^skipped +reachable +not tested", done.stdout, re.M)
+    pings = [f"srpnode ping {host}:{port}" for port in node.ports[:2]]
+    assert f"    {' && '.join(pings)}" in done.stdout.splitlines()
+    assert (done.returncode, findings(node)["reachable"]) == (0, "fine")
+
+
 def test_doctor_tests_reachability_over_ipv6(make_node):
     node, other = make_node(), make_node()
     for each in (node, other):

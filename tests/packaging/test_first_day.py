@@ -91,7 +91,7 @@ def test_the_installed_file_and_doctor_lead_to_a_private_site_with_history(new_m
     run("sed", "-i", r"s/^#\(\S\)/\1/", CONF)
     run("srpnode", "reload")
 
-    first, *commands = re.findall(r"(?m)^    (\S.*)", run("srpnode", "doctor"))[-3:]
+    first, *commands, _ping = re.findall(r"(?m)^    (\S.*)", run("srpnode", "doctor"))[-4:]
     assert first == "apt install -y caddy"
     install_caddy(machine)
     run("sh", "-ec", "\n".join(commands))
