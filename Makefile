@@ -1,4 +1,4 @@
-# Works from a fresh clone on Debian 12 or later, or Ubuntu 24.04. `make help` lists the targets.
+# Works from a fresh clone on the systems that docs/server/relay.md names. `make help` lists the targets.
 # Each step leaves a stamp and is skipped until something that it depends on changes.
 
 PYTHON := /usr/bin/python3
@@ -85,6 +85,7 @@ make generated  Write conf/srpnode.toml and the generated pages of the manual.
 make lock       Write the lock files of pip and npm.
 
 make deb        Build the Debian packages, in dist.
+make deb-relay  Build only the package srpnode, which is all that a relay needs.
 make wheel      Build the Python wheel, in dist.
 make image      Build a container image.
 make bench      Run the benchmarks. This needs root.
@@ -178,17 +179,24 @@ $(STAMPS)/gnupg $(STAMPS)/lintian $(STAMPS)/mmdebstrap: | $(STAMPS)/base-package
 WANTED_PYTHON  := $(if $(filter file,$(origin PYTHON)),$(VENV)/bin/python,$(BASE_PYTHON))
 PYTHON_VERSION := $(shell $(WANTED_PYTHON) -S -c 'import sys; print(*sys.version_info[:2], sep=".")' 2>/dev/null)
 
+# make deletes only a venv that it has created, a link to another one, or an empty folder.
+# Its own has the file made-by-make. Up to 0.11.0, it had srpnode.pth instead.
+MAY_DELETE_VENV = [ -L $(VENV) ] || [ -z "$$(ls -A $(VENV) 2>/dev/null)" ] || [ -e $(VENV)/made-by-make ] \
+  || ls $(VENV)/lib/python*/site-packages/srpnode.pth >/dev/null 2>&1
+
 $(VENV)/pyvenv.cfg: $(if $(wildcard $(VENV)/lib/python$(PYTHON_VERSION)),,always) | $(STAMPS)/base-packages
 	@$(CHECK_PYTHON)
+	@$(MAY_DELETE_VENV) || { echo "make has to replace $(VENV), but did not create it. Move it away, and try again." >&2; exit 1; }
 	@echo "Creating $(VENV) for $$($(BASE_PYTHON) --version)"
 	@rm -rf $(VENV)
+	@mkdir $(VENV) && touch $(VENV)/made-by-make
 	@$(BASE_PYTHON) -m venv $(VENV)
 
 # The venv finds the package in this directory by a .pth file, so that an edited .py needs no new build.
 $(STAMPS)/bare-venv: $(VENV)/pyvenv.cfg pyproject.toml requirements/project.py requirements/lock.txt $(STAMPS)/packages-$(PACKAGES)
 	@echo "Installing Python packages in $(VENV)"
 	@$(PIP_INSTALL) $$(python requirements/project.py build)
-	@echo "$(CURDIR)" > "$$(python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/srpnode.pth"
+	@echo "$(CURDIR)" > "$$(python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/srpnode-clone.pth"
 	@touch $@
 
 # This adds what the node needs to run.
@@ -438,8 +446,8 @@ machines: machine-bookworm machine-trixie
 machine-%: | $(STAMPS)/mmdebstrap
 	@packaging/debian-root build/machine/$*.tar $* $(ARCH) $(MACHINE_PACKAGES),$(TESTER_PACKAGES_$*) --variant=minbase
 
-# A minimal Debian on which the first commands of the README have run, with little memory.
-small-server: $(STAMPS)/venv $(STAMPS)/programs | $(STAMPS)/mmdebstrap
+# A minimal Debian on which the first commands of the README have run, as on an awkward rented server.
+small-server: $(STAMPS)/pytest $(STAMPS)/programs | $(STAMPS)/mmdebstrap
 	@packaging/debian-root build/machine/minimal.tar trixie $(ARCH) dbus,systemd,systemd-sysv --variant=minbase
 	python -m tests.packaging.small_server
 
@@ -448,5 +456,6 @@ include packaging/packages.mk tests/platforms.mk bench/measuring.mk
 # The build roots belong to root, also after another user's `make deb`.
 clean:
 	rm -rf --one-file-system build 2>/dev/null || $(SUDO) rm -rf --one-file-system build
-	rm -rf dist $(VENV) .srpnode
+	rm -rf dist .srpnode
+	@if $(MAY_DELETE_VENV); then rm -rf $(VENV); else echo "Keeping $(VENV), which make did not create."; fi
 	find srpnode -name '*.so' -delete

@@ -1,8 +1,9 @@
 ## template: jinja
 #cloud-config
 # Sets up srpnode on a new machine with Debian 12 or later. Give this file to your provider as user data.
+# The image must have cloud-init, which Google Cloud's Debian lacks: use the Ansible playbook there.
 # The public address comes from the metadata key public-ipv4, as on AWS, or else from the interface.
-# With a 1:1 NAT and no such key, as on Google Cloud, set public_address yourself.
+# With a 1:1 NAT and no such key, set public_address yourself.
 {% set repository = "https://srpnode.example/apt" %}
 {% set public_address = ds.meta_data.public_ipv4 | default("auto", true) %}
 

@@ -1,15 +1,16 @@
 # The part of the Makefile that builds the tarball, the Debian packages, the wheels and a release.
 
-.PHONY: build-root sdist deb lint-deb emulate-arm64 repo image release release-files wheel wheelhouse windows-wheel
+.PHONY: build-root sdist deb deb-relay lint-deb emulate-arm64 repo image release release-files wheel wheelhouse windows-wheel
 
 # Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
 deb: $(STAMPS)/deb-$(ARCH)
+deb-relay: $(STAMPS)/relay-$(ARCH)
 lint-deb: $(STAMPS)/lintian-$(ARCH)
 wheel: $(STAMPS)/wheel-$(ARCH)
 
 # The peak is about 320 MB, and a machine of 512 MB has about 390 MB free.
 DEB_MEMORY_MB := 350
-ifneq ($(and $(filter deb image wheel,$(MAKECMDGOALS)),$(shell [ $(FREE_MB) -ge $(DEB_MEMORY_MB) ] || echo yes)),)
+ifneq ($(and $(filter deb deb-relay image wheel,$(MAKECMDGOALS)),$(shell [ $(FREE_MB) -ge $(DEB_MEMORY_MB) ] || echo yes)),)
 $(info Warning: the build needs $(DEB_MEMORY_MB) MB of memory, but only $(FREE_MB) MB are free, so the kernel may kill it or another program.)
 $(info Add swap, or build on another machine and copy the package, as docs/server/relay.md shows.)
 endif
@@ -33,9 +34,18 @@ $(STAMPS)/vendor: requirements/nats.txt | $(STAMPS)/bare-venv
 	$(PIP) install --no-compile --no-deps --target build/vendor -r requirements/nats.txt
 	@touch $@
 
+DEB_INPUTS := $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor
+BUILD_DEB   = $(if $(IS_SMALL),$(ONE_CORE) )packaging/build-deb $* $(VENV)/lib/python3*/site-packages
+
 # For the other architecture: make deb ARCH=arm64
-$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor web/dist.built | build-root
-	$(if $(IS_SMALL),$(ONE_CORE) )packaging/build-deb $* $(VENV)/lib/python3*/site-packages
+$(STAMPS)/deb-%: $(DEB_INPUTS) web/dist.built | build-root
+	$(BUILD_DEB)
+	@touch $@
+
+# Only the package srpnode, which needs neither Node.js nor npm. It replaces the results of `make deb`.
+$(STAMPS)/relay-%: $(DEB_INPUTS) | build-root
+	@rm -f $(STAMPS)/deb-$*
+	$(BUILD_DEB) pkg.srpnode.noweb
 	@touch $@
 
 $(STAMPS)/lintian-amd64 $(STAMPS)/lintian-arm64: $(STAMPS)/lintian-%: $(STAMPS)/deb-% | $(STAMPS)/lintian

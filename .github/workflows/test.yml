@@ -32,6 +32,24 @@ jobs:
       - run: apt-get update && apt-get install --yes ca-certificates make
       - uses: actions/checkout@v6
       - run: make test
+  # As an operator runs it: the README's first commands, on a whole machine with Ubuntu.
+  readme:
+    if: github.event_name != 'schedule'
+    strategy:
+      matrix:
+        system: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+      - run: git clone --quiet --bare . /tmp/origin && sudo cp -r /tmp/origin /srv/origin
+      - run: echo 'APT::Get::Assume-Yes true;' | sudo tee /etc/apt/apt.conf.d/yes
+      # `sh -e` would not stop at a failure before &&.
+      - run: |
+          sed -n '/^    apt update/,/^$/p' README.md \
+            | sed 's, URL , /srv/origin ,; s/ && /; /g; s/editor /cat /' >"$RUNNER_TEMP/readme.sh"
+          sudo -i sh -ex "$RUNNER_TEMP/readme.sh"
+      - run: srpnode ping 127.0.0.1:3511 && srpnode ping 127.0.0.1:3512
   test-long:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest

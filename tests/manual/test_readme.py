@@ -59,5 +59,21 @@ def test_python_programs_meet_and_go_on_without_the_server(tmp_path):
         programs[2].wait_for("still here")
 
 
+@needs.root("a network namespace for the ports of `make run`")
+def test_the_python_program_ends_quietly_at_the_end_of_its_input(tmp_path):
+    (code,) = blocks("README.md", "python")
+    with Namespaces() as namespaces:
+        machine = namespaces.add("machine")
+        command = machine.enter(
+            ["env", f"SRPNODE_SECRET={create_secret()}", sys.executable, "-c", code]
+        )
+        with serving(machine, tmp_path):
+            done = subprocess.run(
+                command, input=b"bye\n", capture_output=True, timeout=DEADLINE_S, check=False
+            )
+
+    assert (done.returncode, done.stderr) == (0, b"")
+
+
 def test_the_lines_for_socket_are_the_tested_ones():
     assert blocks("README.md", "js") == blocks(PAGE, "js", "Move an existing program")

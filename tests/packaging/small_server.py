@@ -1,4 +1,8 @@
-"""Follows the README on a minimal Debian with one core and little memory: `make small-server`.
+"""Follows the README on an awkward rented server: `make small-server`.
+
+It is a minimal Debian with one core and little memory. Its mirror is in a list, as on a cloud
+image, and its apt trusts no key by default, as on Ubuntu. It may neither create devices nor mount
+a second /proc, like an unprivileged container without nesting.
 
 The commands clone the last commit, build the package and install it. They download packages, which
 a test cannot, so they run beforehand in this machine's network, where the node does not start.
@@ -12,6 +16,7 @@ import ssl
 import subprocess
 import sys
 import textwrap
+from pathlib import Path
 
 from tests.packaging.machine import IMAGES, ROOT, enter_groups, limit_memory, remove_group
 from tests.support.base import needs
@@ -23,12 +28,46 @@ IMAGE, LOG = IMAGES / "small.tar", IMAGES / "small.log"
 # The downloads come from where this machine gets its own.
 DOWNLOAD_SETTING = re.compile("https?_proxy|no_proxy|pip_index_url|npm_config_registry", re.I)
 CERTIFICATES = "/etc/host-certificates.crt"
+MIRRORS = "/etc/apt/mirrors"
+SOURCES = f"""Types: deb
+URIs: mirror+file://{MIRRORS}/debian.list
+Suites: trixie
+Components: main
+Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
+"""
+# The kernel refuses a second /proc to a user namespace if each existing one is partly covered.
+# systemd-nspawn covers that of the container, but this machine's stays mounted below it.
+COVER_PROC = [
+    "unshare",
+    "--mount",
+    "sh",
+    "-ec",
+    'mount --bind /proc/sys /proc/sys; exec "$@"',
+    "sh",
+]
+UNPRIVILEGED = ["unshare", "--mount", "--map-users=0:0:65536", "--map-groups=0:0:65536"]
+CHECK_LIMITS = ["! mknod /tmp/null c 1 3", "! unshare --pid --fork --mount-proc true"]
 
 
 def read_commands(page):
     """The lines of the first indented block of a page."""
     block = re.search(r"(^    .*\n)+", (ROOT / page).read_text(), re.M)[0]
     return textwrap.dedent(block).splitlines()
+
+
+def imitate_provider(root):
+    """Moves the mirror into a list, unless it comes from a list of this machine."""
+    sources = root / "etc/apt/sources.list"
+    *_, mirror, _suite, _component = sources.read_text().split()
+    if mirror.startswith("mirror+file:"):
+        mirror = Path(mirror.removeprefix("mirror+file:")).read_text()
+    sources.unlink()
+    mirrors = root / MIRRORS.lstrip("/")
+    mirrors.mkdir()
+    (mirrors / "debian.list").write_text(f"{mirror}\n")
+    (root / "etc/apt/sources.list.d/debian.sources").write_text(SOURCES)
+    for key in root.glob("etc/apt/trusted.gpg.d/*"):
+        key.unlink()
 
 
 def prepare(root):
@@ -38,17 +77,19 @@ def prepare(root):
     subprocess.run(["git", "clone", "--quiet", "--bare", ROOT, root / "srv/origin"], check=True)
     shutil.copy(ssl.get_default_verify_paths().cafile, root / CERTIFICATES.lstrip("/"))
     (root / "etc/apt/apt.conf.d/yes").write_text("APT::Get::Assume-Yes true;\n")
+    imitate_provider(root)
 
 
 def install(root, log):
     """Returns whether all commands succeeded."""
-    script = " && ".join(read_commands("docs/server/relay.md")).replace("URL", "/srv/origin")
+    commands = [*CHECK_LIMITS, *read_commands("docs/server/relay.md")]
+    script = " && ".join(commands).replace("URL", "/srv/origin")
     settings = [name for name in os.environ if DOWNLOAD_SETTING.fullmatch(name)]
     settings += [f"{name}={CERTIFICATES}" for name in ("PIP_CERT", "NODE_EXTRA_CA_CERTS")]
     group = limit_memory(f"srpnode-build-{os.getpid()}", FREE_BYTES)
-    command = [*enter_groups(group), "systemd-nspawn", f"--directory={root}", ONE_CORE]
+    command = [*enter_groups(group), *COVER_PROC, "systemd-nspawn", f"--directory={root}", ONE_CORE]
     command += ["--register=no", "--keep-unit", "--console=pipe", "--capability=all", "--as-pid2"]
-    command += [*(f"--setenv={setting}" for setting in settings), "sh", "-c", script]
+    command += [*(f"--setenv={setting}" for setting in settings), *UNPRIVILEGED, "sh", "-c", script]
     try:
         return subprocess.call(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log) == 0
     finally:
@@ -62,6 +103,7 @@ def main():
     with LOG.open("w") as log:
         if not install(root, log):
             sys.exit(f"{LOG.read_text()[-3000:]}\nThe README's commands failed in {root}.")
+    (root / "etc/apt/sources.list.d/debian.sources").unlink()  # the test has no network
     tools = [f"--exclude=.{CLONE}/{name}" for name in (".venv", "build", "web")]
     subprocess.run(["tar", "-C", root, *tools, "-cf", IMAGE, "."], check=True)
     shutil.rmtree(root)

@@ -1,6 +1,7 @@
 """How the manual starts `make deb`, and what a dry run of it would do."""
 
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -23,8 +24,31 @@ def test_the_readme_starts_with_the_commands_that_a_small_server_runs():
     assert read_commands("README.md")[: len(commands)] == commands
 
 
-def test_a_lack_of_memory_is_reported_before_the_first_step(tmp_path):
-    warning, remedy, *_ = plan(tmp_path, "deb", "FREE_MB=250").splitlines()
+def test_a_relay_is_built_without_nodejs(tmp_path):
+    steps = plan(tmp_path, "deb-relay")
+
+    assert "packaging/build-deb" in steps
+    assert not re.search("nodejs|npm|web_dir", steps.replace("web/src/nodejs", ""))
+
+
+def test_the_keys_of_debian_are_installed_before_the_build_root(tmp_path):
+    steps = plan(tmp_path, "build-root")
+
+    assert steps.index("debian-archive-keyring") < steps.index("packaging/build-root")
+
+
+@pytest.mark.parametrize("goal", [[], ["deb-relay"], ["run"], ["test"]], ids=str)
+def test_a_32_bit_system_is_refused_before_the_first_step(tmp_path, goal, capfd):
+    with pytest.raises(subprocess.CalledProcessError) as failure:
+        plan(tmp_path, *goal, "ARCH=armhf")
+
+    assert failure.value.output == ""
+    assert "needs a 64-bit system" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("goal", ["deb", "deb-relay"])
+def test_a_lack_of_memory_is_reported_before_the_first_step(tmp_path, goal):
+    warning, remedy, *_ = plan(tmp_path, goal, "FREE_MB=250").splitlines()
 
     assert "needs 350 MB of memory, but only 250 MB are free" in warning
     assert "build on another machine" in remedy

@@ -1,4 +1,4 @@
-"""The steps of `make deb` that depend on the server: its mirrors, its keys, its locks and mounts."""
+"""The steps of `make deb` that depend on the server: its mirrors, keys, locks and mounts."""
 
 import contextlib
 import fcntl
@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.packaging import mirrors
+from tests.packaging.machine import ROOT
 from tests.packaging.mirrors import ARCH, PACKAGES, SOURCES
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S, eventually
@@ -45,7 +46,9 @@ def use_own_mirror(server, uri=OWN):
 
 
 def choose(server, suite, architectures):
-    done = server.run(f". packaging/private-apt; add_suite {suite} {architectures}; cat sources.list")
+    done = server.run(
+        f". packaging/private-apt; add_suite {suite} {architectures}; cat sources.list"
+    )
     assert done.returncode == 0, done.stdout
     return done.stdout.split()[-3]
 
@@ -144,7 +147,11 @@ def test_a_failure_lists_each_mirror_with_its_error_and_without_its_password(ser
     done = server.run(make_root(server))
 
     assert done.returncode == 1
-    assert [line for line in done.stdout.splitlines() if line[:4] == "http"] == [OWN, DEBIAN, ARCHIVE]
+    assert [line for line in done.stdout.splitlines() if line[:4] == "http"] == [
+        OWN,
+        DEBIAN,
+        ARCHIVE,
+    ]
     assert done.stdout.count("does not have a Release file") == 3
     assert "sesame" not in done.stdout
 
@@ -181,6 +188,29 @@ def test_another_error_of_the_update_is_reported_at_once(server):
 
     assert done.returncode == 1
     assert "does not have a Release file" in done.stdout
+
+
+def simulate_upgrade(server, *installed):
+    """Runs apt as in relay.md's upgrade, while version 1 of these packages is installed."""
+    (command,) = re.findall("git pull .* && apt (.*)", (ROOT / "docs/server/relay.md").read_text())
+    mirrors.build_package(server.folder / "dist", "srpnode", "2")
+    status = "Status: install ok installed\n"
+    depends = {"srpnode": "", "srpnode-web": "Depends: srpnode (= 1)\n"}
+    records = [mirrors.CONTROL.format(name, 1) + status + depends[name] for name in installed]
+    (server.folder / "status").write_text("\n".join(records))
+    apt = f"apt --simulate -o Dir::State::status={server.folder}/status"
+    return server.run(f"cd {server.folder}; {apt} {command}")
+
+
+def test_the_upgrade_of_a_relay_installs_the_new_package(server):
+    assert "Inst srpnode [1] (2 " in simulate_upgrade(server, "srpnode").stdout
+
+
+def test_the_upgrade_of_a_relay_does_not_remove_the_gateway(server):
+    done = simulate_upgrade(server, "srpnode", "srpnode-web")
+
+    assert done.returncode != 0
+    assert "remove is disabled" in done.stdout
 
 
 def kill_after_start(server, build):

@@ -87,7 +87,13 @@ def test_the_installation_brings_no_compiler_and_reports_no_problem(machine):
     installed = machine.run("dpkg-query", "--show", "--showformat=${Package}\n").stdout.split()
 
     assert not {"gcc", "lintian"} & set(installed)
-    assert not re.search("Permission denied|Warning: the build", small_server.LOG.read_text())
+    assert not re.search(
+        "Permission denied|Warning: the build|Node.js", small_server.LOG.read_text()
+    )
+
+
+def test_two_reference_peers_meet(machine):
+    server.check_introduction(machine)
 
 
 def test_the_remaining_commands_work(machine):
@@ -103,7 +109,7 @@ def test_the_remaining_commands_work(machine):
 
 
 def test_the_full_cache_of_the_example_survives_a_restart_and_an_upgrade(machine):
-    (example,) = blocks(PAGE, "toml", "Keep messages for days")
+    (example,) = blocks("docs/server/retention.md", "toml")
     with machine.path(server.CONF).open("a") as settings:
         settings.write(example)
     assert "memory" not in type_in(machine, "srpnode check && systemctl restart srpnode")

@@ -80,11 +80,51 @@ def replace_linked_venv(folder, script):
 
 
 def test_a_new_venv_replaces_only_the_link_to_another_one(tmp_path):
-    done = replace_linked_venv(tmp_path, '[ "$1" != -m ] || mkdir "$3"')
+    done = replace_linked_venv(tmp_path, '[ "$1" != -m ] || touch "$3/pyvenv.cfg"')
 
     assert done.returncode == 0
     assert not (tmp_path / "venv").is_symlink()
     assert (tmp_path / "own/work").exists()
+
+
+def run_with_venv(folder, files, goal):
+    """Runs make in a copy of the clone's top, whose .venv has these files and no usable Python."""
+    for name in (*(f".venv/{file}" for file in files), "build/stamps/base-packages", "srpnode/a"):
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).touch()
+    for name in ("Makefile", "packaging", "tests", "bench"):
+        (folder / name).symlink_to(ROOT / name)
+    (folder / "python").write_text('#!/bin/sh\n[ "$1" != -m ] || touch "$3/pyvenv.cfg"\n')
+    (folder / "python").chmod(0o755)
+    command = ["make", f"PYTHON={folder}/python", goal]
+    path = {"PATH": os.environ["PATH"]}
+    return subprocess.run(
+        command, cwd=folder, env=path, capture_output=True, text=True, check=False
+    )
+
+
+@pytest.mark.parametrize("goal", [".venv/pyvenv.cfg", "clean"])
+@pytest.mark.parametrize("sign", ["made-by-make", "lib/python3.9/site-packages/srpnode.pth"])
+def test_a_venv_of_this_or_an_earlier_makefile_is_deleted(tmp_path, goal, sign):
+    done = run_with_venv(tmp_path, [sign, "work"], goal)
+
+    assert done.returncode == 0
+    assert not (tmp_path / ".venv/work").exists()
+    assert (tmp_path / ".venv/made-by-make").exists() == (goal != "clean")
+
+
+@pytest.mark.parametrize(("goal", "status"), [(".venv/pyvenv.cfg", 2), ("clean", 0)])
+@pytest.mark.parametrize(
+    "files",
+    [["conda-meta/history"], ["pyvenv.cfg", "lib/python3.9/site-packages/srpnode-clone.pth"]],
+    ids=["conda", "a venv that make has used"],
+)
+def test_the_users_own_environment_is_kept(tmp_path, files, goal, status):
+    done = run_with_venv(tmp_path, files, goal)
+
+    assert done.returncode == status
+    assert "did not create" in done.stdout + done.stderr
+    assert [file for file in files if not (tmp_path / ".venv" / file).exists()] == []
 
 
 def test_a_python_that_fails_the_check_leaves_the_venv_alone(tmp_path):
