@@ -17,19 +17,18 @@ cdef enum:
     QUESTIONS = 9               # questions of an endpoint
     FAILURES = 10               # refused tokens of an endpoint
 
-# The part of a bucket that a caller may use. The value is the number of sixteenths that remain for
-# other callers.
+# The part of a bucket that a caller may use, in sixteenths. The rest remains for other callers.
 cdef enum:
-    ALL = 0
-    MOST = 4
+    ALL = 16
+    MOST = 12
     HALF = 8
-    QUARTER = 12
-    SIXTEENTH = 15
+    QUARTER = 4
+    SIXTEENTH = 1
 
 cdef inline bint take(State *s, srp.Bucket *bucket, const srp.Rate *rate, uint32_t units,
                       uint32_t part) noexcept nogil:
     """Takes units, unless the caller's part of the bucket is used up."""
-    return srp.take(bucket, rate, s.now.ns, units, part)
+    return srp.take(bucket, rate, s.now.ns, units, ALL - part)
 
 cdef inline bint take_share(State *s, srp.Bucket *common, srp.Bucket *own, const srp.Rate *limit,
                             uint32_t units, uint32_t part) noexcept nogil:
@@ -44,7 +43,7 @@ cdef inline bint take_share(State *s, srp.Bucket *common, srp.Bucket *own, const
     eighth.burst_ns = 8 * limit.burst_ns
     has_used_much = own[0] - s.now.ns > limit.burst_ns
     return take(s, own, &eighth, units, part) \
-        and take(s, common, limit, units, max(part, <uint32_t>HALF) if has_used_much else part)
+        and take(s, common, limit, units, min(part, <uint32_t>HALF) if has_used_much else part)
 
 cdef inline void charge(State *s, srp.Bucket *bucket, const srp.Rate *rate,
                         uint32_t units) noexcept nogil:

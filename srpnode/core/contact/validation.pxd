@@ -143,11 +143,14 @@ cdef inline uint32_t cookie_of(State *s, srp.Endpoint at) noexcept nogil:
     cdef const srp.Peer *p = srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, at), at)
     return p.cookie if p != NULL else <uint32_t>srp.NO_COOKIE
 
+cdef inline bint has_cookie(State *s, const Packet *packet) noexcept nogil:
+    cdef uint32_t shown = packet.frame.clock
+    return shown != srp.NO_COOKIE and (shown == cookie_for(s, packet.source)
+                                       or shown == cookie_for(s, packet.source, 1))
+
 cdef inline bint check_cookie(State *s, Packet *packet) noexcept nogil:
     """Whether a packet has our cookie. If so, later ones of its sender need it, too."""
-    cdef uint32_t shown = packet.frame.clock
-    if shown == srp.NO_COOKIE or (shown != cookie_for(s, packet.source)
-                                  and shown != cookie_for(s, packet.source, 1)):
+    if not has_cookie(s, packet):
         return False
     packet.sender.flags |= srp.PEER_SENDS_COOKIE
     return True

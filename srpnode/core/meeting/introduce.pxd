@@ -137,7 +137,7 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
     """
     cdef const srp.Rate *limit = &s.limits.introductions_per_minute
     cdef uint32_t part = rate.ALL if membership.has_joined(s, other, join) else rate.SIXTEENTH
-    if rate.take(s, &joiner.introductions, limit, 1, max(part, <uint32_t>rate.HALF)) \
+    if rate.take(s, &joiner.introductions, limit, 1, min(part, <uint32_t>rate.HALF)) \
             and rate.take(s, &other.introductions, limit, 1, part):
         return True
     s.counter[counters.INTRODUCTIONS_FULL] += 1
@@ -245,7 +245,6 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
     cdef Choice choice
     cdef Introduction x
     cdef uint32_t i, wanted
-    cdef int needs_pool
     cdef srp.Peer *joiner = join.sender
     start(s, &x, join, False)
     x.is_whole = whole_room.is_offered(s, join)
@@ -264,7 +263,9 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
     for i in range(choice.count):
         output.prefetch_receiver(s, choice.peer[i])
     # Pairs that need the pool come last: a reference peer's pings queue behind its port guessing.
-    for needs_pool in range(2):
-        for i in range(choice.count):
-            if pairs.needs_pool(joiner, choice.peer[i]) == needs_pool:
-                meet(s, &x, choice.peer[i], i < choice.members, met)
+    for i in range(choice.count):
+        if not pairs.needs_pool(joiner, choice.peer[i]):
+            meet(s, &x, choice.peer[i], i < choice.members, met)
+    for i in range(choice.count):
+        if pairs.needs_pool(joiner, choice.peer[i]):
+            meet(s, &x, choice.peer[i], i < choice.members, met)

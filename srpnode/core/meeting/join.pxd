@@ -39,6 +39,10 @@ cdef inline bint is_claim_wrong(const State *s, const Packet *packet) noexcept n
     return packet.message.address != state.outside_address(s, packet.source.addr) \
         or packet.message.port != packet.source.port
 
+cdef inline bint is_response(const Packet *packet) noexcept nogil:
+    """Whether a direct join responds to a relayed join, and so asks for a rendezvous."""
+    return srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID)
+
 cdef inline uint64_t direct_key(State *s, const Packet *packet) noexcept nogil:
     """A hash that is the same for repeated direct joins.
 
@@ -54,7 +58,7 @@ cdef inline uint64_t direct_key(State *s, const Packet *packet) noexcept nogil:
     words[2] = srp.hash(&s.key, m.requester_peer_id, 32) ^ whole_room.is_requested(packet)
     if lookup.is_lookup(packet):
         words[2] ^= ~srp.hash(&s.key, packet.data + wanted.at, wanted.len)
-    if srp.has(m, srp.RENDEZVOUS_REQUESTER_PEER_ID):
+    if is_response(packet):
         words[1] ^= srp.hash(&s.key, m.rendezvous_requester_peer_id, 32)
         joiner = srp.peer_named(&s.peers, m.rendezvous_requester_peer_id)
     words[3] = joiner.cookie | <uint64_t>joiner.leaves << 32 if joiner != NULL else 0
@@ -184,37 +188,62 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
             output.send_join(s, p, w.data, w.size, share)
     s.counter[counters.JOINS_RELAYED] += 1
 
-cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
-    """A validated peer wants to meet the members of a subcluster.
-
-    It gets packets at once. It is introduced when it has its name.
-    """
-    cdef Choice met
-    cdef srp.Peer *p = packet.sender
-    cdef Subscription *own = membership.subscription_of(s, packet)
-    cdef bint is_news = packet.subcluster != 0 and presence.shows_membership(packet) \
-        and not membership.is_member(s, p, packet.subcluster)
-    cdef bint is_further_room = is_news and p.flags & srp.PEER_JOINED
-    # A join that has waited for its sender's name has added the membership already.
-    cdef bint is_newcomer = is_news or not p.flags & srp.PEER_JOINED
-    p.is_refused = False
+cdef inline void connect_joiner(State *s, Packet *packet, bint is_new_room) noexcept nogil:
+    """Makes the joiner a connected member, and sends it the cached packets of a new room."""
+    packet.sender.is_refused = False
     if presence.shows_membership(packet):
         membership.add_by_join(s, packet)
         lookup.note_tag(s, packet)
     peers.connect_sender(s, packet)
-    if is_news:
-        sync.send_room(s, p, packet.subcluster)
-    if not peers.claim_name(s, p, packet.message.requester_peer_id, False):
-        if not p.flags & srp.PEER_INDEXED:
-            validation.park_and_ask(s, packet)
-        return
+    if is_new_room:
+        sync.send_room(s, packet.sender, packet.subcluster)
+
+cdef inline bint name_joiner(State *s, Packet *packet) noexcept nogil:
+    """Gives the joiner its peer ID. Returns False if the join must wait for a pong with that ID."""
+    if peers.claim_name(s, packet.sender, packet.message.requester_peer_id, False):
+        return True
+    if not packet.sender.flags & srp.PEER_INDEXED:
+        validation.park_and_ask(s, packet)
+    return False
+
+cdef inline void note_program(State *s, Packet *packet) noexcept nogil:
+    """Notes what a join shows of the joiner's program. A repeated join counts too."""
     presence.note_own_claim(s, packet)
-    p.has_join_key |= srp.has(&packet.message, srp.JOIN_KEY)
-    parting.note_need(s, p)
+    packet.sender.has_join_key |= srp.has(&packet.message, srp.JOIN_KEY)
+    parting.note_need(s, packet.sender)
+
+cdef inline void introduce_joiner(State *s, Packet *packet, bint is_newcomer,
+                                  bint is_further_room) noexcept nogil:
+    """Introduces the joiner to our own peers, and relays its join to reach further members."""
+    cdef Choice met
+    cdef Subscription *own = membership.subscription_of(s, packet)
+    if own != NULL:
+        # The introduction may come later. The application hears of no responses: there may be many.
+        membership.tell(s, packet.sender, own)
+    met.count = 0
+    selection.add(&met, packet.sender)
+    introduce.introduce_to_members(s, packet, is_newcomer, is_further_room, &met)
+    reminders.announce_move(s, packet, is_newcomer, &met)
+    relay_direct(s, packet, &met)
+
+cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
+    """A validated peer wants to meet the members of a subcluster.
+
+    The joiner gets the room's packets at once, but introductions only when it holds its peer ID.
+    """
+    cdef srp.Peer *p = packet.sender
+    cdef bint is_new_room = packet.subcluster != 0 and presence.shows_membership(packet) \
+        and not membership.is_member(s, p, packet.subcluster)
+    cdef bint is_further_room = is_new_room and p.flags & srp.PEER_JOINED
+    # A join that has waited for its sender's peer ID has added the membership already.
+    cdef bint is_newcomer = is_new_room or not p.flags & srp.PEER_JOINED
+    connect_joiner(s, packet, is_new_room)
+    if not name_joiner(s, packet):
+        return
+    note_program(s, packet)
     reminders.note_join(s, packet)
     if drop_repeated(s, packet):
-        if not srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID) \
-                and not renewal.is_renewal(packet):
+        if not is_response(packet) and not renewal.is_renewal(packet):
             ask_for_restart(s, packet)
         return
     p.flags |= srp.PEER_JOINED
@@ -222,17 +251,10 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     if p.flags & srp.PEER_INDEXED:
         return
     s.counter[counters.CLAIMS_WRONG] += is_claim_wrong(s, packet)
-    if srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID):
+    if is_response(packet):
         answer_rendezvous(s, packet)
-        return
-    if own != NULL:
-        # The introduction may come later. Joins for a rendezvous are not told: there may be many.
-        membership.tell(s, p, own)
-    met.count = 0
-    selection.add(&met, p)
-    introduce.introduce_to_members(s, packet, is_newcomer, is_further_room, &met)
-    reminders.announce_move(s, packet, is_newcomer, &met)
-    relay_direct(s, packet, &met)
+    else:
+        introduce_joiner(s, packet, is_newcomer, is_further_room)
 
 # --- relayed joins ---
 

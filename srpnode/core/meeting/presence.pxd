@@ -84,18 +84,19 @@ cdef inline void note_relayed_claim(State *s, Packet *packet) noexcept nogil:
 
 # --- leaving ---
 
-cdef inline bint is_leave(State *s, Packet *packet) noexcept nogil:
+cdef inline bint is_leave(State *s, const Packet *packet) noexcept nogil:
     """Whether a stream without a receiver is an authentic leave."""
     cdef srp.Span word = packet.frame.field[srp.USR1]
     return word.len == LEAVE_BYTES \
         and srp.memcmp(packet.data + word.at, <const char *>b"leave", LEAVE_BYTES) == 0 \
         and srp.is_at(packet.sender, packet.source) \
-        and not packet.sender.flags & srp.PEER_INDEXED and validation.check_cookie(s, packet)
+        and not packet.sender.flags & srp.PEER_INDEXED and validation.has_cookie(s, packet)
 
 cdef inline void on_leave(State *s, Packet *packet) noexcept nogil:
     """Ends a membership, or forgets the peer."""
     cdef srp.Peer *p = packet.sender
     cdef const Subscription *own = membership.subscription_of(s, packet)
+    p.flags |= srp.PEER_SENDS_COOKIE
     selection.end_runs(s)
     membership.find_clusters(s, packet)
     p.leaves += 1

@@ -28,8 +28,8 @@ cdef enum:
 
 # --- moves ---
 
-cdef inline bint check_endpoint(State *s, const srp.Peer *p) noexcept nogil:
-    """Whether a peer has kept its endpoint since the last check, which is remembered.
+cdef inline bint renew_endpoint(State *s, const srp.Peer *p) noexcept nogil:
+    """Remembers a peer's endpoint anew. Returns False, and keeps the old one, if it has moved.
 
     A partner with a direct path to the old endpoint ignores introductions until it has forgotten
     the peer, so the reminders pause for that long.
@@ -52,8 +52,10 @@ cdef inline void announce_move(State *s, Packet *join, bint is_newcomer,
     """
     cdef uint32_t i
     cdef srp.Peer *p
-    if s.is_client or not has_fault(join.sender, IGNORES_MOVES) or check_endpoint(s, join.sender):
+    if s.is_client or not has_fault(join.sender, IGNORES_MOVES):
         return
+    if renew_endpoint(s, join.sender):
+        return  # it has not moved
     for i in range(met.count):
         p = met.peer[i]
         if p == join.sender or not has_fault(p, IGNORES_MOVES) \
@@ -69,11 +71,11 @@ cdef inline void announce_move(State *s, Packet *join, bint is_newcomer,
 # --- reminders ---
 
 cdef inline bint check_pair(State *s, const srp.Peer *joiner, const srp.Peer *p) noexcept nogil:
-    """Whether a member needs reminders. One lost ping does not end them."""
+    """Whether a member needs reminders. One lost ping does not end them, but a move does."""
     if not p.flags & srp.PEER_NAMED or (validation.is_silent(s, p) and not renewal.is_heard(s, p)):
         return False
     return pairs.has_only_relay(s, joiner, p) \
-        or (pairs.may_fall_back(joiner, p) and check_endpoint(s, joiner) and check_endpoint(s, p))
+        or (pairs.may_fall_back(joiner, p) and renew_endpoint(s, joiner) and renew_endpoint(s, p))
 
 cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept nogil:
     """Finds the relayed partners of a joiner. In a large room, we cannot know whom it has met."""
@@ -130,7 +132,7 @@ cdef inline void note_join(State *s, Packet *join) noexcept nogil:
     key = srp.endpoint_hash(&s.peers, join.source) ^ membership.room_of(join)
     if not dedup.remember(s, &s.dedup.joins, key, serves_ms):
         return
-    check_endpoint(s, join.sender)  # also for repeated joins, which announce_move() does not see
+    renew_endpoint(s, join.sender)  # also for repeated joins, which announce_move() does not see
     choose(s, &partners, join)
     if partners.count == 0:
         return
