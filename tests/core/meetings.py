@@ -1,6 +1,7 @@
 """Writes meetings.txt, the table of who meets whom: python -m tests.core.meetings
 
-Each case sends one packet through a new core, and its outcome is all that the node then sends.
+Each case sends one packet through a new core, and its outcome is all that the node then sends,
+and the counter of each refusal.
 """
 
 import itertools
@@ -39,10 +40,13 @@ same-room     B is a member of the room
 further-room  the same, and A and B have met in another room before
 other-room    B is a stranger, in another room of the cluster
 no-room       B is a stranger that has joined nothing
+cluster-only  B is a stranger that has joined the cluster, but no room
 shared        a public address that A and B have in common
 container     a private address in a subnet of the node's machine
+metered       a client of srpnode that carries only the packets of its own rooms
+unnamed       an rc.8 whose peer ID another endpoint holds
 
-docs/internals/introductions.md explains echoes, reminders and relay pongs.
+docs/internals/introductions.md explains echoes, reminders, relay pongs and the counters.
 """
 
 CURRENT_TRAITS = 4 | 8 | 16 | 32
@@ -50,6 +54,10 @@ PROGRAMS = {
     "0.5.4": {},
     "rc.8": {"join_key": "key"},
     "ours": {"join_key": "key", "cookie": 77_777, "traits": CURRENT_TRAITS},
+}
+SPECIAL = {
+    "metered": PROGRAMS["ours"] | {"traits": CURRENT_TRAITS | 1},
+    "unnamed": PROGRAMS["rc.8"] | {"peer_id": named("shared")},
 }
 NATS = {"open": 31, "address": 15, "port": 7, "symmetric": 5}
 ADDRESSES = {
@@ -79,13 +87,13 @@ class Scene:
 
     def connect(self, name, program, nat, address="public"):
         host = len(self.names) + 1
-        values = PROGRAMS.get(program, {})
+        values = (PROGRAMS | SPECIAL).get(program, {})
         peer = Peer(ADDRESSES[address].format(host), 9000 + host, nat_type=NATS[nat], **values)
         self.names[peer.endpoint] = name
         self._local[peer.endpoint] = OWN_ADDRESSES.get(address, "")
         pong, ping = self.send(peer, peer.connection_ping())
         self.send(peer, peer.pong(ping))
-        if program == "ours":
+        if "cookie" in values:
             self._pongs[peer.endpoint] = pong
         return peer
 
@@ -100,7 +108,8 @@ class Scene:
         self.world.advance(WATCHED_S)
 
     def watch(self, peer, data):
-        """What each peer gets because of one datagram."""
+        """What each peer gets because of one datagram, and which refusals the node counts."""
+        before = self.world.counters()
         timed = [("", item) for item in self.send(peer, data)]
         for tenth in range(1, 10 * WATCHED_S):
             timed += [(f" after {tenth / 10} s", item) for item in self.world.advance(0.1)]
@@ -109,7 +118,8 @@ class Scene:
             if what := describe(item):
                 received[self.names[item.to]].append(what + when)
         lines = [f"{name} gets {', '.join(received[name])}" for name in sorted(received)]
-        return "\n".join(lines) or "nothing"
+        refusals = [name for name in self.world.changed(before) if name.startswith("apart_")]
+        return "\n".join([*(lines or ["nothing"]), *(f"counted as {name}" for name in refusals)])
 
 
 def join_of(peer, room, **message):
@@ -141,7 +151,9 @@ def arrange(scene, a, b, relation):
     if relation == "further-room":
         scene.settle(a, LOBBY)
         scene.settle(b, LOBBY)
-    if relation != "no-room":
+    if relation == "cluster-only":
+        scene.settle(b, None)
+    elif relation != "no-room":
         scene.settle(b, LOBBY if relation == "other-room" else SUB)
 
 
@@ -149,6 +161,16 @@ def join_directly(a_program, a_nat, b_program, b_nat, relation):
     scene = Scene()
     a = scene.connect("A", a_program, a_nat)
     b = scene.connect("B", b_program, b_nat)
+    arrange(scene, a, b, relation)
+    return scene.watch(a, join_of(a, SUB))
+
+
+def join_in_special_state(a_kind, b_kind, relation):
+    scene = Scene()
+    if b_kind == "unnamed":
+        scene.connect("the holder", "unnamed", "open", "loopback")
+    a = scene.connect("A", a_kind, "port")
+    b = scene.connect("B", b_kind, "port")
     arrange(scene, a, b, relation)
     return scene.watch(a, join_of(a, SUB))
 
@@ -220,6 +242,11 @@ SECTIONS = {
     "A joins a room": (
         join_directly,
         A | B | {"B is in": ["same-room", "further-room", "other-room", "no-room"]},
+    ),
+    "A joins a room, in special cases; both are behind port-restricted NATs": (
+        join_in_special_state,
+        {"A": ["ours", "metered"], "B": ["ours", *SPECIAL]}
+        | {"B is in": ["same-room", "other-room", "cluster-only"]},
     ),
     "A joins a room, by address; both are rc.8 behind port-restricted NATs": (
         join_from_address,

@@ -15,17 +15,17 @@ from srpnode.core.meeting cimport pairs
 from srpnode.core.meeting.faults cimport LEARNS_ROOM_ONLY_ONCE, has_fault
 from srpnode.core.state cimport State
 
-# Outcomes. The refusals have the order of their counters, which begin with `apart_`.
+# Outcomes. A refusal has the value of its counter.
 cdef enum:
     MEET
-    BRIDGE                      # they meet on the relay, and the private address stays hidden
-    UNNAMED                     # another endpoint holds the peer ID of one of them
-    SCOPE                       # one has a loopback or private address that the other cannot use
+    BRIDGE                              # they meet on the relay, which hides the private address
+    UNNAMED = counters.APART_UNNAMED    # another endpoint holds the peer ID of one of them
+    SCOPE = counters.APART_SCOPE        # one cannot use the other's loopback or private address
     # These refuse only strangers.
-    ROOMLESS                    # one is our client and in no room, so it keeps its address secret
-    METERED                     # the joiner is metered, or its token confines it to its rooms
-    COSTLY                      # they would have to guess ports, or use the relay
-    EARLY                       # they could no longer meet as members of a later room
+    ROOMLESS = counters.APART_ROOMLESS  # one is our client and in no room, so it hides its address
+    METERED = counters.APART_METERED    # the joiner is metered, or its token confines it to rooms
+    COSTLY = counters.APART_COSTLY      # they would have to guess ports, or use the relay
+    EARLY = counters.APART_EARLY        # they could no longer meet as members of a later room
 
 # --- strangers ---
 
@@ -97,7 +97,7 @@ cdef inline int judge_rendezvous(State *s, const srp.Peer *joiner, const srp.Pee
 
 cdef inline bint count_refusal(State *s, int outcome) noexcept nogil:
     """Counts the reason if an outcome keeps two peers apart. Returns whether it does."""
-    if outcome < UNNAMED:
+    if outcome == MEET or outcome == BRIDGE:
         return False
-    s.counter[counters.APART_UNNAMED + outcome - UNNAMED] += 1
+    s.counter[outcome] += 1
     return True
