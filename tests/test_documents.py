@@ -1,10 +1,14 @@
 """The manual has the pages that others point to, and names defences that exist."""
 
+import dataclasses
 import re
 import tomllib
 from pathlib import Path
 
+from srpnode.config.schema import Limits
+from srpnode.core import access
 from tests.support.clients.manual import find_dead_links, list_anchors
+from tests.support.core.world import World
 from tools.pictures import figures, speeds
 
 ROOT = Path(__file__).parents[1]
@@ -67,6 +71,28 @@ def test_each_name_in_the_threat_model_exists() -> None:
     for module, name in owned:
         places = [keys, *(words[path] for path in files if path.stem == module)]
         assert any(name in place for place in places), f"{module}.{name}"
+
+
+def test_each_map_of_the_core_names_the_files_of_its_folder():
+    files = list(ROOT.glob("srpnode/core/*/*.pxd"))
+
+    unmapped = [
+        path.name
+        for path in files
+        if path.name not in re.findall(r"\w+\.pxd", path.with_name("__init__.py").read_text())
+    ]
+
+    assert files
+    assert unmapped == []
+
+
+def test_the_table_of_limits_has_each_rate_and_only_real_keys_and_counters():
+    names = set(re.findall(r"\b[a-z]+_[a-z_]+\b(?!\.pxd)", access.__doc__))
+    keys = set(re.findall(r"\w+", (ROOT / "conf/srpnode.toml").read_text("utf-8")))
+    rates = {each.name for each in dataclasses.fields(Limits) if "_per_" in each.name}
+
+    assert names - keys - set(World().counters()) == set()
+    assert rates - names == {"volume_bytes_per_month"}
 
 
 def test_the_speed_table_shows_the_data_of_its_chart():

@@ -6,7 +6,7 @@
     read the message
     handle it by its type     ping, pong, join, publish, stream, sync, query, intro: one file each
 
-The folder meeting/ handles joins, and decides who is introduced to whom.
+__init__.py lists the folders of the handlers, and access/__init__.py the limits of each type.
 Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t

@@ -1,4 +1,4 @@
-"""Rate limits for unvalidated sources and for peers.
+"""Rate limits for unvalidated sources and for peers. __init__.py lists them by packet type.
 
 Pings and joins of unvalidated sources share a budget, `unvalidated_per_second`:
 * Three eighths are for everybody.

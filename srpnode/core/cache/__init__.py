@@ -1,1 +1,36 @@
-"""Which packets are kept, and who gets them."""
+"""Which packets are kept, and who gets them. The memory itself is cext/store.h.
+
+A packet is kept (publish.pxd)
+    Every new publish that passes the limits of access/ is cached, whether or not its room has
+    members here, and is relayed at once. A metered client keeps only those of its own rooms.
+    A packet is not kept if too many others have a similar packet ID (cache_refused).
+
+A packet leaves
+    when it expires      after its own ttl, and at most `cache.ttl`. A copy with more time left
+                         renews it (publish.pxd, cache_expired).
+    when it is evicted   A room is charged to the address that sent its first packet. A full node
+                         evicts the oldest packet of the largest room of the address that uses most,
+                         or the oldest of all if every address uses little. The packets of an
+                         application with `cache_bytes` evict only each other (cext/store.h,
+                         cache_ejected).
+    when it is purged    because history has removed it (forget.pxd)
+
+    An expired or evicted packet is relayed one last time. Its packet ID stays for a while, so
+    that the cache refuses copies. With `cache_retention`, an expired packet stays instead, for
+    new members only, and is the first to be evicted (retention.pxd, cache_retained).
+
+A cached packet goes to
+    a client of srpnode   which requests its rooms page by page (pages.pxd, client/catchup.pxd)
+    another new member    unasked when it joins: first the current packets of the room, then the
+                          retained ones. These are reference peers, and our clients before 0.3.0
+                          (sync.send_room).
+    a peer that lacks it  when the two compare summaries, as linked servers and reference peers do.
+                          Its own rooms come first. It gets packets of other rooms too, unless it is
+                          metered or the access rules do not admit it (sync.pxd, summary.pxd).
+    a peer that asks      for its packet ID, if the access rules let it read it (query.pxd)
+
+access/__init__.py has the rates of each. Two more files:
+
+    cache_records.pxd   exports and imports the cache, so that it survives a restart
+    labels.pxd          the kinds of sync packets
+"""
