@@ -1,8 +1,9 @@
-"""A client that a connection limit turns away shows in the node's conditions."""
+"""A limit that turns a client away shows in the node's conditions, with the key to raise."""
 
 import pytest
 
 from srpnode.daemon.health.reached_limits import Ceilings
+from tests.support.core.world import Peer, World
 
 
 @pytest.mark.parametrize(
@@ -19,3 +20,31 @@ def test_a_connection_limit_raises_limit_reached(part, counter, setting):
     status = {"identities": [], "uptime": 1, part: {"counters": {counter: 1}}}
     found = [each[:2] for each in Ceilings().observe(status)]
     assert found == [("limit_reached", f"{setting} was reached ({counter})")]
+
+
+def advise(counters):
+    ((_, text, remedy),) = Ceilings().observe({"identities": [{"counters": counters}], "uptime": 1})
+    return f"{text}: {remedy}"
+
+
+@pytest.mark.parametrize(
+    ("key", "is_linked", "make"),
+    [
+        ("replicated_per_minute", False, lambda peer, i: peer.publish(b"%d" % i)),
+        ("introducer_per_minute", True, lambda peer, i: peer.publish(b"%d" % i)),
+        ("control_per_minute", False, lambda peer, i: peer.stream(bytes(32), b"%d" % i)),
+    ],
+)
+def test_the_advice_names_the_key_that_dropped_a_peers_packets(key, is_linked, make):
+    peer = Peer("198.51.100.7")
+    world = World(siblings=[peer] if is_linked else [], **{"introducer_per_minute": 5, key: 5})
+    world.connect(peer)
+
+    for i in range(20):
+        world.send(peer, make(peer, i))
+
+    assert f"limits.{key}" in advise(world.counters())
+
+
+def test_the_advice_on_bandwidth_names_the_quota_that_may_have_lowered_it():
+    assert "limits.volume_bytes_per_month" in advise({"drop_bandwidth": 1})

@@ -16,7 +16,9 @@ SETTINGS = {
     "member_table_full": "limits.peers",
     "cache_ejected": "cache.max_bytes or application.cache_bytes",
     "members_postponed": "limits.introductions_per_minute",
-    "drop_rate_endpoint": "limits.replicated_per_minute",
+    "drop_rate_endpoint": (
+        "limits.replicated_per_minute, limits.introducer_per_minute or limits.control_per_minute"
+    ),
     "drop_rate_unvalidated": "limits.unvalidated_per_second",
     "drop_deferred_full": "limits.deferred_joins",
     "drop_deferred_peer": "limits.deferred_joins_per_peer",
@@ -42,6 +44,11 @@ MEMORY_REMEDY = "raise that setting if the machine has free memory, and restart"
 # Where merely raising the setting can miss the cause, or do harm.
 REMEDIES = {
     "drop_address_limit": "add any proxy to http.trusted_proxies; otherwise raise that setting",
+    "drop_rate_endpoint": (
+        "unless the traffic is unwanted, raise the first for publishes, joins and queries of "
+        "clients, the second for those of a [[peer]], or the third for relayed streams"
+    ),
+    "drop_bandwidth": "raise that setting, or limits.volume_bytes_per_month if that is exhausted",
     "drop_memory": MEMORY_REMEDY,
     "drop_memory_limit": MEMORY_REMEDY,
     "drop_session_memory": MEMORY_REMEDY,
