@@ -189,9 +189,9 @@ class Limits:
     peers: int = size(100_000, 16, 1_000_000)
     """Size of the peer table."""
     peers_per_address: int = rate(4_096)
-    """Peers behind one IP address."""
+    """Peers behind one IP address. The node refuses further ones (drop_peers_address)."""
     peers_per_prefix: int = rate(16_384)
-    """Peers in one /24."""
+    """Peers in one /24. The node refuses further ones (drop_peers_prefix)."""
     gate_entries: int = size(262_144, 1_024, 100_000_000)
     """Packet IDs remembered for duplicate detection."""
     parked: int = size(1_024, 16, 1_000_000)
@@ -201,29 +201,37 @@ class Limits:
     sync_jobs: int = size(256, 1, 65_535)
     """Concurrent cache synchronisations."""
     sync_per_minute: int = rate(511)
-    """Cached packets that the node sends to one peer to fill that peer's cache. It does not limit a
-    [[peer]], or the rooms that a client from 0.2.0 on joins. Keep it below half of
+    """Cached packets, and packets of other rooms, that the node sends to one peer. Further ones of
+    its own rooms wait (drop_sync_share), and others are skipped (drop_foreign_share). It does not
+    limit a [[peer]], or the rooms that a client from 0.2.0 on joins. Keep it below half of
     replicated_per_minute, or other peers may drop live packets while they catch up.
     """
     sync_summaries_per_minute: int = rate(2_048)
-    """Cache summaries sent to one peer."""
+    """Cache summaries sent to one peer. The node skips further ones (drop_sync_summaries)."""
     queue_datagrams: int = size(16_384, 1_024, 1_000_000)
     """Datagrams in the output queue."""
     replicated_per_minute: int = rate(1_024)
-    """Publishes and joins relayed for one endpoint."""
+    """Publishes and joins from one peer, and separately its queries. Further publishes and joins
+    use the reserve of introducer_per_minute. The node drops the rest (drop_rate_endpoint).
+    """
     introducer_per_minute: int = rate(65_536)
-    """Publishes and joins relayed for one [[peer]], which carries the traffic of many clients. All
-    other endpoints share a reserve of this size above their own limits.
+    """The same for one [[peer]], which carries the traffic of many clients. All peers also share
+    one reserve of this size. A [[peer]] gets at most this number of cached packets; further ones
+    wait (drop_sync_share).
     """
     control_per_minute: int = rate(1_048_576)
-    """All other packets from one endpoint."""
+    """Packets from one peer other than publishes and joins, including the stream packets that the
+    node relays for it. The node drops further ones (drop_rate_endpoint).
+    """
     deferred_joins: int = size(256, 16, 65_536)
     """Packets queued briefly: joins to relay, joins that name a member, reminders and pings."""
     deferred_joins_per_peer: int = rate(64)
-    """Deferred packets that one peer may cause at a time."""
+    """Deferred packets that one peer may cause at a time. The node drops further ones
+    (drop_deferred_peer).
+    """
     probes_per_minute: int = rate(65_536)
-    """Datagrams to addresses that another peer reported, but that have not responded yet. The limit
-    keeps forged reports from directing the node's traffic at a third party.
+    """Datagrams that relayed joins may direct at addresses that the node has not validated. It
+    drops further joins (drop_probe_budget), so that forged ones cannot flood a third party.
     """
     introductions: int = key(16, low=1, high=64)
     """Members introduced to the sender of one join. A room with more members gets a third of this
@@ -235,26 +243,30 @@ class Limits:
     introductions. If you set only introductions, this is twice that value plus one.
     """
     introductions_per_minute: int = rate(600)
-    """Introductions of one peer. At most a sixteenth are to peers of other rooms. Relay pongs and
-    reminders may use a quarter, so a lower limit can make reference peers lose relayed messages.
+    """Introductions of one peer. Further ones wait for a later join (introductions_full). At most a
+    sixteenth are to peers of other rooms. Relay pongs and reminders may use a quarter, so a lower
+    limit can make reference peers lose relayed messages.
     """
     unvalidated_per_second: int = rate(40_000)
-    """Responses to clients that have not proved their address yet. Raise it if
-    drop_rate_unvalidated grows without an attack.
+    """Pings and joins from all clients that have not proved their address yet. The node drops
+    further ones (drop_rate_unvalidated). Raise it if that happens without an attack.
     """
     bandwidth_out_bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")
-    """UDP payload sent to all peers."""
+    """UDP payload sent to all peers. The node drops further packets (drop_bandwidth)."""
     address_out_bytes_per_second: int = rate(2_000_000, 4_000_000_000, "bytes per second")
-    """UDP payload sent to one IP address."""
+    """UDP payload sent to one IP address, except direct responses such as pongs. The node drops
+    further packets (drop_address_bandwidth). Relayed stream packets may use three quarters.
+    """
     publish_fan_out: int = key(108, low=3, high=120)
     """Room members that a published packet is relayed to."""
     fan_out_packets_per_second: int = rate(5_000)
     """Copies of published packets: one packet that is relayed to 100 members counts 100 times.
-    Beyond this rate, a packet goes to three members, who pass it on.
+    Beyond this rate, a packet goes to three members, who pass it on (fan_outs_narrowed).
     """
     cross_cluster_per_minute: int = rate(120)
     """Packets passed to peers outside their room, so that they reach members that this node does
-    not know. Keep it low, because each receiver relays them to all its peers.
+    not know. Further ones stay in their room (crossings_refused). Keep it low, because each
+    receiver relays them to all its peers.
     """
     privileged_ports: bool = key(False)
     """Whether to send to ports below 1024 that another peer reported."""
