@@ -1,6 +1,6 @@
-# The part of the Makefile that runs benchmarks, attacks, fuzzers and the NAT laboratory.
+# The part of the Makefile that runs benchmarks, attacks, fuzzers, mutants and the NAT laboratory.
 
-.PHONY: hostile soak fuzz memcheck lab bench pictures bench-tools
+.PHONY: hostile soak fuzz mutants memcheck lab bench pictures bench-tools
 
 # Long measurements run in a network namespace of their own, as root.
 ALONE = unshare --net sh -ec 'ip link set lo up; exec python -m "$$@"' sh
@@ -26,6 +26,10 @@ fuzz: build test-tools
 	for target in ticket files peers sessions history rooms stored exchange settings; do \
 	  python -m fuzz.parsers $$target build/fuzz/$$target -max_total_time=$(or $(SECONDS),60) || exit; \
 	done
+
+# Lists the conditions of the core's guards whose removal no test notices. It works in build/mutants.
+mutants: basic-tools
+	python -m tools.mutants $(if $(SECONDS),--seconds=$(SECONDS))
 
 # One life of the node under valgrind.
 memcheck: build test-tools

@@ -1,0 +1,59 @@
+"""The tool behind `make mutants`, without its build."""
+
+from pathlib import Path
+
+import pytest
+
+from tools.mutants import results, search, switches, tree
+from tools.mutants.results import Result
+
+ROOT = Path(__file__).parents[1]
+SOURCE = """\"\"\"A guard.\"\"\"
+from srpnode.core cimport srp
+
+cdef inline bint is_allowed(int a, int b) noexcept nogil:
+    if a == 0 or (b and a):
+        return False
+    return a > 1 \\
+        and b
+"""
+
+
+@pytest.mark.parametrize("pattern", tree.GUARDS)
+def test_each_listed_guard_exists(pattern):
+    assert list((ROOT / tree.CORE).glob(pattern))
+
+
+def test_each_operand_gets_a_switch_with_the_value_that_removes_it():
+    conditions = []
+
+    source = switches.add_switches("guard.pxd", SOURCE, conditions)
+
+    assert [(each.line, each.text) for each in conditions] == [
+        (5, "a == 0"),
+        (5, "(b and a)"),
+        (7, "a > 1"),
+        (8, "b"),
+    ]
+    assert "if mutant(0, False, True if (a == 0) else False) or mutant(1, False, " in source
+    assert "and mutant(3, True, True if (b) else False)" in source
+
+
+def test_a_condition_is_noticed_only_if_a_test_fails_without_it_alone(monkeypatch):
+    """Conditions 1 and 2 repeat each other, and the test does not reach 4 without 3."""
+
+    def run(items, removed, limit_s):
+        fails = 0 in removed or {1, 2} <= set(removed) or (4 in removed and 3 not in removed)
+        decided = [number for number in range(5) if number != 4 or 3 not in removed]
+        return Result("test", "", 0, not fails, decided)
+
+    monkeypatch.setattr(search, "run", run)
+    result = Result("test", "", 0, True, decided=[0, 1, 2, 3, 4, 5])
+
+    search.try_without([0, 1, 2], [], result)
+    search.try_without([3, 4], [], result)
+
+    assert results.judge([result], 7) == [
+        *("noticed", "survived", "survived", "survived", "noticed"),
+        *("undecided", "unreached"),
+    ]
