@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from srpnode.core import codec, node, tokens
-from srpnode.core.access_settings import AccessSettings, Issuer
+from srpnode.core.access_settings import AccessSettings, Issuer, pack_token
 from tests.support.core.world import (
     KEEP_ALIVE,
     NODE_ADDRESS,
@@ -18,6 +18,7 @@ from tests.support.core.world import (
     named,
     number,
     only,
+    with_cookie,
 )
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/access.json").read_text())
@@ -25,6 +26,9 @@ SECRET, NOW_S = bytes.fromhex(VECTORS["secret"]), START_MS // 1000
 SHOP = Issuer("shop", SECRET)
 PRIVATE = AccessSettings(requires_token=True, issuers=(SHOP,))
 OLD, NEW = named("old"), named("new")
+READS_VERDICTS, SHORT_KEEP_ALIVES = 16, 32
+BROWSERS = number("127.64.0.0"), number("255.192.0.0")
+SERVER = Peer("203.0.113.9", NODE_PORT)
 
 
 def mint(subject="ann", seconds=3600, secret=SECRET):
@@ -37,6 +41,7 @@ class Holder(Peer):
 
     token: tokens.Token | None = None
     cookie: int = 77_777
+    traits: int = READS_VERDICTS
     subcluster: bytes = SUB
 
     def pong(self, ping, **fields):
@@ -47,7 +52,7 @@ class Holder(Peer):
         return codec.encode(
             codec.PONG,
             clock=self.cookie,
-            packet_id=bytes(20) + b"srp1\x10\0" + START_MS.to_bytes(6),
+            packet_id=bytes(20) + b"srp1" + bytes([self.traits, 0]) + START_MS.to_bytes(6),
             message=codec.decode(super().pong(ping))["message"],
             **fields,
         )
@@ -73,6 +78,26 @@ def verdicts(sent):
 def knock(world, token, address="198.51.100.1"):
     peer = Holder(address, token=token)
     return verdicts(world.send(peer, peer.ping(), follow=True))
+
+
+def reported(world):
+    return [event[2] for event in world.node.app_events() if event[0] == "verdict"]
+
+
+def challenge(world, peer):
+    return only(world.send(peer, peer.ping()), codec.PING)[0]
+
+
+def join_with_cookie(world, peer):
+    (pong,) = only(world.send(world.prove(peer), peer.ping()), codec.PONG)
+    return verdicts(world.send(peer, with_cookie(peer.join(), pong)))
+
+
+def respond(world, token, asker, **keys):
+    world.node.run_command(node.TOKEN, bytearray(pack_token(token)))
+    message = codec.decode(asker.ping(pingId=VECTORS["pingId"], **keys))["message"]
+    ping = codec.encode(codec.PING, usr1=b"A", message=message).ljust(400, b"\0")
+    return only(world.send(asker, ping), codec.PONG)
 
 
 STRICT = replace(PRIVATE, issuers=(replace(SHOP, peers_per_subject=1),), revoked={"shop:eve"})

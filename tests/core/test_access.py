@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from srpnode.core import codec, node, tokens
-from srpnode.core.access_settings import AccessSettings, Issuer, pack_token
+from srpnode.core.access_settings import AccessSettings, Issuer
 from tests.core.private import (
     NEW,
     NOW_S,
@@ -17,13 +17,17 @@ from tests.core.private import (
     SHOP,
     VECTORS,
     Holder,
+    challenge,
     configure,
     federate,
     intercepted,
+    join_with_cookie,
     knock,
     mint,
     private,
     refusing,
+    reported,
+    respond,
     verdicts,
 )
 from tests.support.core.world import (
@@ -34,21 +38,7 @@ from tests.support.core.world import (
     Peer,
     client,
     only,
-    with_cookie,
 )
-
-
-def reported(world):
-    return [event[2] for event in world.node.app_events() if event[0] == "verdict"]
-
-
-def challenge(world, peer):
-    return only(world.send(peer, peer.ping()), codec.PING)[0]
-
-
-def join(world, peer):
-    (pong,) = only(world.send(world.prove(peer), peer.ping()), codec.PONG)
-    return verdicts(world.send(peer, with_cookie(peer.join(), pong)))
 
 
 @pytest.mark.parametrize("counter", REFUSED)
@@ -68,13 +58,6 @@ def test_both_ends_agree_with_the_vectors(row):
     world = client(siblings=(server,), peer_id=bytes.fromhex(VECTORS["peerId"]))
     assert respond(world, token, server)[0].frame["usr1"].hex() == row["proof"]
     assert knock(private(), token) == ["admitted"]
-
-
-def respond(world, token, asker, **keys):
-    world.node.run_command(node.TOKEN, bytearray(pack_token(token)))
-    message = codec.decode(asker.ping(pingId=VECTORS["pingId"], **keys))["message"]
-    ping = codec.encode(codec.PING, usr1=b"A", message=message).ljust(400, b"\0")
-    return only(world.send(asker, ping), codec.PONG)
 
 
 def test_only_the_endpoint_of_a_bootstrap_node_gets_a_proof():
@@ -188,7 +171,7 @@ def test_the_clusters_of_a_token(token, confined, rules, told):
     world.send(peer, peer.join(), follow=True)  # waits for the validation
     world.send(world.prove(peer), peer.publish(b"x"))
     assert bool(world.known(peer)["clusters"]) == bool(world.cached()) == (not told)
-    assert join(world, peer) == told
+    assert join_with_cookie(world, peer) == told
 
 
 def confining():

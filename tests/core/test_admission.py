@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.support.core import inside
-from tests.support.core.world import Peer, World, only
+from tests.support.core.world import Peer, World, client, only
 
 LIMIT = 6400
 FLOOR = LIMIT // 32
@@ -202,3 +202,60 @@ def test_a_backlog_delays_only_new_addresses_of_the_subnet(source, local, is_exe
     answered = sum(bool(world.send(peer, peer.ping(), local=local)) for peer in peers)
 
     assert answered == (12 if is_exempt else 10)
+
+
+def test_a_backlog_does_not_delay_the_responses_of_a_client():
+    world = client()
+    inside.report_backlog(world.node)
+    peers = [Peer("203.0.113.77", port) for port in range(9100, 9112)]
+
+    assert all(world.send(peer, peer.ping()) for peer in peers)
+
+
+def asks_in_a_flood(world: World, peer: Peer) -> bool:
+    """Whether a peer gets a response after new sources have used up their part of the budget."""
+    first = world.count("in_datagrams")
+    while ask(world, 1, first):
+        first += 1
+    return bool(world.send(peer, peer.ping()))
+
+
+@pytest.mark.parametrize(
+    ("pauses_s", "is_answered"),
+    [((0,), False), ((0, 0), True), ((3, 3), True), ((0, 8.5), False), ((4.5, 4.5), False)],
+    ids=["twice", "at once", "patiently", "long ago", "too slowly"],
+)
+def test_a_source_that_was_refused_three_times_lately_gets_in(pauses_s, is_answered):
+    world, peer = newcomers(64), Peer("192.0.2.7")
+    assert not asks_in_a_flood(world, peer)
+    assert not asks_in_a_flood(world, peer)
+    world.pass_time(pauses_s[0])
+    for pause_s in pauses_s[1:]:
+        assert not asks_in_a_flood(world, peer)
+        world.pass_time(pause_s)
+
+    assert asks_in_a_flood(world, peer) == is_answered
+
+
+def test_pings_of_a_network_above_a_thousand_a_second_need_the_budget():
+    world = newcomers(64)
+    peer = world.connect(Peer("192.0.2.7"))
+    ping = peer.ping()
+
+    answered = sum(bool(world.send(peer, ping)) for _ in range(1100))
+
+    assert 1010 < answered < 1040
+    assert world.drops({}) == {"rate_unvalidated": 1100 - answered}
+
+
+def test_an_overload_cuts_the_budget_once_in_a_quarter_of_a_second_down_to_a_floor():
+    world, budgets = newcomers(640), []
+    for quarter in range(8):
+        ask(world, 20, 20 * quarter)
+        world.pass_time(0.25)
+        for _ in range(3):
+            world.node.overloaded(world.mono_us, world.wall_ms)
+        budgets.append(allowed(world))
+
+    assert budgets == [320, 160, 80, 40, 20, 20, 20, 20]
+    assert world.count("admission_cuts") == 5

@@ -7,7 +7,7 @@ import pytest
 from srpnode.config.schema import Application
 from srpnode.core import codec
 from tests.support.core.applications import CHAT, GAME, Host, crowded, relay, saturated
-from tests.support.core.world import only
+from tests.support.core.world import SUB, Peer, named, only
 
 
 @pytest.mark.parametrize("flooder", ["game", "unnamed"])
@@ -91,3 +91,43 @@ def test_the_bandwidth_limit_spares_introductions_and_other_clusters():
     assert only(host.join("chat", 7).received, codec.INTRO)
     host.pass_time(1)
     assert relay(host, "chat", "198.51.102") > 9_000
+
+
+def test_a_member_of_a_full_application_may_join_another_room():
+    host = crowded()
+    member = host.members[0]
+    member.subcluster = named("another room")
+    before = host.counters()
+
+    host.send(member, member.join())
+
+    assert host.drops(before) == {}
+    assert member.subcluster[:8].hex() in host.known(member)["clusters"]
+
+
+def test_a_linked_server_is_not_refused_by_a_full_application():
+    server = Peer("203.0.113.9", 3511, cluster=named("chat"), subcluster=SUB)
+    host = Host(Application("chat", peers=1), siblings=(server,))
+    host.advance(1)
+    host.join("chat", 1)
+
+    host.send(server, server.join())
+
+    assert host.drops({}) == {}
+
+
+@pytest.mark.parametrize("kind", ["publish", "query"])
+def test_the_bandwidth_limit_covers_publishes_and_queries(kind):
+    host = Host(Application("chat", bytes_per_second=5000))
+    sender, receiver = host.connect_many(2, cluster=named("chat"))
+    packets = {
+        "publish": [sender.publish(b"%800d" % i) for i in range(50)],
+        "query": [sender.query(named("x"), named(str(i)), host.wall_ms) for i in range(50)],
+    }
+    receiver.received.clear()
+
+    for packet in packets[kind]:
+        host.send(sender, packet)
+
+    assert 3000 < sum(len(item.data) for item in receiver.received) <= 5000
+    assert host.count("drop_application_bandwidth") > 0

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from srpnode.core import codec
+from srpnode.core import codec, node
 from tests.core.joins import introduced, join, passed_on, stamped
 from tests.support.core import inside
 from tests.support.core.world import (
@@ -501,9 +501,9 @@ def test_a_rendezvous_with_an_unknown_peer_is_dropped(world: World, wanted: str)
     world.advance(6 * KEEP_ALIVE)
     member = world.connect(Peer("192.0.2.78"))
     who = {"nobody": Peer("192.0.2.99"), "oneself": member}.get(wanted, joiner)
-    node = {"rendezvousPeerId": named("another node").hex()} if wanted == "another node's" else {}
+    other = {"rendezvousPeerId": named("another node").hex()} if wanted == "another node's" else {}
     before = world.counters()
-    assert world.send(member, answer(member, who, **node)) == []
+    assert world.send(member, answer(member, who, **other)) == []
     assert world.drops(before) == {"rendezvous_unknown": 1}
 
 
@@ -513,3 +513,95 @@ def test_a_rendezvous_waits_for_the_validation_of_its_sender(world: World) -> No
     member = Peer("192.0.2.78")
     sent = world.send(member, answer(member, joiner), follow=True)
     assert {item.to for item in only(sent, codec.INTRO)} == {joiner.endpoint, member.endpoint}
+
+
+@pytest.mark.parametrize("case", ["other room", "expired"])
+def test_a_rendezvous_needs_a_validated_joiner_of_its_room(world: World, case: str) -> None:
+    room = named("other") if case == "other room" else SUB
+    joiner = world.connect(Peer("192.0.2.77", subcluster=room))
+    world.pass_time(4 * KEEP_ALIVE if case == "expired" else 0)
+    member = world.connect(Peer("192.0.2.78", subcluster=SUB))
+
+    assert world.send(member, answer(member, joiner)) == []
+    assert world.drops({}) == {"rendezvous_unknown": 1}
+
+
+# --- joins that go no further ---
+
+
+@pytest.mark.parametrize("hops", [1, 2])
+def test_a_join_with_the_peer_id_of_the_node_is_dropped(world: World, hops: int) -> None:
+    sender, _ = world.connect_many(2, subcluster=SUB)
+    liar = Peer("192.0.2.77", peer_id=NODE_ID, subcluster=named("another room"))
+    rooms = world.known(sender)["clusters"]
+
+    sent = world.send(sender, stamped(liar, sender, hops=hops)) + world.advance(1)
+
+    assert (only(sent, codec.JOIN, codec.INTRO), world.drops({})) == ([], {"self_named": 1})
+    assert world.known(sender)["clusters"] == rooms
+
+
+@pytest.mark.parametrize("address", ["0.0.0.0", "2001:db8::1"], ids=["unknown", "IPv6"])
+@pytest.mark.parametrize("hops", [1, 2])
+def test_a_node_without_an_ipv4_address_relays_no_join(address: str, hops: int) -> None:
+    """A relayed join can name only an IPv4 address."""
+    server = Peer("203.0.113.50", 3511, cluster=None)
+    world = World(siblings=(server,))
+    world.node.ask(node.ADDRESS, node.pack_endpoint(address, NODE_PORT))
+    world.advance(1)
+    member, joiner = world.connect(Peer("198.51.100.7")), Peer("192.0.2.77")
+    source, data = (server, stamped(joiner, server)) if hops == 2 else (member, member.join())
+
+    sent = world.send(source, data) + world.advance(1)
+
+    assert only(sent, codec.JOIN) == []
+
+
+def test_the_own_join_of_a_linked_server_introduces_nobody() -> None:
+    server = Peer("203.0.113.50", 3511)
+    world = World(siblings=(server,))
+    world.advance(1)
+    world.connect_many(2)
+
+    assert only(world.send(server, server.join()), codec.INTRO, codec.JOIN) == []
+
+
+@pytest.mark.parametrize("state", ["not connected", "expired"])
+def test_a_joiner_that_is_listed_but_not_served_here_is_passed_on(world: World, state: str) -> None:
+    joiner = Peer("192.0.2.77", cluster=None)
+    (world.prove if state == "not connected" else world.connect)(joiner)
+    world.pass_time(4 * KEEP_ALIVE if state == "expired" else 0)
+    member = world.connect(Peer("198.51.100.7"))
+    relay = world.connect(Peer("203.0.113.50", 3511, cluster=None))
+
+    sent = passed_on(world, relay, stamped(Peer("192.0.2.77"), relay))
+
+    assert [item.to for item in sent] == [member.endpoint]
+
+
+def test_a_waiting_join_ends_with_the_validation_of_its_sender(world: World) -> None:
+    relay = world.connect(Peer("203.0.113.50", 3511, cluster=None, alive=False))
+    world.advance(3 * KEEP_ALIVE - 1)
+    world.send(relay, relay.ping())
+    world.advance(KEEP_ALIVE + 0.8)
+    world.connect(Peer("198.51.100.7"))
+
+    assert passed_on(world, relay, stamped(Peer("192.0.2.77"), relay)) == []
+    assert world.count("deferred") == 1
+
+
+@pytest.mark.parametrize(
+    ("joiner", "claim"),
+    [
+        (Peer("198.51.100.7"), {"port": 9001}),
+        (Peer("198.51.100.7"), {"address": VICTIM}),
+        (Peer("2001:db8::7"), {"address": VICTIM}),
+    ],
+    ids=["port", "address", "IPv6"],
+)
+def test_a_join_that_names_another_endpoint_is_counted(
+    world: World, joiner: Peer, claim: dict[str, Any]
+) -> None:
+    world.send(world.prove(joiner), joiner.join(**claim))
+
+    assert world.count("claims_wrong") == 1

@@ -4,7 +4,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.core.joins import introduced, passed_on, stamped
-from tests.support.core.world import SUB, Peer, World, named, only
+from tests.support.core.world import KEEP_ALIVE, SUB, Peer, World, named, only
 
 TAG = b"12345678"
 
@@ -109,3 +109,47 @@ def test_a_lookup_from_another_node_reaches_only_the_wanted_member(world):
     sent = passed_on(world, relay, with_fields(join, usr4=b"%8d" % 7))
 
     assert [each.to for each in sent] == [members[7].endpoint]
+
+
+def test_a_lookup_does_not_find_a_member_whose_validation_has_ended(world):
+    member = enter(world, 1, TAG)
+    world.pass_time(4 * KEEP_ALIVE)
+    seeker = enter(world, 2)
+
+    assert look_up(world, seeker, TAG) == look_up(world, seeker, member.peer_id) == []
+
+
+def test_a_member_that_repeats_its_tag_does_not_displace_the_others(world):
+    members = [enter(world, host, TAG) for host in range(4)]
+    for _ in range(4):
+        world.pass_time(0.1)
+        world.send(members[0], with_fields(members[0].join(), usr1=TAG))
+
+    found = look_up(world, enter(world, 99), TAG)
+
+    assert sorted(found) == [each.endpoint for each in members]
+
+
+def test_a_fifth_peer_with_a_tag_displaces_the_one_that_was_silent_longest(world):
+    members = [enter(world, host, TAG) for host in range(4)]
+    world.pass_time(1)
+    del members[1]
+    for member in members:
+        world.send(member, member.ping())
+    members.append(enter(world, 4, TAG))
+
+    found = look_up(world, enter(world, 99), TAG)
+
+    assert sorted(found) == [each.endpoint for each in members]
+
+
+def test_a_member_that_changes_its_tag_often_does_not_fill_the_index():
+    world = World(peers=4, spare_peers=1, clusters=8)
+    seeker, rooms = enter(world, 99), [named(f"room {i}") for i in range(3)]
+    for turn in range(60):
+        for room in rooms:
+            enter(world, 1, b"%8d" % turn, room)
+    member = enter(world, 2, TAG)
+
+    assert look_up(world, seeker, TAG) == [member.endpoint]
+    assert world.count("member_table_full") == 0

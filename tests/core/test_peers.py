@@ -512,3 +512,70 @@ def test_a_peer_becomes_a_member_with_its_next_join_when_there_is_room() -> None
     world.advance(6 * KEEP_ALIVE)
     world.send(late, late.join())
     assert world.known(late)["clusters"] == [named(late.address)[:8].hex()]
+
+
+@pytest.mark.parametrize("limit", ["peers_per_address", "peers_per_prefix"])
+def test_a_limit_of_zero_peers_refuses_nobody(limit: str) -> None:
+    world = World(**{limit: 0})
+
+    peers = [world.connect(Peer("198.51.100.7", port)) for port in (9000, 9001, 9002)]
+
+    assert all(world.known(peer)["connected"] for peer in peers)
+    assert world.drops({}) == {}
+
+
+@pytest.mark.parametrize(
+    ("first_connects", "seconds", "is_replaced"),
+    [(False, 5, False), (False, 11, True), (True, 11, False)],
+    ids=["new", "lingering", "connected"],
+)
+def test_a_new_peer_has_ten_seconds_to_connect_before_it_can_be_evicted(
+    first_connects: bool, seconds: int, is_replaced: bool
+) -> None:
+    world, first, second = World(peers=1, spare_peers=0), Peer("192.0.2.7"), Peer("192.0.2.8")
+    (world.connect if first_connects else world.prove)(first)
+    world.pass_time(seconds)
+
+    world.send(second, second.ping(), follow=True)
+
+    assert (world.view(first) is None, world.view(second) is not None) == (is_replaced, is_replaced)
+
+
+@pytest.mark.parametrize("peer", [Peer("198.51.100.7"), SIBLING], ids=["client", "linked server"])
+def test_another_nat_type_makes_the_node_ask_a_client_but_no_linked_server(peer: Peer) -> None:
+    world = World(siblings=(SIBLING,))
+    world.connect(peer)
+
+    sent = world.send(peer, peer.connection_ping(natType=7))
+
+    assert asked(sent) == ([] if peer is SIBLING else [peer.endpoint])
+    assert world.known(peer)["natType"] == 31
+
+
+def test_a_ping_does_not_rename_a_linked_server() -> None:
+    world = World(siblings=(SIBLING,))
+    world.prove(SIBLING)
+    forged = Peer(*SIBLING.endpoint, peer_id=NAME)
+
+    sent = world.send(forged, forged.connection_ping()) + world.send(forged, forged.join())
+
+    assert (asked(sent), world.drops({})) == ([], {"name_taken": 2})
+    assert (world.holder(SIBLING.peer_id), world.holder(NAME)) == (SIBLING.endpoint, None)
+
+
+def test_a_claim_to_the_name_of_a_linked_server_causes_no_ping_to_it() -> None:
+    world = World(siblings=(SIBLING,))
+    world.prove(SIBLING)
+    liar = Peer("198.51.100.66", peer_id=SIBLING.peer_id)
+
+    assert asked(world.send(liar, liar.ping(), follow=True)) == [liar.endpoint]
+
+
+def test_a_name_is_free_when_the_validation_of_its_holder_has_ended(
+    world: World, victim: Peer
+) -> None:
+    world.pass_time(4 * KEEP_ALIVE)
+
+    successor = world.prove(Peer("192.0.2.7", peer_id=NAME))
+
+    assert (world.holder(NAME), world.drops({})) == (successor.endpoint, {})

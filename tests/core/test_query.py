@@ -277,3 +277,78 @@ def test_answers_to_our_own_question_are_events() -> None:
     found = answer(question, b"found it")
     assert world.send(other, found) == world.send(other, found) == []
     assert world.node.app_events() == [("answer", found, other.endpoint)]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        Peer("192.0.2.7").publish(b"x", usr3=named("q")),
+        Peer("192.0.2.7").query(named("x"), b"short", START_MS),
+    ],
+    ids=["no query", "no query ID"],
+)
+def test_a_program_cannot_send_a_malformed_question(data: bytes) -> None:
+    world = client()
+    world.connect_many(3)
+
+    with pytest.raises(OSError, match="refused"):
+        world.node.query(data)
+
+    assert world.take() == []
+
+
+def question(message: bytes, **fields: Any) -> bytes:
+    return codec.encode(codec.QUERY, hops=1, usr3=named("q"), usr4=b"1", message=message, **fields)
+
+
+WANTED = b'{"packetId":"%s"}' % codec.sha256(b"x").hex().encode()
+
+
+@pytest.mark.parametrize("mark", [None, b"\2", b"\1\1"])
+def test_a_question_without_a_time_or_the_mark_of_a_receipt_gets_the_packet(
+    world: World, mark: bytes | None
+) -> None:
+    asker = world.connect(Peer("198.51.100.7"))
+    world.send(asker, asker.publish(b"x"))
+
+    (item,) = world.send(asker, question(WANTED, usr2=mark))
+
+    assert item.frame["message"] == b"x"
+
+
+@pytest.mark.parametrize("mark", [None, b"\1"], ids=["packet", "receipt"])
+def test_a_question_that_names_no_packet_is_relayed_and_not_answered(
+    world: World, mark: bytes | None
+) -> None:
+    asker, other = world.connect_many(2)
+    world.send(asker, asker.publish(b"x", packet_id=bytes(32)))
+
+    sent = world.send(asker, question(b"{}", usr2=mark, cluster_id=asker.cluster))
+
+    assert [item.to for item in sent] == [other.endpoint]
+
+
+def test_questions_above_their_limit_do_not_use_the_reserve_of_publishes() -> None:
+    world = World(replicated_per_minute=5)
+    asker, _ = world.connect_many(2)
+
+    for i in range(10):
+        world.send(asker, asker.query(named("x"), named(str(i)), world.wall_ms))
+
+    assert world.drops({}) == {"rate_endpoint": 5}
+
+
+@pytest.mark.parametrize(
+    ("case", "reason"), [("own", "no_route"), ("expired", "no_route"), ("far", "hops")]
+)
+def test_an_answer_is_not_relayed_to_its_sender_to_an_expired_asker_or_too_far(
+    world: World, case: str, reason: str
+) -> None:
+    asker = world.connect(Peer("198.51.100.7"))
+    world.pass_time(3.5 * KEEP_ALIVE)
+    holder = world.connect(Peer("198.51.100.8"))
+    reply = answer(ask(world, asker), b"x", hops=16 if case == "far" else 1)
+    world.pass_time(KEEP_ALIVE if case == "expired" else 0)
+
+    assert world.send(asker if case == "own" else holder, reply) == []
+    assert world.drops({}) == {reason: 1}

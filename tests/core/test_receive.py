@@ -6,7 +6,23 @@ from typing import Any
 
 import pytest
 
-from tests.support.core.world import NODE_ID, START_MS, START_US, Peer, World, named
+from srpnode.core import codec
+from tests.support.core import inside
+from tests.support.core.world import (
+    NODE_ADDRESS,
+    NODE_ID,
+    NODE_PORT,
+    PROBE,
+    START_MS,
+    START_US,
+    SUB,
+    Peer,
+    World,
+    client,
+    named,
+    number,
+    only,
+)
 
 HERE = Peer("198.51.100.7")
 PING = HERE.ping()
@@ -182,3 +198,81 @@ def test_time_never_goes_back() -> None:
     publishes(world, peer, 20)
     world.mono_us = START_US - 500_000_000
     assert publishes(world, peer, 20) == 0
+
+
+def test_a_linked_server_has_the_higher_limit_for_publishes() -> None:
+    """It has as much again from the reserve that all peers share."""
+    server = Peer("203.0.113.9", 3511)
+    world = World(siblings=(server,), replicated_per_minute=5, introducer_per_minute=30)
+    world.prove(server)
+
+    assert publishes(world, server, 100) in (59, 60, 61)
+
+
+def test_a_client_takes_all_packets_of_its_rooms_and_all_streams_for_itself() -> None:
+    world = client(replicated_per_minute=5, introducer_per_minute=1, control_per_minute=5)
+    member = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    for i in range(20):
+        world.send(member, member.stream(NODE_ID, b"%d" % i))
+
+    assert (world.count("in_stream"), publishes(world, member, 20)) == (20, 20)
+
+
+@pytest.mark.parametrize("case", ["at a node", "for another peer", "path probe", "no stream"])
+def test_all_other_streams_count_towards_the_limit(case: str) -> None:
+    world = (World if case == "at a node" else client)(control_per_minute=5)
+    peer = world.connect(Peer("198.51.100.7"))
+    packet = codec.encode(
+        codec.SYNC if case == "no stream" else codec.STREAM,
+        usr1=b"srp/path" if case == "path probe" else None,
+        usr3=named("another") if case == "for another peer" else NODE_ID,
+        usr4=peer.peer_id,
+        message=b"x",
+    )
+
+    for _ in range(20):
+        world.send(peer, packet)
+
+    assert world.count("drop_rate_endpoint") >= 15
+
+
+# --- special sources ---
+
+
+def test_the_self_test_of_the_driver_is_no_drop() -> None:
+    world = World()
+
+    assert world.send((NODE_ADDRESS, NODE_PORT), bytes(48)) == []
+    assert (world.count("self_tests"), world.drops({})) == (1, {})
+
+
+@pytest.mark.parametrize("data", [PING, HERE.join()], ids=["ping", "join"])
+def test_the_probe_socket_of_a_client_takes_only_pongs(data: bytes) -> None:
+    world = client(nat_type=0)
+
+    assert world.send(HERE, data, socket=PROBE) == []
+    assert world.drops({}) == {"probe_socket": 1}
+
+
+def test_a_validation_does_not_extend_to_the_neighbours_in_a_batch() -> None:
+    world, peer = with_peer()
+    others = (peer.address, 9001), ("198.51.100.8", peer.port)
+    sources = peer.endpoint, others[0], peer.endpoint, others[1]
+    batch = [
+        (peer.publish(b"%d" % i), number(address), port, 0)
+        for i, (address, port) in enumerate(sources)
+    ]
+
+    inside.receive_batch(world.node, batch, world.mono_us, world.wall_ms)
+
+    assert (world.cached(), world.drops({})) == (2, {"unvalidated": 2})
+
+
+def test_a_parked_join_in_another_name_than_the_pong_is_dropped() -> None:
+    world, _ = with_peer()
+    joiner = Peer("192.0.2.7")
+
+    sent = world.send(joiner, joiner.join(requesterPeerId=named("other").hex()), follow=True)
+
+    assert (only(sent, codec.INTRO), world.drops({})) == ([], {"name_unvalidated": 1})
+    assert world.known(joiner)["clusters"] == []

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 
-from srpnode.core import codec
+from srpnode.core import codec, node
+from srpnode.core.access_settings import AccessSettings
+from tests.core.private import OLD, SERVER, SHOP, Holder, private
 from tests.support.core.world import KEEP_ALIVE, NODE_ID, Peer, World, client, named
 
 
@@ -91,6 +95,81 @@ def test_streams_from_other_endpoints_are_dropped(world: World, what: str) -> No
     assert world.drops({}) == {"unvalidated": 1}
 
 
+def test_a_peer_without_a_token_may_stream_from_another_port_where_tokens_are_optional() -> None:
+    world = private(AccessSettings(issuers=(SHOP,)))
+    hard, easy = (world.connect(Holder(f"198.51.100.{i}")) for i in (1, 2))
+
+    (item,) = world.send((hard.address, 40_000), hard.stream(easy.peer_id, b"x"))
+
+    assert item.to == easy.endpoint
+
+
+@pytest.mark.parametrize(("secrets", "is_relayed"), [((), True), ((OLD,), False)])
+def test_the_federation_secret_admits_only_the_port_of_a_linked_server(secrets, is_relayed) -> None:
+    world = private(AccessSettings(secrets=secrets, requires_secret=False), siblings=(SERVER,))
+    world.advance(1)
+    peer = world.connect(Peer("198.51.100.7"))
+
+    sent = world.send((SERVER.address, 40_000), SERVER.stream(peer.peer_id, b"x"))
+
+    assert bool(sent) == is_relayed
+
+
+def test_a_stream_from_another_port_needs_a_sender_that_is_still_validated(world: World) -> None:
+    hard = world.connect(Peer("198.51.100.8"))
+    world.pass_time(4 * KEEP_ALIVE)
+    easy = world.connect(Peer("198.51.100.9"))
+
+    assert world.send((hard.address, 40_000), hard.stream(easy.peer_id, b"x")) == []
+    assert world.drops({}) == {"unvalidated": 1}
+
+
+def test_a_stream_is_not_relayed_to_a_peer_whose_validation_has_ended(world: World) -> None:
+    gone = world.connect(Peer("198.51.100.8"))
+    world.pass_time(4 * KEEP_ALIVE)
+    sender = world.connect(Peer("198.51.100.9"))
+
+    assert world.send(sender, sender.stream(gone.peer_id, b"x")) == []
+    assert world.drops({}) == {"no_destination": 1}
+
+
+def test_each_stream_goes_to_its_own_receiver(world: World) -> None:
+    sender, one, two = world.connect_many(3)
+    names = one.peer_id, two.peer_id, two.peer_id[:31], two.peer_id
+
+    sent = [[item.to for item in world.send(sender, sender.stream(to, b"x"))] for to in names]
+
+    assert sent == [[one.endpoint], [two.endpoint], [], [two.endpoint]]
+
+
+@pytest.mark.parametrize(
+    ("address", "seconds", "is_taken"),
+    [("192.0.2.7", 3, True), ("192.0.2.8", 3, False), ("192.0.2.7", 0, False)],
+    ids=["its address", "other address", "only introduced"],
+)
+def test_a_client_takes_streams_from_the_address_of_a_member_that_it_reaches_by_relay(
+    address: str, seconds: int, is_taken: bool
+) -> None:
+    world = client(siblings=(SERVER,))
+    member = Peer("192.0.2.7", nat_type=5)
+    world.send(world.prove(SERVER), SERVER.intro(member))
+    world.advance(seconds)
+
+    world.send((address, 40_000), member.stream(NODE_ID, b"x"))
+
+    assert ("stream" in [event[0] for event in world.node.app_events()]) == is_taken
+
+
+def test_a_path_probe_from_an_unvalidated_port_is_dropped() -> None:
+    world = client()
+    peer = world.connect(Peer("198.51.100.7"))
+    names = {"usr1": b"srp/path", "usr3": NODE_ID, "usr4": peer.peer_id}
+
+    world.send((peer.address, 40_000), codec.encode(codec.STREAM, message=b"x", **names))
+
+    assert world.drops({}) == {"unvalidated": 1}
+
+
 # --- ours ---
 
 
@@ -112,3 +191,38 @@ def test_our_stream_goes_to_its_receiver_or_fails() -> None:
     with pytest.raises(OSError, match="refused"):
         world.node.stream(peer.stream(named("nobody"), b"hello"))
     assert world.take() == []
+
+
+RECEIVER = Peer("198.51.100.7")
+
+
+@pytest.mark.parametrize(
+    ("command", "data", "error"),
+    [
+        (node.STREAM, RECEIVER.publish(b"x", usr3=RECEIVER.peer_id), errno.EINVAL),
+        (node.STREAM, RECEIVER.stream(RECEIVER.peer_id[:31], b"x"), errno.EINVAL),
+        (node.BURST, RECEIVER.stream(RECEIVER.peer_id[:31], b"x"), errno.EINVAL),
+        (node.BURST, RECEIVER.stream(named("nobody"), b"x"), errno.EHOSTUNREACH),
+    ],
+    ids=["no stream", "no receiver", "burst without receiver", "burst to nobody"],
+)
+def test_a_program_learns_why_its_stream_cannot_be_sent(command, data, error) -> None:
+    world = client()
+    world.connect(RECEIVER)
+
+    with pytest.raises(OSError, match="refused") as caught:
+        world.node.ask(command, data)
+
+    assert (caught.value.errno, world.take()) == (error, [])
+
+
+@pytest.mark.parametrize("command", [node.STREAM, node.BURST], ids=["stream", "burst"])
+def test_a_program_learns_that_the_bandwidth_limit_has_dropped_its_stream(command) -> None:
+    world = client(bandwidth_out_bytes_per_second=2500)
+    data = RECEIVER.stream(world.connect(RECEIVER).peer_id, bytes(1000))
+    world.node.ask(command, data)
+
+    with pytest.raises(OSError, match="refused") as caught:
+        world.node.ask(command, data)
+
+    assert (caught.value.errno, len(world.take())) == (errno.ENOBUFS, 1)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from srpnode.core import codec
+from srpnode.core import codec, node
 from tests.core.pair import Pair
 from tests.support.core.world import (
     KEEP_ALIVE,
@@ -322,6 +322,43 @@ def test_nobody_can_aim_us_at_ourselves(port: int) -> None:
     assert world.drops({}) == {"scope": 1}
 
 
+@pytest.mark.parametrize(
+    ("subnet", "source", "is_answered"),
+    [
+        ((0, "172.17.0.1", 16), "172.17.0.9", True),
+        ((0, "172.17.0.1", 16), "172.18.0.9", False),
+        ((3, "172.17.0.1", 16), "172.17.0.9", False),
+        ((0, "240.0.0.1", 16), "240.0.0.9", False),
+    ],
+    ids=["container", "other subnet", "other interface", "reserved"],
+)
+def test_a_private_source_is_answered_only_from_an_inner_subnet_on_its_interface(
+    world: World, subnet: tuple[int, str, int], source: str, is_answered: bool
+) -> None:
+    """In a World, all datagrams arrive on interface 0."""
+    world.node.ask(node.INNER_SUBNETS, node.pack_inner_subnets([subnet]))
+
+    assert bool(world.send((source, 9000), Peer(source).ping())) == is_answered
+
+
+@pytest.mark.parametrize(("own", "is_answered"), [("10.0.0.1", True), (NODE_ADDRESS, False)])
+def test_the_advertised_address_decides_if_the_destination_is_unknown(
+    own: str, is_answered: bool
+) -> None:
+    world, peer = World(address=number(own)), Peer("10.0.0.9")
+
+    assert bool(world.send(peer, peer.ping(), local="0.0.0.0")) == is_answered
+
+
+def test_port_zero_is_never_used() -> None:
+    world = World(privileged_ports=True)
+    peer = Peer("198.51.100.7")
+
+    sent = world.send(peer, peer.ping(probeExternalPort=0))
+
+    assert {item.to for item in sent} == {peer.endpoint}
+
+
 # --- parking ---
 
 
@@ -381,3 +418,73 @@ def test_a_peer_that_comes_after_a_flood_of_forged_joins_is_served() -> None:
     assert world.count("drop_parking_replaced") >= 5000 - 64
     joiner = Peer("198.51.100.7")
     assert len(only(world.send(joiner, joiner.join(), follow=True), codec.INTRO)) == 2
+
+
+def ask_to_join(world: World, host: int) -> Callable[[], bool]:
+    """Sends a join of a new source. The result responds, and tells whether the join has waited."""
+    joiner = Peer(f"192.0.2.{host}")
+    (ping,) = world.send(joiner, joiner.join())
+
+    def respond() -> bool:
+        world.send(joiner, joiner.pong(ping))
+        return bool(world.known(joiner)["connected"])
+
+    return respond
+
+
+def test_the_join_that_has_waited_longest_makes_room_for_a_new_one() -> None:
+    world, joiners = World(parked=2), []
+    for host in range(1, 6):
+        joiners.append(ask_to_join(world, host))
+        world.pass_time(0.1)
+
+    assert [respond() for respond in joiners] == [False, False, False, True, True]
+    assert world.drops({}) == {"parking_replaced": 3}
+
+
+@pytest.mark.parametrize("first", [0, 1])
+def test_a_free_place_is_used_before_a_waiting_join_is_replaced(first: int) -> None:
+    world, joiners = World(parked=2), []
+    for host in (1, 2):
+        joiners.append(ask_to_join(world, host))
+        world.pass_time(0.1)
+    assert joiners.pop(first)()
+
+    joiners.append(ask_to_join(world, 3))
+
+    assert [respond() for respond in joiners] == [True, True]
+    assert world.drops({}) == {}
+
+
+@pytest.mark.parametrize("first", ["join", "ping"])
+def test_the_later_packet_of_an_endpoint_is_the_one_that_waits(world: World, first: str) -> None:
+    peer = Peer("198.51.100.7")
+    world.send(peer, peer.join() if first == "join" else peer.connection_ping())
+    peer.nat_type = 7
+
+    world.send(peer, peer.join() if first == "join" else peer.connection_ping(), follow=True)
+
+    assert (world.known(peer)["natType"], world.drops({})) == (7, {})
+
+
+def test_a_join_that_has_waited_too_long_does_not_keep_a_ping_from_waiting(world: World) -> None:
+    peer = Peer("198.51.100.7")
+    world.send(peer, peer.join())
+    world.pass_time(5)
+
+    world.send(peer, peer.connection_ping(), follow=True)
+
+    assert world.known(peer)["connected"]
+
+
+@pytest.mark.parametrize(("hours", "drops"), [(1, {}), (2, {"forged": 1})])
+def test_a_cookie_is_good_until_the_end_of_the_next_hour(hours: int, drops: dict[str, int]) -> None:
+    world = World(keep_alive=3600)
+    peer = world.connect(Peer("198.51.100.7"))
+    (pong,) = world.send(peer, peer.ping())
+    world.send(peer, with_cookie(peer.ping(), pong))
+    world.pass_time(hours * 3600)
+
+    world.send(peer, with_cookie(peer.join(), pong))
+
+    assert world.drops({}) == drops
