@@ -62,7 +62,7 @@ class Server:
     def __init__(self, folder, keys, namespace):
         self.folder, self._keys, self._namespace = folder, keys, namespace
         self.apt = folder / "etc"
-        self.hosts_asked = set()
+        self.hosts_asked, self.logins = set(), set()
         for name in ("etc/apt.conf.d", "etc/trusted.gpg.d", "keyrings", "lists/partial", "cache"):
             (folder / name).mkdir(parents=True)
         (folder / "keyrings" / Path(KEYRING).name).write_bytes(keys.export("debian"))
@@ -116,6 +116,7 @@ def make_handler(server):
         def translate_path(self, path):
             url = urlsplit(path)
             server.hosts_asked.add(url.hostname)
+            server.logins.add(self.headers["Authorization"])
             return f"{server.folder}/web/{url.hostname}{url.path}"
 
         def log_message(self, *_):

@@ -1,5 +1,6 @@
 """The steps of `make deb` that depend on the server: its mirrors, keys, locks and mounts."""
 
+import base64
 import contextlib
 import fcntl
 import os
@@ -69,7 +70,7 @@ def list_mounts(folder):
     return found
 
 
-@pytest.mark.parametrize("uri", [OWN, MIRROR_LIST, WITH_PASSWORD])
+@pytest.mark.parametrize("uri", [OWN, MIRROR_LIST])
 def test_a_server_that_reaches_only_its_own_mirror_gets_its_build_root(server, uri):
     use_own_mirror(server, uri)
     server.publish(OWN, "bookworm")
@@ -156,11 +157,21 @@ def test_a_failure_lists_each_mirror_with_its_error_and_without_its_password(ser
     assert "sesame" not in done.stdout
 
 
-def test_the_password_of_the_own_mirror_is_used(server):
-    use_own_mirror(server, WITH_PASSWORD)
-    server.publish(OWN, "trixie")
+@pytest.mark.parametrize(
+    ("uri", "auth_conf"),
+    [(WITH_PASSWORD, ""), (OWN, f"machine {OWN} login user password sesame")],
+    ids=["in the URL", "in auth.conf"],
+)
+def test_a_download_that_fails_has_sent_the_password_and_does_not_print_it(server, uri, auth_conf):
+    (server.apt / "auth.conf").write_text(auth_conf)
+    use_own_mirror(server, uri)
+    (server.publish(OWN, "bookworm").parents[1] / "mock_1_all.deb").unlink()
 
-    assert choose(server, "trixie", "source") == WITH_PASSWORD
+    done = server.run(make_root(server))
+
+    assert "mock_1_all.deb" in done.stdout
+    assert "sesame" not in done.stdout
+    assert server.logins == {f"Basic {base64.b64encode(b'user:sesame').decode()}"}
 
 
 def test_the_update_of_the_lists_waits_for_their_lock(server):
