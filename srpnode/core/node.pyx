@@ -20,7 +20,7 @@ from srpnode.core.contact cimport bootstrap, ping, reflection
 from srpnode.core.control cimport commands, events, execution
 from srpnode.core.meeting cimport faults, join, lookup, policy
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
-from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
+from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob, Traffic
 
 from srpnode.core import addresses, tokens
 
@@ -125,6 +125,7 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
                        &s.me.peer_id[0] if s.is_client else NULL)
         srp.store_shrink(&s.cache, n.cache_max_bytes)
         srp.buckets_init(&s.networks, <srp.BucketCell *>networks, srp.recent_cells(n.networks))
+    s.traffic = <Traffic *>take(&at, sizeof(Traffic) * <size_t>(capacity + n.spare_peers))
     take_recent(&s.dedup.publishes, &at, <uint32_t>s.limits.gate_entries, place)
     take_recent(&s.dedup.joins, &at, <uint32_t>s.limits.gate_entries // 4, place)
     take_recent(&s.dedup.others, &at, <uint32_t>s.limits.gate_entries // 4, place)
@@ -616,16 +617,20 @@ def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_
     return (<char *>&rules)[:sizeof(rules)]
 
 
-def pack_peers_question(bytes peer_id=b"", str address="", uint16_t port=0, bint only_count=False):
+def pack_peers_question(bytes peer_id=b"", str address="", uint16_t port=0, bint only_count=False,
+                        bint only_busy=False):
     """The data of a first PEERS command: for all peers, or for those that an argument names.
 
-    peer_id: its first bytes. port: 0 stands for any. only_count: lists no peer
+    peer_id: its first bytes. port: 0 stands for any. only_count: lists no peer.
+    only_busy: lists the peers for which the node has relayed something
     """
     cdef commands.PeersQuestion q
     srp.memset(&q, 0, sizeof(q))
     check_range("bytes of a peer ID", len(peer_id), 0, sizeof(q.id))
     if only_count:
         q.wanted = commands.NO_PEER
+    elif only_busy:
+        q.wanted = commands.WITH_TRAFFIC
     elif peer_id:
         q.wanted = commands.BY_ID
         q.id_bytes = len(peer_id)
@@ -692,10 +697,21 @@ cdef dict unpack_details(const commands.PeerView *v):
     return details
 
 
-def unpack_peers(data, bint with_details=False):
+cdef dict unpack_traffic(const commands.TrafficView *v):
+    partner = None
+    if v.partner.port != 0:
+        address, port = endpoint_pair(v.partner)
+        peer_id = (<const char *>v.partner_id)[:32].hex()
+        partner = {"peerId": peer_id, "address": address, "port": port}
+    age_s = None if v.relayed_age_ms < 0 else v.relayed_age_ms / 1000
+    return {"bytes": v.bytes, "partner": partner, "relayedAge": age_s}
+
+
+def unpack_peers(data, bint with_details=False, bint with_traffic=False):
     """The peers in the answer to a PEERS command, as dictionaries.
 
-    with_details: adds what only the operator of a node needs
+    with_details: adds what only the operator of a node needs.
+    with_traffic: adds who talks to whom, and how much, which must never be stored or logged
     """
     cdef bytes copy = bytes(data)
     cdef const commands.PeersQuestion *q = <const commands.PeersQuestion *><const char *>copy
@@ -722,6 +738,8 @@ def unpack_peers(data, bint with_details=False):
         })
         if with_details:
             result[i].update(unpack_details(v))
+        if with_traffic:
+            result[i]["traffic"] = unpack_traffic(&v.traffic)
         if v.holder.claims[0] != 0:
             claims = tokens.read_claims((<const char *>v.holder.claims).decode())
             result[i].update(subject=f"{claims.issuer}:{claims.subject}", expires=claims.expires_s)

@@ -6,7 +6,7 @@ from srpnode.core.access cimport rate
 from srpnode.core.cache cimport retention
 from srpnode.core.client cimport punch, rebinding, routes
 from srpnode.core.contact cimport validation
-from srpnode.core.control cimport events
+from srpnode.core.control cimport events, traffic
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -95,8 +95,11 @@ cdef inline bint make_room(State *s, srp.Endpoint newcomer) noexcept nogil:
     return True
 
 cdef inline srp.Peer *add(State *s, srp.Endpoint at, int64_t first_heartbeat_us) noexcept nogil:
+    cdef srp.Peer *p = srp.add_peer(&s.peers, at, s.now.us, s.now.us + first_heartbeat_us)
     state.wake(s, state.HEARTBEATS, s.now.us + first_heartbeat_us)
-    return srp.add_peer(&s.peers, at, s.now.us, s.now.us + first_heartbeat_us)
+    if p != NULL:
+        traffic.reset(s, p)
+    return p
 
 cdef inline uint32_t reason_to_refuse(State *s, srp.Endpoint at) noexcept nogil:
     """Why an endpoint gets no place: its address or /24 has too many peers. 0: it may have one."""

@@ -98,6 +98,11 @@ cdef inline bint admit_sender(State *s, Packet *packet, uint64_t endpoint) noexc
         return admit_validated(s, packet, endpoint)
     return admit_unvalidated(s, packet, endpoint)
 
+cdef inline bint is_from_endpoint_of_sender(const Packet *packet) noexcept nogil:
+    """Unlike srp.is_at(), this does not copy the source, which shows in the cost of a datagram."""
+    cdef const srp.Endpoint *known = &packet.sender.endpoint
+    return known.port == packet.source.port and srp.is_same_address(known, &packet.source)
+
 cdef inline void note_life(State *s, const Packet *packet) noexcept nogil:
     """Notes that the sender is alive.
 
@@ -107,7 +112,7 @@ cdef inline void note_life(State *s, const Packet *packet) noexcept nogil:
         sync.begin_rounds(s)
     s.heartbeat.heard_us = s.now.us
     volume.exempt_sibling(s, packet)
-    if srp.is_at(packet.sender, packet.source):
+    if is_from_endpoint_of_sender(packet):
         packet.sender.last_update_us = s.now.us
 
 cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:

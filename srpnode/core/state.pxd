@@ -574,6 +574,12 @@ ctypedef struct Access:
     srp.Bucket quota_verdicts
     srp.Bucket refusals         # of tokens, for unvalidated sources
 
+# What we have relayed for one peer (control/traffic.pxd).
+ctypedef struct Traffic:
+    uint64_t bytes              # of its streams, and of each copy of its publishes
+    const srp.Peer *partner     # the receiver of its last stream; NULL: it has sent none
+    int64_t relayed_us          # the time of that stream
+
 ctypedef struct State:
     Identity me
     Limits limits
@@ -586,6 +592,7 @@ ctypedef struct State:
     srp.ContentKey content_key
     uint64_t random
     srp.Peers peers
+    Traffic *traffic            # for each slot of `peers`
     srp.Store cache
     srp.Buckets networks        # budgets of each /24 and of each address
     srp.Peer *last_receiver     # receiver of the last stream

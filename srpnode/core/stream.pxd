@@ -5,7 +5,7 @@ from srpnode.core cimport counters, dedup, output, srp, state
 from srpnode.core.cache cimport publish
 from srpnode.core.client cimport paths, punch, relay_probe, routes
 from srpnode.core.contact cimport validation
-from srpnode.core.control cimport events
+from srpnode.core.control cimport events, traffic
 from srpnode.core.meeting cimport presence, relay_pongs
 from srpnode.core.state cimport Packet, Route, State
 
@@ -73,7 +73,8 @@ cdef inline void on_stream(State *s, Packet *packet) noexcept nogil:
         return
     relay_pongs.precede(s, p, packet)
     output.add_hop(packet)
-    output.forward(s, p, packet)
+    if output.forward(s, p, packet):
+        traffic.count_stream(s, packet.sender, p, packet.frame.size)
 
 cdef inline int stream(State *s, Packet *packet) noexcept nogil:
     """Sends a stream of the application to the peer in its usr3, directly or through a proxy.

@@ -9,7 +9,7 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from srpnode.core cimport counters, dedup, membership, output, selection, srp, state
 from srpnode.core.access cimport rate
 from srpnode.core.cache cimport retention
-from srpnode.core.control cimport events
+from srpnode.core.control cimport events, traffic
 from srpnode.core.state cimport Asked, Choice, Packet, Source, State, Subscription, Walk
 
 cdef enum:
@@ -42,6 +42,8 @@ cdef inline uint32_t relay(State *s, Packet *packet, uint32_t share) noexcept no
             sent += output.forward(s, p, packet)
         else:
             sent += output.send_replicated(s, p, packet.data, packet.frame.size, share)
+    if packet.sender != NULL:
+        traffic.count_publish(s, packet.sender, packet.frame.size, sent)
     return sent
 
 # --- the cache ---

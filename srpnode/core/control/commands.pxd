@@ -3,7 +3,7 @@
 The driver runs them between two batches, with execution.pxd. This file has no functions and
 imports few: Cython copies every inline function into each module that imports its file.
 """
-from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport srp, state
 
@@ -60,6 +60,7 @@ cdef enum:
     EVERY_PEER
     BY_ID                       # with a prefix of their peer ID, even if another peer now holds it
     BY_ADDRESS                  # at an address, and at its port unless that is 0
+    WITH_TRAFFIC                # for which we have relayed something
     NO_PEER                     # the question only counts
 
 ctypedef struct BootstrapNode:
@@ -70,6 +71,12 @@ ctypedef struct BootstrapNode:
 ctypedef struct Prefixes:
     uint32_t count              # also of those that are not shown
     uint8_t prefix[CLUSTERS_SHOWN][8]
+
+ctypedef struct TrafficView:
+    uint64_t bytes
+    int64_t relayed_age_ms      # since its last stream; negative: it has sent none
+    srp.Endpoint partner        # the receiver of that stream; port 0: it is gone
+    uint8_t partner_id[32]
 
 ctypedef struct PeerView:
     srp.Endpoint endpoint
@@ -89,6 +96,7 @@ ctypedef struct PeerView:
     uint8_t validated
     uint8_t is_browser
     uint16_t max_datagram       # 0: unknown
+    TrafficView traffic
     state.Holder holder         # empty without a token
 
 ctypedef struct PeersQuestion:

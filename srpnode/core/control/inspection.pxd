@@ -3,24 +3,29 @@ from libc.stdint cimport int32_t, uint8_t, uint32_t
 
 from srpnode.core cimport ipv6, srp, state
 from srpnode.core.contact cimport validation
-from srpnode.core.control cimport commands
+from srpnode.core.control cimport commands, traffic
 from srpnode.core.control.commands cimport MembershipsQuestion, PairQuestion, PeerView
-from srpnode.core.control.commands cimport PeersQuestion, Prefixes
+from srpnode.core.control.commands cimport PeersQuestion, Prefixes, TrafficView
 from srpnode.core.meeting cimport faults, introduce, pairs, policy
-from srpnode.core.state cimport State
+from srpnode.core.state cimport State, Traffic
 
 cdef enum:
     SCAN_AT_ONCE = 1024
     STUCK_US = 20000000         # NAT discovery takes a second or two
 
 cdef inline bint is_stuck(State *s, const srp.Peer *p) noexcept nogil:
-    """Whether a validated peer has not connected, although it still responded after a while.
+    """Whether a validated peer has not connected, although it has had enough time.
 
-    A scanner or a command that has ended does not respond again.
+    Our own programs keep sending while they try, so a silent one has ended. A stuck reference peer
+    sends nothing, and its NAT may forget the flow before our first heartbeat. We still wait for
+    that heartbeat, because after our restart a healthy peer needs as long to connect again.
     """
-    return p.flags & (srp.PEER_NAMED | srp.PEER_LIVE | srp.PEER_INDEXED) == srp.PEER_NAMED \
-        and p.last_update_us - p.added_us >= STUCK_US and validation.is_validated(s, p) \
-        and not validation.is_silent(s, p)
+    if p.flags & (srp.PEER_NAMED | srp.PEER_LIVE | srp.PEER_INDEXED) != srp.PEER_NAMED \
+            or not validation.is_validated(s, p):
+        return False
+    if validation.is_silent(s, p):
+        return faults.is_reference(p) and s.now.us - p.added_us >= STUCK_US
+    return p.last_update_us - p.added_us >= STUCK_US
 
 cdef inline srp.Peer *find(State *s, srp.Endpoint at) noexcept nogil:
     ipv6.adopt(s, &at)
@@ -45,6 +50,14 @@ cdef inline void view_memberships(const State *s, const srp.Peer *p, PeerView *v
         add_prefix(&view.rooms if cluster.key & srp.ROOM_BIT else &view.clusters, cluster)
         m = s.peers.member[m].peer_next
 
+cdef inline void view_traffic(const State *s, const Traffic *t, TrafficView *view) noexcept nogil:
+    view.bytes = t.bytes
+    view.relayed_age_ms = -1 if t.partner == NULL else (s.now.us - t.relayed_us) // 1000
+    view.partner.port = 0
+    if traffic.is_partner_known(t):
+        view.partner = t.partner.endpoint
+        srp.copy_id(view.partner_id, t.partner.id)
+
 cdef inline void view_peer(State *s, const srp.Peer *p, PeerView *view) noexcept nogil:
     view.endpoint = p.endpoint
     srp.copy_id(view.id, p.id)
@@ -64,8 +77,12 @@ cdef inline void view_peer(State *s, const srp.Peer *p, PeerView *view) noexcept
     if p.issuer != 0:
         view.holder = s.access.holder[p - s.peers.peer]
     view_memberships(s, p, view)
+    view_traffic(s, traffic.of_peer(s, p), &view.traffic)
 
-cdef inline bint is_wanted(const PeersQuestion *q, const srp.Peer *p) noexcept nogil:
+cdef inline bint is_wanted(const State *s, const PeersQuestion *q,
+                           const srp.Peer *p) noexcept nogil:
+    if q.wanted == commands.WITH_TRAFFIC:
+        return traffic.of_peer(s, p).bytes != 0
     if q.wanted == commands.BY_ID:
         return srp.memcmp(p.id, q.id, q.id_bytes) == 0
     if q.wanted == commands.BY_ADDRESS:
@@ -86,7 +103,7 @@ cdef inline int32_t view_peers(State *s, PeersQuestion *q) noexcept nogil:
         if not p.flags & srp.PEER_USED:
             continue
         q.stuck += is_stuck(s, p)
-        if is_wanted(q, p):
+        if is_wanted(s, q, p):
             view_peer(s, p, &q.peer[q.count])
             q.count += 1
     return q.next < s.peers.capacity

@@ -8,7 +8,7 @@ from libc.string cimport memcpy, memset
 
 from srpnode.core cimport ipv6, membership, output, srp
 from srpnode.core.node cimport Node
-from srpnode.core.state cimport State
+from srpnode.core.state cimport State, Traffic
 from srpnode.sim.draws cimport below, draw
 
 from srpnode.core import addresses
@@ -289,8 +289,9 @@ def receive_batch(Node node, datagrams, int64_t mono_us, int64_t wall_ms):
 
 
 def peer_bytes(uint32_t capacity, uint32_t spare=64):
-    """Bytes for each peer in the tables of peers, names, clusters and members."""
-    return srp.peers_bytes(capacity, spare, 2 * capacity + 64) / <double>capacity
+    """Bytes for each peer in the tables of peers, names, clusters, members and traffic."""
+    cdef size_t traffic = sizeof(Traffic) * (capacity + spare)
+    return (srp.peers_bytes(capacity, spare, 2 * capacity + 64) + traffic) / <double>capacity
 
 
 def cache_bytes(Node node):
