@@ -13,13 +13,13 @@ from rich.console import Group, RenderableType
 from rich.table import Column, Table
 from rich.text import Text
 
-from srpnode.cli import explanation
-from srpnode.cli.formatting import Rows, fields, meter, show, table
+from srpnode.cli import busiest, explanation
+from srpnode.cli.formatting import Rows, fields, fit_table, meter, show, table
 from srpnode.config import load as configuration
 from srpnode.config.applications import OTHER
 from srpnode.config.schema import Config
 from srpnode.daemon.commands import control
-from srpnode.daemon.commands.info import NAT_NAMES, endpoints
+from srpnode.daemon.commands.info import NAT_NAMES, endpoints, state_of
 from srpnode.daemon.health.conditions import CRITICAL
 from srpnode.daemon.health.history import figures_of
 from srpnode.errors import OperatorError
@@ -27,8 +27,16 @@ from srpnode.process.units import amount, duration
 from srpnode.terminal import printable
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
-# The table shows the first of these that is true.
-STATES = ("indexed", "stuck", "refused", "browser", "connected", "validated")
+NETWORKS = {"direct": "IPv4", "ipv6": "IPv6", "local": "private"}  # by the `path` of a peer
+# A narrow terminal omits the columns at the end of these lists.
+PEER_RANKS = (
+    *("state", "address", "peer", "identity", "rooms", "subject", "clusters"),
+    *("NAT", "seen", "via", "distance"),
+)
+CLIENT_RANKS = (
+    *("history client", "application", "subject"),
+    *("stored in a day", "token left", "cluster"),
+)
 
 Figures = dict[str, Any]
 Counters = Mapping[str, float]
@@ -146,7 +154,7 @@ def _used(value: int, limit: int, unit: str = "") -> str:
 def _identity(identity: Figures) -> Iterator[RenderableType]:
     gauges, udp, counters = identity["gauges"], identity["udp"], identity["counters"]
     nat = NAT_NAMES.get(identity["natType"], "unknown")
-    names = {"peers": "known", "connected": "connected", "indexed": "indexed"}
+    names = {"peers": "known", "connected": "connected", "indexed": "from servers"}
     traffic = (
         f"{way} {amount(udp[way + '_datagrams'])} datagrams, {amount(udp[way + '_bytes'], 'B')}"
         for way in ("in", "out")
@@ -242,9 +250,9 @@ def status(figures: Figures) -> Group:
 
 def peers(rows: list[Figures]) -> Group:
     """The text of `srpnode peers`. Clients of history have a table of their own."""
-    clients = [row for row in rows if not row["port"]]
-    tables: list[RenderableType] = [_peers([row for row in rows if row["port"]])]
-    if clients:
+    shown, omitted = _peers([row for row in rows if row["port"]])
+    parts: list[RenderableType] = [shown]
+    if clients := [_history_client(row) for row in rows if not row["port"]]:
         heads = (
             "history client",
             "application",
@@ -253,26 +261,20 @@ def peers(rows: list[Figures]) -> Group:
             "subject",
             "cluster",
         )
-        tables += "", table(*heads, rows=map(_history_client, clients))
-    return Group(*tables)
+        shown, also_omitted = fit_table(heads, clients, CLIENT_RANKS)
+        parts += "", shown
+        omitted += [f"{name} (history)" for name in also_omitted]
+    if omitted:
+        parts.append(Text(f"A wider window, or --json, also shows: {', '.join(omitted)}.", "dim"))
+    return Group(*parts)
 
 
-def _peers(rows: list[Figures]) -> Rows:
-    heads = (
-        "identity",
-        "address",
-        "peer",
-        "NAT",
-        "state",
-        "path",
-        ">distance",
-        ">seen",
-        "clusters",
-    )
+def _peers(rows: list[Figures]) -> tuple[Rows, list[str]]:
+    heads = ("identity", "address", "peer", "NAT", "state", "via", ">distance", ">seen", "clusters")
     if any("subject" in row for row in rows):
-        cells = ((*_peer(row), row.get("subject", "-"), _rooms(row)) for row in rows)
-        return table(*heads, "subject", "rooms", rows=cells)
-    return table(*heads, "rooms", rows=((*_peer(row), _rooms(row)) for row in rows))
+        cells = [(*_peer(row), row.get("subject", "-"), _rooms(row)) for row in rows]
+        return fit_table((*heads, "subject", "rooms"), cells, PEER_RANKS)
+    return fit_table((*heads, "rooms"), [(*_peer(row), _rooms(row)) for row in rows], PEER_RANKS)
 
 
 def _history_client(row: Figures) -> tuple[str, ...]:
@@ -290,14 +292,18 @@ def _history_client(row: Figures) -> tuple[str, ...]:
 
 
 def _peer(row: Figures) -> tuple[str | Text, ...]:
-    state = next((name for name in STATES if row.get(name)), "unvalidated")
+    state = state_of(row)
+    is_fine = row["validated"] and state not in ("unnamed", "stuck", "refused")
+    if row.get("browser") and is_fine:  # even a narrow table explains its loopback address
+        state = "gateway"
+    via = row.get("path", "-")  # an older node does not tell
     return (
         row["identity"],
         endpoints(row),
         (row["peerId"] or "-")[:16],
         NAT_NAMES.get(row["natType"], str(row["natType"])) if row["natType"] else "-",
-        Text(state, "warning" if state in ("stuck", "refused") or not row["validated"] else "fine"),
-        row.get("path", "-"),  # an older node does not tell
+        Text(explanation.STATE_WORDS.get(state, state), "fine" if is_fine else "warning"),
+        NETWORKS.get(via, via),
         "-" if row["distance"] is None else f"{row['distance']} ms",
         duration(row["age"]),
         " ".join(row["clusterIds" if "clusterIds" in row else "clusters"]) or "-",
@@ -319,6 +325,7 @@ def blocks(rows: list[Figures]) -> RenderableType:
 TEXTS: dict[str, Callable[[Any], RenderableType]] = {
     "peers": peers,
     "explain": explanation.text,
+    "traffic": busiest.text,
     "block": lambda row: f"{row['what']} is blocked for {duration(row['seconds'])}",
     "unblock": lambda row: f"{row['what']} is no longer blocked",
     "blocks": blocks,
@@ -347,12 +354,18 @@ def ask(options: argparse.Namespace) -> int:
     given = vars(options)
     arguments: dict[str, Any] = {name: given[name] for name in ("what", "seconds") if name in given}
     command = options.command
-    if command == "peers" and options.peer is not None:
+    if command == "peers" and options.busiest:
+        if options.peer is not None:
+            raise OperatorError("--busiest lists all peers; leave it out to ask about one")
+        command = "traffic"
+    elif command == "peers" and options.peer is not None:
         command = "explain"
         arguments = {"peer": options.peer, "other": options.other}
     elif command == "peers":  # scripts expect a peer in each row of the JSON
         arguments["with_history"] = options.all or not options.json
     _, answer = query(options.config, command, arguments)
+    if command == "traffic":
+        answer = busiest.rank(answer, options.all)
     show(options, answer, "" if options.json else TEXTS[command](answer))
     for text in answer.get("warnings", ()) if isinstance(answer, dict) else ():
         print(printable(f"warning: {text}"), file=sys.stderr)

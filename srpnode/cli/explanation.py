@@ -9,22 +9,34 @@ from rich.text import Text
 
 from srpnode.cli.formatting import fields
 from srpnode.daemon.commands.info import NAT_NAMES, endpoints
-from srpnode.process.units import count, duration
+from srpnode.process.units import amount, count, duration
 
 Figures = dict[str, Any]
 
+STATE_WORDS = {"indexed": "server"}  # the JSON keeps the protocol's term
+
 
 def text(answer: Figures) -> Group:
-    """Each peer with its findings, then the verdict on the pair."""
+    """Each peer with its findings, then the verdict on the pair, and last the likeliest causes.
+
+    The answer of an older node lacks the traffic and the likeliest cause.
+    """
     parts: list[RenderableType] = []
     for peer in answer["peers"]:
         parts += *_peer(peer), *_findings(peer), ""
     if pair := answer.get("pair"):
         parts.append(Text("the pair", "bold"))
-        if pair["sharedRooms"]:
-            parts.append(fields({"rooms": " ".join(pair["sharedRooms"])}))
+        about = {"rooms": " ".join(pair["sharedRooms"])} if pair["sharedRooms"] else {}
+        if pair.get("relayedAge") is not None:
+            about["last relayed"] = f"{duration(pair['relayedAge'])} ago"
+        parts.append(fields(about))
         parts += *_findings(pair), ""
-    return Group(*parts, Text(answer["unseen"], "dim"))
+    conclusions = [
+        f"Likeliest cause for {peer['query']}: {peer['likeliest']}."
+        for peer in answer["peers"]
+        if peer.get("likeliest")
+    ]
+    return Group(*parts, *conclusions or [Text(answer["unseen"], "dim")])
 
 
 def _peer(peer: Figures) -> Iterator[RenderableType]:
@@ -35,13 +47,27 @@ def _peer(peer: Figures) -> Iterator[RenderableType]:
             "program": f"seems to be {peer['program']}",
             "NAT": NAT_NAMES.get(peer["natType"], str(peer["natType"])),
         }
+        if peer.get("gateway"):
+            about["via"] = "the gateway, as a page or a TCP client; its address is the gateway's"
+        if "traffic" in peer:
+            about |= _traffic(peer["traffic"])
         yield fields(about | {f"at {at['identity']}": _sighting(at) for at in peer["identities"]})
+
+
+def _traffic(traffic: Figures) -> dict[str, str]:
+    about = {"relayed": f"{amount(traffic['bytes'], 'B')} of its direct messages and publishes"}
+    if traffic["relayedAge"] is not None:
+        partner = traffic["partner"]
+        who = f"{partner['peerId'][:16]} at {endpoints(partner)}" if partner else "a former peer"
+        about["last partner"] = f"{who}, {duration(traffic['relayedAge'])} ago"
+    return about
 
 
 def _sighting(at: Figures) -> str:
     if "address" not in at:
         return str(at["state"])
-    lines = [f"{at['state']}, seen at {endpoints(at)} {duration(at['age'])} ago"]
+    state = STATE_WORDS.get(at["state"], at["state"])
+    lines = [f"{state}, seen at {endpoints(at)} {duration(at['age'])} ago"]
     for kind in ("cluster", "room"):
         lines += [f"{kind} {it['id']}, {count(it['members'], 'member')}" for it in at[kind + "s"]]
     return "\n".join(lines)

@@ -113,6 +113,24 @@ def table(*heads: str, rows: Iterable[Sequence[str | Text]]) -> Rows:
     return Rows(heads, rows)
 
 
+def fit_table(
+    heads: Sequence[str], rows: Sequence[Sequence[str | Text]], ranks: Sequence[str]
+) -> tuple[Rows, list[str]]:
+    """A table with the columns that fit, taken in the order of `ranks`, and the omitted names."""
+    names = [head.lstrip(">") for head in heads]
+    widths = [max(map(cell_len, map(str, cells))) for cells in zip(names, *rows, strict=True)]
+    widths[-1] = min(widths[-1], NARROWEST + len("…"))  # only the last column may be cut
+    room = console.width
+    kept = []
+    for column in sorted(range(len(names)), key=lambda column: ranks.index(names[column])):
+        if widths[column] <= room:
+            kept.append(column)
+            room -= widths[column] + len(GAP)
+    kept.sort()
+    shown = Rows([heads[i] for i in kept], ([row[i] for i in kept] for row in rows))
+    return shown, [name for column, name in enumerate(names) if column not in kept]
+
+
 def fields(rows: Mapping[str, RenderableType]) -> Table:
     """Two columns: names and values."""
     grid = Table.grid(padding=(0, 2))

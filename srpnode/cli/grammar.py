@@ -189,7 +189,8 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             *NODE,
             option("peer A", "explain this peer: its address, ADDRESS:PORT or peer ID", nargs="?"),
             option("other B", "also explain whether it meets this peer", nargs="?"),
-            option("--all", "with --json: include the history clients"),
+            option("--busiest", "list the 20 peers for which the node has relayed the most bytes"),
+            option("--all", "with --json: include the history clients; with --busiest: list all"),
         ),
     ),
     "top": (
@@ -391,7 +392,7 @@ EXAMPLES = {
     "history": ("export backup.srph", "purge --application chat"),
     "backup": ("/root/srpnode.tar", "/var/backups/srpnode/ --keep 7"),
     "restore": ("--check srpnode.tar", "srpnode.tar"),
-    "peers": ("198.51.100.7", "198.51.100.7 4447ce4c4447ce4c"),
+    "peers": ("198.51.100.7", "198.51.100.7 4447ce4c4447ce4c", "--busiest"),
     "doctor": ("--via https://node.example.org",),
     "token": ("alice --for 90d",),
     "block": ("198.51.100.0/24 --for 1h", "node:alice --for 90d"),

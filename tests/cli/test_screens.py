@@ -48,7 +48,7 @@ def on_terminal(*words: str, **environment: str) -> str:
 
 def test_colours_are_for_terminals_that_want_them(node: Node) -> None:
     words = ("peers", "-c", str(node.file))
-    green = "\x1b[32mindexed"
+    green = "\x1b[32mserver"
     assert green in on_terminal(*words, TERM="xterm")
     assert green not in on_terminal(*words, TERM="xterm", NO_COLOR="1")
     assert "\x1b" not in srpnode(*words).stdout

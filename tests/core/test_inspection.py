@@ -226,13 +226,38 @@ def test_a_stuck_peer_gets_a_note_unless_many_others_work(working, expected):
     assert stuck_notes(world) == expected
 
 
-def test_a_scanner_that_responds_once_is_never_stuck():
+def test_a_scanner_or_a_command_that_has_ended_is_never_stuck():
     world = World()
-    world.prove(Peer("192.0.2.7", alive=False))
+    scanner = Peer("192.0.2.6")
+    world.send(scanner, scanner.ping())
+    world.prove(Peer("192.0.2.7", alive=False, cookie=7, traits=0))
 
     for _ in range(15):
         world.advance(10)
         assert stuck_notes(world) == []
+
+
+def test_a_reference_peer_that_falls_silent_is_stuck_and_may_have_ended():
+    world = World()
+    peer = world.prove(Peer("192.0.2.7", alive=False))
+
+    world.advance(KEEP_ALIVE + 2)
+    world.tick()
+
+    (described,) = ask(world, peer)["peers"]
+    assert names(described) == ["stuck", "silent"]
+    assert "has ended" in described["findings"][0]["causes"][-1]
+    assert stuck_notes(world) == ["1 of 1 peer never finished NAT discovery"]
+
+
+def test_a_reference_peer_has_a_keep_alive_to_connect_again_after_a_restart():
+    world = World()
+    world.prove(Peer("192.0.2.7"))
+
+    world.advance(KEEP_ALIVE - 1)
+    world.tick()
+
+    assert stuck_notes(world) == []
 
 
 def test_an_old_wire_version_is_named_once_and_without_a_hidden_address():

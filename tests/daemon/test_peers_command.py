@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import os
+import re
 import socket
 
 import pytest
@@ -126,3 +127,96 @@ def test_notes_reach_the_operator_but_change_no_verdict(scene):
         assert (scene.node.ask("status")["conditions"], scene.node.http("/readyz?strict")) == before
     finally:
         reference.close()
+
+
+@pytest.mark.full
+def test_traffic_shows_in_peers_and_nowhere_else(scene):
+    scene.node.end()
+    scene.node.write("[log]", 'level = "debug"')
+    scene.node.start()
+    talker = Client(scene.process, "talker", "127.0.0.1", scene.entries, cluster="chat")
+    talker.join("secret")
+    scene.wait_for(["meet"], talker.peer_id, scene.join())
+    for number in range(150):
+        talker.emit("secret", "news", bytes([number]) * 800)
+    last = []
+
+    def has_settled():
+        last.append(
+            scene.node.query("explain", peer=talker.peer_id)["peers"][0]["traffic"]["bytes"]
+        )
+        return last[-1] > 120_000 and last[-5:] == last[-1:] * 5
+
+    eventually(has_settled, "the publishes")
+    ranked = json.loads(scene.run("peers", "--busiest", "--json").stdout)
+    first_row = scene.run("peers", "--busiest").stdout.splitlines()[1]
+    outputs = [json.dumps(scene.node.query(command)) for command in ("status", "peers", "overview")]
+    outputs += [scene.node.http(path)[1] for path in ("/", "/metrics")]
+    scene.node.end()
+    outputs += scene.node.lines
+    saved = {
+        path.name: path.read_bytes() for path in scene.node.directory.rglob("*") if path.is_file()
+    }
+    outputs += [data.decode("latin-1") for data in saved.values()]
+
+    figure = ranked["peers"][0]["bytes"]
+    assert (ranked["peers"][0]["peerId"], figure >= last[-1]) == (talker.peer_id, True)
+    assert first_row.split()[2:4] == ["127.0.0.1", talker.peer_id[:16]]
+    assert {row["server"] for row in ranked["servers"]} <= {"this one"}
+    assert talker.peer_id.encode() in saved["a.peers"]
+    leak = re.compile(rf'\b{figure}\b|"traffic"|"partner"|relayedAge')
+    assert [text for text in outputs if leak.search(text)] == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("scene", ["python"], indirect=True)
+def test_a_used_up_quota_is_stated_until_it_is_raised(scene):
+    a, b = scene.join(), scene.join()
+    scene.wait_for(["meet"], a, b)
+
+    scene.node.write("[limits]", "volume_bytes_per_month = 1", 'volume_action = "refuse"')
+    scene.node.ask("reload")
+
+    text = " ".join(scene.run("peers", a, b).stdout.split())
+    assert text.endswith("the monthly quota is used up, so the node refuses all peers.")
+    assert "no rule keeps them apart" not in text
+    scene.node.write()
+    scene.node.ask("reload")
+    scene.wait_for(["meet"], a, b)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("scene", ["python"], indirect=True)
+def test_a_client_without_a_token_is_unknown_and_the_token_is_the_first_cause(scene):
+    scene.node.end()
+    scene.node.write("[access]", "require_token = true")
+    scene.node.start()
+    reference = ReferenceProcess()
+    try:
+        client = Client(reference, "tokenless", "127.0.0.1", scene.entries)
+        scene.node.wait_for("it has no access token")
+
+        text = " ".join(scene.run("peers", client.peer_id).stdout.split())
+    finally:
+        reference.close()
+
+    assert text.endswith("see `journalctl SRPNODE_EVENT=token`.")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("scene", ["python"], indirect=True)
+def test_ping_and_nat_are_never_stuck(scene):
+    scene.node.end()
+    scene.node.write(top="keep_alive = 8")  # their records outlast the 20 s of a stuck peer
+    scene.node.start()
+    places = [f"127.0.0.1:{port}" for port in scene.node.ports[:2]]
+    srpnode("ping", places[0], check=True)
+    srpnode("nat", "--via", places[0], check=False)
+    srpnode("nat", "--via", ",".join(places), check=True)
+
+    def are_forgotten():
+        rows = [row for row in scene.node.ask("peers") if not row["indexed"]]
+        assert not any(row["stuck"] for row in rows)
+        return not rows
+
+    eventually(are_forgotten, "the end of their records")

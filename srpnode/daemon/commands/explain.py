@@ -1,73 +1,100 @@
 """Explains how far a peer has got, and whether two peers meet: `srpnode peers A [B]`.
 
-The core gives the verdict on a pair. This file only puts it into words, and lists the likely causes
-where the node sees no more than a symptom.
+The core gives the verdict on a pair. This file only puts it into words. It states the node's own
+refusals first, and lists the likely causes where the node sees no more than a symptom.
 """
 
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from srpnode.daemon.commands.info import endpoints
+from srpnode.daemon.commands import causes
+from srpnode.daemon.commands.causes import NOTES, Refusal, Setup
+from srpnode.daemon.commands.info import endpoints, state_of
 from srpnode.daemon.commands.whereabouts import Sighting, Whereabouts, id_of, locate
 from srpnode.daemon.health.notes import list_stuck_causes
 from srpnode.daemon.node.peer_table import PeerTable, Verdict
+from srpnode.process.units import duration
 
 Finding = dict[str, Any]
+BothSightings = list[tuple[Sighting, Sighting]]  # of two peers, at each identity that knows both
 
-NOTES = "`journalctl SRPNODE_EVENT=note`"
-UNSEEN = (
-    "The node cannot see the members of linked servers, whether a direct path works, "
-    "or what an application does with its messages."
-)
-UNKNOWN_CAUSES = (
-    "it has stopped, or this is not its address or peer ID",
-    "it uses other servers, or a linked one: compare its entries with `srpnode info`",
-    "a firewall closes the node's UDP ports, or [access] refuses its address or token",
-    f"it has Socket 0.4 or older, whose wire version {NOTES} shows",
-    "it uses only the events and values of join(), which need no peer",
-)
-SILENT_CAUSES = (
-    "it has stopped or sleeps, or a packet was lost",
-    "a firewall, [access] or a block now refuses its address",
-)
-ROOMLESS_CAUSES = (
-    "the application has not joined a room yet, or the node has just restarted",
-    "it joins at a linked server",
-    "its application has reached the limit `peers`",
-)
+RELAYED_S = 40.0  # an idle pair of our clients probes its relay every 30 s
+UNKNOWN_VERSION = "Socket"
+UNSEEN = "whether a direct path works, or what an application does with its messages."
 PATHS = {
     "direct": "They can expect a direct path.",
     "either": "They try a direct path, but their NATs may leave them on the relay.",
     "relay": "They can expect the relay, unless they find each other on a local network.",
 }
+LOBBY = (
+    "Both have Socket 0.5, and they share several rooms. That version sees a partner only in the "
+    "room in which they first meet, so most direct messages in the other rooms are lost. "
+    "Let everybody join one lobby first, and send all direct messages there."
+)
 
 
-def explain(tables: Sequence[PeerTable], queries: Sequence[str]) -> dict[str, Any]:
+def explain(
+    tables: Sequence[PeerTable], queries: Sequence[str], setup: Setup | None = None
+) -> dict[str, Any]:
     """The answer about one peer or two. Raises OperatorError."""
+    setup = setup or Setup()
     peers = [locate(tables, query) for query in queries]
-    answer: dict[str, Any] = {"peers": [_describe(peer, tables) for peer in peers]}
+    answer: dict[str, Any] = {"peers": [_describe(peer, tables, setup) for peer in peers]}
     if len(peers) == 2:
-        answer["pair"] = _describe_pair(*peers)
-    return answer | {"unseen": UNSEEN}
+        answer["pair"] = _describe_pair(peers[0], peers[1], setup)
+    linked = "the members of linked servers, " if setup.is_linked else ""
+    return answer | {"unseen": f"The node cannot see {linked}{UNSEEN}"}
 
 
-def _finding(name: str, text: str, *causes: str) -> Finding:
-    return {"name": name, "text": text, "causes": list(causes)}
+def _finding(name: str, text: str, *likely: str) -> Finding:
+    return {"name": name, "text": text, "causes": list(likely)}
 
 
 # --- one peer ---
 
 
-def _describe(peer: Whereabouts, tables: Sequence[PeerTable]) -> dict[str, Any]:
+def _describe(peer: Whereabouts, tables: Sequence[PeerTable], setup: Setup) -> dict[str, Any]:
     rows = [at.row for at in peer.sightings.values()]
+    refusals = causes.find_refusals(setup, peer)
+    symptoms = list(_examine(peer, tables, setup))
+    if _is_shut_out(peer, setup):  # that is the cause, so no guesses are needed
+        symptoms = [each | {"causes": []} for each in symptoms]
+    likely = [each.fact for each in refusals]
+    likely += [cause for each in symptoms for cause in each["causes"]]
     return {
         "query": peer.query,
         "peerId": max(map(id_of, rows), default="") or None,
-        "program": max((row["program"] for row in rows), default=None),  # with a version, if any
+        "program": _program(peer),
         "natType": max((row["natType"] for row in rows), default=0),
+        "gateway": any(row["path"] == "gateway" for row in rows),
+        "traffic": _add_up_traffic([row["traffic"] for row in rows]),
         "identities": [_describe_at(table, peer.sightings.get(table.identity)) for table in tables],
-        "findings": list(_examine(peer, tables)),
+        "findings": [*map(_state_refusal, refusals), *symptoms],
+        "likeliest": likely[0] if likely else None,
     }
+
+
+def _program(peer: Whereabouts) -> str | None:
+    """Only an identity that has seen a join of a reference peer knows its version."""
+    programs = [at.row["program"] for at in peer.sightings.values()]
+    with_version = [program for program in programs if program != UNKNOWN_VERSION]
+    return next(iter(with_version or programs), None)
+
+
+def _add_up_traffic(figures: list[dict[str, Any]]) -> dict[str, Any]:
+    """The bytes at all identities, with the latest partner."""
+    streams = [each for each in figures if each["relayedAge"] is not None]
+    never = {"partner": None, "relayedAge": None}
+    latest = min(streams, key=lambda each: each["relayedAge"]) if streams else never
+    return latest | {"bytes": sum(each["bytes"] for each in figures)}
+
+
+def _state_refusal(refusal: Refusal) -> Finding:
+    return _finding(refusal.name, f"A rule applies to it: {refusal.fact}. {refusal.remedy}")
+
+
+def _is_shut_out(peer: Whereabouts, setup: Setup) -> bool:
+    return any(each.is_total for each in causes.find_refusals(setup, peer))
 
 
 def _describe_at(table: PeerTable, at: Sighting | None) -> dict[str, Any]:
@@ -85,29 +112,22 @@ def _describe_at(table: PeerTable, at: Sighting | None) -> dict[str, Any]:
 
 
 def _state(at: Sighting) -> str:
-    reached = {
-        "indexed": at.row["indexed"],
-        "unnamed": not at.row["peerId"],
-        "stuck": at.row["stuck"],
-        "refused": at.row["refused"],
-        "joined": at.rooms,
-        "connected": at.row["connected"],
-        "validated": at.row["validated"],
-    }
-    return next((state for state, is_so in reached.items() if is_so), "unvalidated")
+    state = state_of(at.row)
+    return "joined" if at.rooms and state in ("connected", "validated", "unvalidated") else state
 
 
-def _examine(peer: Whereabouts, tables: Sequence[PeerTable]) -> Iterator[Finding]:
+def _examine(peer: Whereabouts, tables: Sequence[PeerTable], setup: Setup) -> Iterator[Finding]:
     states = {_state(at) for at in peer.sightings.values()}
+    is_silent = bool(states) and all(at.row["silent"] for at in peer.sightings.values())
     if not states:
-        yield _finding("unknown", "No identity knows this peer.", *UNKNOWN_CAUSES)
+        likely = causes.list_unknown(setup, peer.address)
+        yield _finding("unknown", "No identity knows this peer.", *likely)
     elif "indexed" in states:
         yield _finding("indexed", "This is an identity of a server, which is never introduced.")
     elif "stuck" in states:
         unreached = [table for table in tables if table.identity not in peer.sightings]
-        yield _finding(
-            "stuck", "It never finished NAT discovery.", *list_stuck_causes(tables, unreached)
-        )
+        likely = list_stuck_causes(tables, unreached, _program(peer) != "srpnode", is_silent)
+        yield _finding("stuck", "It never finished NAT discovery.", *likely)
     elif "refused" in states:
         text = (
             f"[access] or a block has refused the cluster of its last join. {NOTES} shows that ID: "
@@ -115,11 +135,13 @@ def _examine(peer: Whereabouts, tables: Sequence[PeerTable]) -> Iterator[Finding
         )
         yield _finding("refused", text)
     elif "connected" in states and "joined" not in states:
-        yield _finding("roomless", "It is connected, but in no room here.", *ROOMLESS_CAUSES)
+        likely = causes.list_roomless(setup)
+        yield _finding("roomless", "It is connected, but in no room here.", *likely)
     elif states <= {"validated", "unvalidated"}:
         yield _finding("starting", "It has not finished NAT discovery yet; ask again in a minute.")
-    if states and all(at.row["silent"] for at in peer.sightings.values()):
-        yield _finding("silent", "It has not responded to the node's last ping.", *SILENT_CAUSES)
+    if is_silent:
+        likely = [] if "stuck" in states else list(causes.SILENT)
+        yield _finding("silent", "It has not responded to the node's last ping.", *likely)
     if peer.rivals or "unnamed" in states:
         yield _examine_name(peer, "unnamed" in states)
 
@@ -142,8 +164,33 @@ def _examine_name(peer: Whereabouts, has_lost: bool) -> Finding:
 # --- a pair ---
 
 
-def _describe_pair(a: Whereabouts, b: Whereabouts) -> dict[str, Any]:
+def _describe_pair(a: Whereabouts, b: Whereabouts, setup: Setup) -> dict[str, Any]:
     both = [(at, b.sightings[name]) for name, at in a.sightings.items() if name in b.sightings]
+    relayed_s = _find_relayed_age_s(both)
+    pair = _judge_pair(a, b, both, relayed_s, setup) | {"relayedAge": relayed_s}
+    if refused := [peer.query for peer in (a, b) if _is_shut_out(peer, setup)]:
+        text = (
+            f"The node refuses {' and '.join(refused)}, so it neither introduces them nor relays "
+            "their messages."
+        )
+        pair["findings"] = [_finding("not_served", text)]
+    return pair
+
+
+def _find_relayed_age_s(both: BothSightings) -> float | None:
+    """The time since the last stream between them, if one is still the other's last partner."""
+    directions = [*both, *((other, one) for one, other in both)]
+    ages = []
+    for sender, receiver in directions:
+        traffic = sender.row["traffic"]
+        if traffic["partner"] and endpoints(traffic["partner"]) == endpoints(receiver.row):
+            ages.append(traffic["relayedAge"])
+    return min(ages, default=None)
+
+
+def _judge_pair(
+    a: Whereabouts, b: Whereabouts, both: BothSightings, relayed_s: float | None, setup: Setup
+) -> dict[str, Any]:
     if both and all(endpoints(one.row) == endpoints(other.row) for one, other in both):
         return {"sharedRooms": [], "findings": [_finding("same_peer", "These are the same peer.")]}
     shared: dict[str, Verdict] = {}  # by room; a refusal at any identity counts
@@ -154,19 +201,23 @@ def _describe_pair(a: Whereabouts, b: Whereabouts) -> dict[str, Any]:
             if verdict and (room.prefix not in shared or verdict.outcome != "meet"):
                 shared[room.prefix] = verdict
     if not shared:
-        return {"sharedRooms": [], "findings": [_examine_strangers(a, b, both)]}
-    if _is_refused(a) or _is_refused(b):  # memberships outlast a new rule
+        return {"sharedRooms": [], "findings": [_examine_strangers(a, b, both, setup)]}
+    if any(_is_refused(peer) or causes.find_denied_clusters(setup, peer) for peer in (a, b)):
         text = (
-            "They share a room, but the node has refused the last join of at least one. "
-            "If that join was for this room, they are no longer introduced."
+            "They share a room, but the node refuses a cluster or room that one of them joins. "
+            "If that applies to this room, the node neither introduces them nor relays for them."
         )
         return {"sharedRooms": list(shared), "findings": [_finding("partly_refused", text)]}
     verdict = min(shared.values(), key=lambda each: each.is_sampled)  # one small room is enough
+    findings = list(_put_into_words(verdict, relayed_s))
+    do_meet = verdict.outcome in ("meet", "bridge")
+    if do_meet and len(shared) > 1 and _program(a) == _program(b) == "Socket 0.5":
+        findings.append(_finding("lobby", LOBBY))
     return {
         "sharedRooms": list(shared),
         "outcome": verdict.outcome,
-        "path": verdict.path if verdict.outcome in ("meet", "bridge") else None,
-        "findings": list(_put_into_words(verdict)),
+        "path": verdict.path if do_meet else None,
+        "findings": findings,
     }
 
 
@@ -174,7 +225,7 @@ def _is_refused(peer: Whereabouts) -> bool:
     return any(at.row["refused"] for at in peer.sightings.values())
 
 
-def _put_into_words(verdict: Verdict) -> Iterator[Finding]:
+def _put_into_words(verdict: Verdict, relayed_s: float | None) -> Iterator[Finding]:
     if verdict.outcome == "unnamed":
         yield _finding("unnamed", "They share a room, but one has no peer ID, so they do not meet.")
         return
@@ -186,9 +237,13 @@ def _put_into_words(verdict: Verdict) -> Iterator[Finding]:
         )
         yield _finding("scope", text)
         return
-    yield _finding(
-        "meet", f"They share a room, and no rule keeps them apart. {PATHS[verdict.path]}"
-    )
+    path = PATHS[verdict.path]
+    if relayed_s is not None and relayed_s < RELAYED_S:
+        path = (
+            f"The node relayed a packet between them {duration(relayed_s)} ago. "
+            "If that time grows while they talk, they have found a direct path."
+        )
+    yield _finding("meet", f"They share a room, and no rule keeps them apart. {path}")
     if verdict.is_sampled:
         text = (
             "The room is large, so the node introduces each peer to only some members. "
@@ -198,15 +253,15 @@ def _put_into_words(verdict: Verdict) -> Iterator[Finding]:
 
 
 def _examine_strangers(
-    a: Whereabouts, b: Whereabouts, both: list[tuple[Sighting, Sighting]]
+    a: Whereabouts, b: Whereabouts, both: BothSightings, setup: Setup
 ) -> Finding:
     if _is_refused(a) or _is_refused(b):
         return _finding("not_served", "They cannot meet in a cluster that the node refuses.")
-    if not all(any(at.rooms for at in peer.sightings.values()) for peer in (a, b)):
-        text = (
-            "One of them is in no room at this node. If it uses a linked server, "
-            "they may still meet: ask there too."
-        )
+    if roomless := [peer for peer in (a, b) if not any(at.rooms for at in peer.sightings.values())]:
+        text = f"They cannot meet here, because {roomless[0].query} is in no room at this node."
+        is_stuck = any(at.row["stuck"] for peer in roomless for at in peer.sightings.values())
+        if setup.is_linked and not is_stuck:
+            text += " If it uses a linked server, they may still meet: ask there too."
         return _finding("not_joined", text)
     # Only the keys of one identity tell whether two IDs are equal beyond their first digits.
     comparable = [(one, other) for one, other in both if one.rooms and other.rooms]

@@ -15,6 +15,7 @@ from srpnode.compat import OLD_PEER_KEYS, add_aliases
 from srpnode.config import load as configuration
 from srpnode.config.applications import effective_access
 from srpnode.config.schema import Config
+from srpnode.daemon.commands.causes import Setup
 from srpnode.daemon.commands.control import Command
 from srpnode.daemon.commands.explain import explain
 from srpnode.daemon.health import backup
@@ -81,6 +82,7 @@ class Commands:
             "status": lambda _request: self.status(),
             "peers": self.peers,
             "explain": self.explain,
+            "traffic": self.traffic,
             "overview": self.overview,
             "reload": self.reload,
             "block": self.block,
@@ -152,7 +154,32 @@ class Commands:
     def explain(self, request: dict[str, Any]) -> dict[str, Any]:
         """How far one peer has got, or whether two peers meet."""
         queries = [str(request[key]) for key in ("peer", "other") if request.get(key) is not None]
-        return explain(self.identities.peer_tables(), queries)
+        config = self.identities.config
+        web = gateway.read_status(config.web)
+        setup = Setup(
+            config,
+            self.policy.blocks.rows(),
+            is_over_quota=self.policy.volume.exceeded,
+            has_gateway_clients=bool(web and web["sessions"]),
+        )
+        return explain(self.identities.peer_tables(), queries, setup)
+
+    def traffic(self, _request: dict[str, Any]) -> Iterator[dict[str, Any]]:
+        """The bytes that each identity has relayed for each of its peers."""
+        hosts = {at["peerId"]: at["host"] for at in self.identities.each_remote()}
+        hosts |= {worker.key.peer_id.hex(): "this one" for worker in self.identities.workers}
+        for table in self.identities.peer_tables():
+            for peer in table.find_busy():
+                row = {
+                    "peerId": peer["peerId"],
+                    "address": peer["address"],
+                    "bytes": peer["traffic"]["bytes"],
+                    "gateway": peer["path"] == "gateway",
+                    "subject": peer.get("subject"),
+                }
+                if peer["indexed"]:
+                    row["server"] = hosts.get(peer["peerId"], peer["address"])
+                yield row
 
     def _each_history_client(self) -> Iterator[dict[str, Any]]:
         try:

@@ -43,6 +43,19 @@ def entry(
     }
 
 
+def state_of(peer: dict[str, Any]) -> str:
+    """How far a peer has got at one identity. The rows of an older node lack some keys."""
+    reached = {
+        "indexed": peer["indexed"],
+        "unnamed": not peer["peerId"],
+        "stuck": peer.get("stuck"),
+        "refused": peer.get("refused"),
+        "connected": peer["connected"],
+        "validated": peer["validated"],
+    }
+    return next((state for state, is_so in reached.items() if is_so), "unvalidated")
+
+
 def endpoints(item: dict[str, Any]) -> str:
     """The IPv4 and IPv6 endpoints of an entry, as text."""
     keys = [key for key in ("address", "address6") if key in item]

@@ -3,7 +3,7 @@
 import ipaddress
 import itertools
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from srpnode import parse
@@ -37,14 +37,22 @@ class Whereabouts:
     """All that the identities know of one peer."""
 
     query: str
+    address: str = ""  # that the query names; empty if it names an ID
     sightings: dict[str, Sighting] = field(default_factory=dict)  # by identity
     rivals: list[Row] = field(default_factory=list)  # other endpoints with the same peer ID
+
+    @property
+    def addresses(self) -> list[str]:
+        seen = [at.row["address"] for at in self.sightings.values()]
+        return [address for address in dict.fromkeys([self.address, *seen]) if address]
 
 
 def locate(tables: Sequence[PeerTable], query: str) -> Whereabouts:
     """`query` is an address, perhaps with a port, or the start of an ID. Raises OperatorError."""
     found = Whereabouts(query.strip().lower())
-    asked = _prefer_responsive(_search(tables, found.query))
+    id_prefix, found.address, port = _read_query(found.query)
+    rows = [row for table in tables for row in _search(table, id_prefix, found.address, port)]
+    asked = _prefer_responsive(rows)
     peer_ids = {id_of(row) for row in asked}
     if len(peer_ids) > 1:
         names = ", ".join(dict.fromkeys(f"{id_of(row)[:16]} at {endpoints(row)}" for row in asked))
@@ -54,7 +62,7 @@ def locate(tables: Sequence[PeerTable], query: str) -> Whereabouts:
     meant = max(asked, key=lambda row: bool(row["peerId"]))
     peer_id = bytes.fromhex(id_of(meant))
     for table in tables:
-        same_id = _first(table.find(peer_id)) if peer_id else []
+        same_id = _search(table, peer_id) if peer_id else []
         if rows := same_id or [row for row in asked if row["identity"] == table.identity]:
             best = max(rows, key=lambda row: _measure_likeness(row, meant))
             found.sightings[table.identity] = Sighting(table, best, table.memberships(best))
@@ -82,17 +90,17 @@ def id_of(row: Row) -> str:
     return str(row["peerId"] or row.get("claimedPeerId", ""))
 
 
-def _search(tables: Sequence[PeerTable], query: str) -> list[Row]:
+def _read_query(query: str) -> tuple[bytes, str, int]:
+    """The start of an ID, an address and a port. The parts that it lacks are empty."""
     if re.fullmatch(ID_PREFIX, query):
-        return [row for table in tables for row in _first(table.find(bytes.fromhex(query)))]
+        return bytes.fromhex(query), "", 0
     try:
         host, port = parse.endpoint(query)
-        address = str(ipaddress.ip_address(host))
+        return b"", str(ipaddress.ip_address(host)), port or 0
     except ValueError:
         wanted = "an IP address, ADDRESS:PORT or a peer ID, as `srpnode peers` prints them"
         raise OperatorError(f"{query!r}: must be {wanted}") from None
-    return [row for table in tables for row in _first(table.find(b"", address, port or 0))]
 
 
-def _first(rows: Iterable[Row]) -> list[Row]:
-    return list(itertools.islice(rows, ROWS_MAX))
+def _search(table: PeerTable, peer_id: bytes, address: str = "", port: int = 0) -> list[Row]:
+    return list(itertools.islice(table.find(peer_id, address, port, with_traffic=True), ROWS_MAX))

@@ -11,28 +11,42 @@ from srpnode.core import codec
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.process import journal
 from srpnode.process.journal import Journal
-from srpnode.process.units import count
+from srpnode.process.units import plain_count
 
 ONE_IN = 4  # a smaller share of stuck peers gets no note
 REPEAT_S = 600.0  # the least time between two journal entries on stuck peers
 NEXT_STEP = "`srpnode peers` marks them as stuck, and `srpnode peers ADDRESS` has the likely causes"
 
 
-def list_stuck_causes(tables: Sequence[PeerTable], unreached: Sequence[PeerTable]) -> list[str]:
-    """Why peers may not finish NAT discovery. `unreached`: the identities that do not know them."""
-    if not unreached:
-        alone = ["the application has no second entry, because this node has only one identity"]
-        return [
-            *(alone if len(tables) == 1 else []),
-            "the application names other peer IDs than `srpnode info`, as after a new installation",
-            "a peer with Socket 0.5 lost a packet while it started, and has to reconnect",
+def list_stuck_causes(
+    tables: Sequence[PeerTable],
+    unreached: Sequence[PeerTable],
+    may_be_reference: bool = True,
+    may_have_ended: bool = True,
+) -> list[str]:
+    """Why a peer may not finish NAT discovery, the likeliest cause first.
+
+    `unreached` are the identities that do not know it.
+    """
+    causes = []
+    if unreached:
+        names = " and ".join(table.identity for table in unreached)
+        ports = " and ".join(str(table.port) for table in unreached)
+        causes += [
+            f"the application lacks the entry of identity {names}, which `srpnode info` prints",
+            f"a firewall on the server or at its provider closes UDP port {ports}",
         ]
-    names = " and ".join(table.identity for table in unreached)
-    ports = " and ".join(str(table.port) for table in unreached)
-    return [
-        f"the application lacks the entry of identity {names}, which `srpnode info` prints",
-        f"a firewall, also that of the provider, closes UDP port {ports}",
-    ]
+    else:
+        if len(tables) == 1:
+            causes += ["the application lacks a second entry: this node has only one identity"]
+        causes += [
+            "the application names other peer IDs than `srpnode info`, as after a new installation"
+        ]
+        if may_be_reference:
+            causes += ["a peer with Socket 0.5 lost a packet at its start, and has to reconnect"]
+    if may_have_ended:
+        causes += ["the program has ended just after its start"]
+    return causes
 
 
 class StuckPeers:
@@ -55,7 +69,7 @@ class StuckPeers:
         stuck = max(counts)
         if not _is_large_share(stuck, working):
             return
-        text = f"{stuck:,} of {count(stuck + working, 'peer')} never finished NAT discovery"
+        text = f"{stuck} of {plain_count(stuck + working, 'peer')} never finished NAT discovery"
         self.notes = [{"name": "peers_stuck", "text": text, "remedy": NEXT_STEP}]
         if now_s >= self._quiet_until_s:
             self._quiet_until_s = now_s + REPEAT_S
@@ -78,6 +92,12 @@ def _is_large_share(stuck: int, working: int) -> bool:
     return stuck > 0 and ONE_IN * stuck >= stuck + working
 
 
+def _read_version(digits: str) -> int:
+    """Socket 0.4 has a version of one byte, where later ones have the upper half of theirs."""
+    first = int(digits[:2], 16)
+    return first if 0 < first < codec.VERSION else int(digits, 16)
+
+
 def log_note(log: Journal, identity: str, event: dict[str, Any]) -> None:
     """Logs a value that the core has found in a packet, which it gives in hexadecimal digits."""
     where = log.addresses.show(event["address"], event["port"])
@@ -91,8 +111,8 @@ def log_note(log: Journal, identity: str, event: dict[str, Any]) -> None:
     else:
         text = (
             f"a packet from {where}, an address that may be forged, has wire version "
-            f"{int(value, 16)} instead of {codec.VERSION}; if one of your applications does not "
-            "connect, check that it has Socket 0.5 or 0.6"
+            f"{_read_version(value)} instead of {codec.VERSION}; if one of your applications "
+            "does not connect, check that it has Socket 0.5 or 0.6"
         )
     fields = {"address": where, "reason": event["event"]}
     log.write(journal.NOTE, f"{identity}: {text}", source=value, fields=fields)

@@ -34,11 +34,18 @@ class PeerTable:
     port: int
     ask: Callable[[int, bytes], tuple[int, bytes]]
 
-    def find(self, peer_id: bytes = b"", address: str = "", port: int = 0) -> Iterator[Row]:
-        """All peers, or those whose ID begins with these bytes, or those at an address."""
-        for answer in self._scan(node.pack_peers_question(peer_id, address, port)):
-            for row in node.unpack_peers(answer, with_details=True):
-                yield {"identity": self.identity, **row}
+    def find(
+        self, peer_id: bytes = b"", address: str = "", port: int = 0, with_traffic: bool = False
+    ) -> Iterator[Row]:
+        """All peers, or those whose ID begins with these bytes, or those at an address.
+
+        Rows with traffic are only for `srpnode peers`: they must never be stored or logged.
+        """
+        return self._read(node.pack_peers_question(peer_id, address, port), with_traffic)
+
+    def find_busy(self) -> Iterator[Row]:
+        """The peers for which the node has relayed something, with their traffic."""
+        return self._read(node.pack_peers_question(only_busy=True), with_traffic=True)
 
     def count_stuck(self) -> int:
         stuck = 0
@@ -59,6 +66,11 @@ class PeerTable:
         endpoints = (a["address"], a["port"]), (b["address"], b["port"])
         is_known, answer = self.ask(node.PAIR, node.pack_pair_question(*endpoints, room.key))
         return Verdict(*node.unpack_pair(answer)) if is_known else None
+
+    def _read(self, question: bytes, with_traffic: bool) -> Iterator[Row]:
+        for answer in self._scan(question):
+            for row in node.unpack_peers(answer, with_details=True, with_traffic=with_traffic):
+                yield {"identity": self.identity, **row}
 
     def _scan(self, question: bytes) -> Iterator[bytes]:
         more = 1

@@ -1,0 +1,143 @@
+"""The bytes that a node relays for each peer, and that peer's last partner."""
+
+import pytest
+
+from srpnode.cli import busiest
+from srpnode.core import codec, node
+from srpnode.daemon.commands.explain import explain
+from srpnode.daemon.node.peer_table import PeerTable
+from tests.core import cost
+from tests.support.core.world import KEEP_ALIVE, NODE_PORT, SUB, Peer, World, named, only
+
+
+def table_of(world, identity="a"):
+    return PeerTable(identity, NODE_PORT, world.node.ask)
+
+
+def traffic_of(world, peer):
+    world.tick()  # commands of this world do not move its clock
+    (row,) = table_of(world).find(address=peer.address, with_traffic=True)
+    return row["traffic"]
+
+
+def pair_of(world, a, b):
+    world.tick()
+    return explain([table_of(world)], [a.address, b.address])["pair"]
+
+
+def test_a_stream_counts_for_its_sender_and_names_the_partner():
+    world = World()
+    a, b, c = world.connect_many(3, subcluster=SUB)
+    first, last = a.stream(b.peer_id, bytes(100)), a.stream(c.peer_id, bytes(900))
+
+    world.send(a, first)
+    world.send(a, last)
+    world.pass_time(3)
+
+    partner = {"peerId": c.peer_id.hex(), "address": c.address, "port": c.port}
+    assert traffic_of(world, a) == {"bytes": len(first + last), "partner": partner, "relayedAge": 3}
+    assert traffic_of(world, b) == {"bytes": 0, "partner": None, "relayedAge": None}
+
+
+def test_a_publish_counts_once_for_each_copy_and_a_duplicate_not_at_all():
+    world = World()
+    a, b, *_ = world.connect_many(4, subcluster=SUB)
+
+    copies = only(world.send(a, a.publish(bytes(500))), codec.PUBLISH)
+    world.send(b, a.publish(bytes(500)))
+
+    assert len(copies) == 3
+    assert traffic_of(world, a)["bytes"] == sum(len(copy.data) for copy in copies)
+    assert [row["address"] for row in table_of(world).find_busy()] == [a.address]
+
+
+def test_dropped_streams_do_not_count():
+    world = World(address_out_bytes_per_second=20_000)
+    a, b = world.connect_many(2)
+
+    world.send(a, a.stream(named("nobody"), bytes(1000)))
+    sent = [each for _ in range(200) for each in world.send(a, a.stream(b.peer_id, bytes(1000)))]
+
+    streams = only(sent, codec.STREAM)
+    assert 0 < len(streams) < 200
+    assert traffic_of(world, a)["bytes"] == sum(len(each.data) for each in streams)
+
+
+def test_a_newcomer_inherits_neither_the_figures_nor_the_partners_of_its_slot():
+    world = World()
+    a = world.connect(Peer("198.51.100.1"))
+    gone = world.connect(Peer("198.51.100.2", alive=False))
+    world.send(a, a.stream(gone.peer_id, b"hello"))
+    world.send(gone, gone.stream(a.peer_id, b"hello"))
+    world.advance(5 * KEEP_ALIVE)
+    assert traffic_of(world, a)["partner"] is None
+
+    newcomer = world.connect(Peer("198.51.100.3"))
+
+    assert traffic_of(world, newcomer) == {"bytes": 0, "partner": None, "relayedAge": None}
+    assert traffic_of(world, a)["partner"] is None
+
+
+@pytest.mark.parametrize("is_reversed", [False, True])
+def test_a_relayed_pair_gets_the_fact_and_later_the_forecast_again(is_reversed):
+    world = World()
+    a, b, other = world.connect_many(3, subcluster=SUB)
+    world.send(a, a.stream(b.peer_id, b"hello"))
+    asked = (b, a) if is_reversed else (a, b)
+
+    world.advance(5)
+    recent = pair_of(world, *asked)
+    world.advance(60)
+    later = pair_of(world, *asked)
+
+    assert (recent["path"], recent["relayedAge"]) == ("direct", pytest.approx(5, abs=0.1))
+    assert "relayed a packet between them" in recent["findings"][0]["text"]
+    assert "expect" not in recent["findings"][0]["text"]
+    assert "They can expect a direct path" in later["findings"][0]["text"]
+    assert pair_of(world, a, other)["relayedAge"] is None
+
+
+def test_only_a_question_for_them_gets_the_figures():
+    world = World()
+    a, b = world.connect_many(2)
+    before = list(table_of(world).find()), world.node.peers()
+
+    world.send(a, a.stream(b.peer_id, b"hello"))
+
+    assert (list(table_of(world).find()), world.node.peers()) == before
+
+
+def test_the_busiest_are_summed_by_id_and_address_and_servers_stand_apart():
+    def row(name, address, size, **more):
+        return {"peerId": name, "address": address, "bytes": size, **more}
+
+    small = [row(f"small {i}", "192.0.2.9", 1) for i in range(30)]
+    server = row("server", "203.0.113.1", 999, server="node.example.org")
+    rows = [row("x", "192.0.2.1", 60), row("y", "192.0.2.2", 100), *small, server]
+    rows += [row("x", "192.0.2.1", 60), row("x", "192.0.2.3", 5)]
+
+    ranked = busiest.rank(rows, shows_all=False)
+
+    assert [each["bytes"] for each in ranked["peers"]] == [120, 100, 5] + [1] * 17
+    assert ranked["servers"] == [server]
+    assert len(busiest.rank(rows, shows_all=True)["peers"]) == 33
+
+
+def test_the_busy_ones_of_100_000_peers_are_read_in_bounded_steps():
+    size = cost.Size(100_000, 0)
+    world = cost.world_of(size)
+    senders = [cost.peer_at(i, size.peers) for i in (*range(200), 99_999)]
+    for sender in senders:
+        world.send(sender, sender.stream(cost.peer_at(500, size.peers).peer_id, b"hello"))
+    steps = []
+
+    def ask(kind, data):
+        more, answer = world.node.ask(kind, data)
+        steps.append(len(node.unpack_peers(answer)))
+        return more, answer
+
+    rows = list(PeerTable("a", NODE_PORT, ask).find_busy())
+
+    assert [row["address"] for row in rows] == [sender.address for sender in senders]
+    assert len(steps) >= size.peers / 1024
+    assert max(steps) == 64
