@@ -38,7 +38,7 @@ def list_stuck_causes(
         ]
     else:
         if len(tables) == 1:
-            causes += ["the application lacks a second entry: this node has only one identity"]
+            causes += ["the application has one entry, because this node has only one identity"]
         causes += [
             "the application names other peer IDs than `srpnode info`, as after a new installation"
         ]
