@@ -562,6 +562,7 @@ ctypedef struct Token:
 ctypedef struct Holder:
     char claims[64]
 
+# Belongs to access/token_check.pxd and token_proof.pxd.
 ctypedef struct Access:
     bint checks_tokens
     bint confines               # some issuer is confined to clusters
