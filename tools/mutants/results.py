@@ -18,6 +18,7 @@ class Result:
     decided: list[int]  # their removal changes the path of the test through the core
     noticed: list[int] = field(default_factory=list)
     survived: list[int] = field(default_factory=list)
+    survived_alone: list[int] = field(default_factory=list)
 
     def find_untried(self) -> set[int]:
         return set(self.decided).difference(self.noticed, self.survived) if self.passes else set()

@@ -3,6 +3,7 @@
 Each test first runs unchanged, which shows its cost and the conditions that decide something in it.
 Then the tests run again, the cheapest first, without all those conditions that no test has noticed
 yet. One passing run clears them all. After a failure, each half of them is tried by itself.
+One removal can hide another, so survivors that few tests reach are finally tried alone.
 """
 
 import contextlib
@@ -15,7 +16,7 @@ import os
 import resource
 import signal
 import tempfile
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from itertools import zip_longest
 from typing import NoReturn
@@ -29,6 +30,7 @@ from tools.mutants.switches import CONDITIONS_MAX, SWITCHES_VARIABLE
 # A test that takes this many times its usual CPU time is in an endless loop.
 SLOWDOWN_MAX = 5
 FIRST_RUN_MAX_S = 600
+FEW_TESTS = 60
 
 
 class ExitOnFailure:
@@ -93,7 +95,8 @@ def try_without(removed: list[int], items: list[pytest.Item], result: Result) ->
     if outcome.passes:
         # The removal of one condition can keep the test from reaching another.
         reached = [number for number in removed if number in outcome.decided] or removed
-        result.survived += reached
+        result.survived = sorted({*result.survived, *reached})
+        result.survived_alone += removed if len(removed) == 1 else []
         try_without([number for number in removed if number not in reached], items, result)
     elif len(removed) == 1:
         result.noticed += removed
@@ -101,6 +104,19 @@ def try_without(removed: list[int], items: list[pytest.Item], result: Result) ->
         # Neighbours often repeat each other, so that a test fails only without both.
         try_without(removed[0::2], items, result)
         try_without(removed[1::2], items, result)
+
+
+def try_and_save(
+    removed: set[int], items: list[pytest.Item], result: Result, noticed: set[int]
+) -> None:
+    """Skips the conditions in `noticed`, and adds those that this test notices."""
+    if removed <= noticed:
+        return
+    try_without(sorted(removed - noticed), items, result)
+    results.save(RESULTS, [result], "a")
+    if not noticed.issuperset(result.noticed):
+        noticed.update(result.noticed)
+        print(f"{len(noticed)} conditions noticed, the last by {result.test}", flush=True)
 
 
 def group_tests(items: list[pytest.Item]) -> dict[str, list[pytest.Item]]:
@@ -136,13 +152,13 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     tests = group_tests(session.items)
     current = record(tests)
     noticed = {number for result in current for number in result.noticed}
-    for result in sorted(current, key=lambda result: result.cpu_s):
-        untried = sorted(result.find_untried() - noticed)
-        if not untried or result.cpu_s > session.config.getoption("seconds"):
-            continue
-        try_without(untried, tests[result.test], result)
-        results.save(RESULTS, [result], "a")
-        if not noticed.issuperset(result.noticed):
-            noticed.update(result.noticed)
-            print(f"{len(noticed)} conditions noticed, the last by {result.test}", flush=True)
+    reach = Counter(number for result in current for number in result.decided)
+    rare = {number for number, count in reach.items() if count <= FEW_TESTS}
+    affordable = [each for each in current if each.cpu_s <= session.config.getoption("seconds")]
+    affordable.sort(key=lambda result: result.cpu_s)
+    for result in affordable:
+        try_and_save(result.find_untried(), tests[result.test], result, noticed)
+    for result in affordable:
+        for number in rare.intersection(result.survived).difference(result.survived_alone):
+            try_and_save({number}, tests[result.test], result, noticed)
     return True
