@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.support.core import inside
-from tests.support.core.world import Peer, World, client, only
+from tests.support.core.world import Peer, World, client, number, only
 
 LIMIT = 6400
 FLOOR = LIMIT // 32
@@ -205,9 +205,9 @@ def test_a_backlog_delays_only_new_addresses_of_the_subnet(source, local, is_exe
 
 
 def test_a_backlog_does_not_delay_the_responses_of_a_client():
-    world = client()
+    world = client(address=number("10.0.0.5"))
     inside.report_backlog(world.node)
-    peers = [Peer("203.0.113.77", port) for port in range(9100, 9112)]
+    peers = [Peer("10.0.0.77", port) for port in range(9100, 9112)]
 
     assert all(world.send(peer, peer.ping()) for peer in peers)
 
@@ -259,3 +259,11 @@ def test_an_overload_cuts_the_budget_once_in_a_quarter_of_a_second_down_to_a_flo
 
     assert budgets == [320, 160, 80, 40, 20, 20, 20, 20]
     assert world.count("admission_cuts") == 5
+
+
+def test_relayed_streams_do_not_need_the_budget():
+    world = newcomers(64)
+    one, two = world.connect_many(2)
+    stream = one.stream(two.peer_id, b"x")
+
+    assert sum(len(world.send(one, stream)) for _ in range(1100)) == 1100

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from tests.support.core.world import (
     SUB,
     Peer,
     World,
+    client,
     named,
     number,
     only,
@@ -579,11 +581,11 @@ def test_a_joiner_that_is_listed_but_not_served_here_is_passed_on(world: World, 
     assert [item.to for item in sent] == [member.endpoint]
 
 
-def test_a_waiting_join_ends_with_the_validation_of_its_sender(world: World) -> None:
-    relay = world.connect(Peer("203.0.113.50", 3511, cluster=None, alive=False))
-    world.advance(3 * KEEP_ALIVE - 1)
-    world.send(relay, relay.ping())
-    world.advance(KEEP_ALIVE + 0.8)
+def test_a_waiting_join_ends_with_the_validation_of_its_sender() -> None:
+    relay = Peer("203.0.113.50", 3511, cluster=None, alive=False)
+    world = World(siblings=(relay,))
+    world.prove(relay)
+    world.advance(4 * KEEP_ALIVE - 0.2)
     world.connect(Peer("198.51.100.7"))
 
     assert passed_on(world, relay, stamped(Peer("192.0.2.77"), relay)) == []
@@ -605,3 +607,78 @@ def test_a_join_that_names_another_endpoint_is_counted(
     world.send(world.prove(joiner), joiner.join(**claim))
 
     assert world.count("claims_wrong") == 1
+
+
+def test_a_join_that_names_its_ipv6_endpoint_is_not_counted(world: World) -> None:
+    joiner = world.prove(Peer("2001:db8::7"))
+    endpoint = ipaddress.IPv6Address(joiner.address).packed + joiner.port.to_bytes(2)
+    message = codec.decode(joiner.join(address=VICTIM))["message"]
+
+    world.send(joiner, codec.encode(codec.JOIN, cluster_id=CLUSTER, usr2=endpoint, message=message))
+
+    assert (world.known(joiner)["connected"], world.count("claims_wrong")) == (True, 0)
+
+
+def test_a_wrong_endpoint_does_not_make_a_repeated_join_new(world: World) -> None:
+    joiner, member = world.connect_many(2)
+    assert join(world, joiner) == [member.endpoint]
+
+    assert world.send(joiner, joiner.join(port=9001)) == []
+    assert world.drops({}) == {"duplicate": 1}
+
+
+def test_a_repeated_response_to_a_rendezvous_is_no_sign_of_a_restart(world: World) -> None:
+    joiner, member = world.connect_many(2, cookie=77_777)
+    assert only(world.send(member, answer(member, joiner)), codec.INTRO)
+
+    assert world.send(member, answer(member, joiner)) == []
+
+
+def test_copies_of_a_relayed_join_from_two_servers_reach_a_member_once(world: World) -> None:
+    member = world.connect(Peer("198.51.100.7"))
+    one, two = world.connect_many(2, network="203.0.113", cluster=None)
+    data = stamped(Peer("192.0.2.77"), one)
+    world.send(one, data)
+
+    assert [item.to for item in passed_on(world, two, data)] == [member.endpoint]
+
+
+@pytest.mark.parametrize("hops", [1, 2])
+def test_a_join_without_a_receiver_does_not_count_as_relayed(world: World, hops: int) -> None:
+    peer = world.connect(Peer("198.51.100.7"))
+
+    world.send(peer, peer.join() if hops == 1 else stamped(Peer("192.0.2.77"), peer))
+    world.advance(1)
+
+    assert (world.count("joins_relayed"), world.drops({})) == (0, {})
+
+
+def test_a_new_join_reaches_a_quarter_of_a_large_federation() -> None:
+    servers = tuple(Peer(f"203.0.113.{host}", 3511, cluster=None) for host in range(50, 66))
+    world = World(siblings=servers)
+    world.advance(KEEP_ALIVE)
+    joiner = world.prove(Peer("198.51.100.7"))
+
+    assert len(only(world.send(joiner, joiner.join()), codec.JOIN)) == 4
+
+
+def test_the_join_of_a_container_is_relayed_without_its_private_address() -> None:
+    server, joiner = Peer("203.0.113.50", 3511, cluster=None), Peer("172.17.0.9")
+    world = World(siblings=(server,))
+    world.node.ask(node.INNER_SUBNETS, node.pack_inner_subnets([(0, "172.17.0.1", 16)]))
+    world.advance(1)
+
+    (copy,) = only(world.send(world.prove(joiner), joiner.join()), codec.JOIN)
+
+    assert (copy.to, copy.message["address"]) == (server.endpoint, NODE_ADDRESS)
+
+
+def test_relayed_joins_make_a_member_send_only_a_few_datagrams_to_one_network() -> None:
+    world, victim = client(probes_per_minute=640), Peer(VICTIM)
+    relay = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    joiners = [Peer(f"192.0.2.{host}", subcluster=SUB) for host in range(1, 31)]
+
+    sent = [item for joiner in joiners for item in world.send(relay, stamped(joiner, victim))]
+
+    assert [item.to for item in sent] == 10 * [victim.endpoint]
+    assert world.count("drop_probe_budget") == 20

@@ -153,3 +153,12 @@ def test_a_member_that_changes_its_tag_often_does_not_fill_the_index():
 
     assert look_up(world, seeker, TAG) == [member.endpoint]
     assert world.count("member_table_full") == 0
+
+
+def test_a_lookup_does_not_find_a_member_that_has_left(world):
+    seeker, member = enter(world, 2), enter(world, 1, TAG)
+    member.alive = False
+
+    world.advance(5 * KEEP_ALIVE)
+
+    assert (world.view(member), look_up(world, seeker, TAG)) == (None, [])

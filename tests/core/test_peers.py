@@ -526,10 +526,10 @@ def test_a_limit_of_zero_peers_refuses_nobody(limit: str) -> None:
 
 @pytest.mark.parametrize(
     ("first_connects", "seconds", "is_replaced"),
-    [(False, 5, False), (False, 11, True), (True, 11, False)],
-    ids=["new", "lingering", "connected"],
+    [(False, 5, False), (False, 11, True), (True, 11, False), (True, 46, True)],
+    ids=["new", "lingering", "connected", "missed a heartbeat"],
 )
-def test_a_new_peer_has_ten_seconds_to_connect_before_it_can_be_evicted(
+def test_a_full_table_evicts_a_peer_that_did_not_connect_or_missed_a_heartbeat(
     first_connects: bool, seconds: int, is_replaced: bool
 ) -> None:
     world, first, second = World(peers=1, spare_peers=0), Peer("192.0.2.7"), Peer("192.0.2.8")
@@ -579,3 +579,51 @@ def test_a_name_is_free_when_the_validation_of_its_holder_has_ended(
     successor = world.prove(Peer("192.0.2.7", peer_id=NAME))
 
     assert (world.holder(NAME), world.drops({})) == (successor.endpoint, {})
+
+
+def test_a_full_table_keeps_a_linked_server_that_does_not_answer() -> None:
+    world = World(peers=1, spare_peers=0, siblings=(SIBLING,))
+    member, newcomer = world.connect(Peer("192.0.2.7")), Peer("192.0.2.8")
+
+    world.send(newcomer, newcomer.ping(), follow=True)
+
+    assert [bool(world.view(peer)) for peer in (SIBLING, member, newcomer)] == [True, True, False]
+
+
+def test_a_newcomer_above_the_limit_of_its_address_evicts_nobody() -> None:
+    world = World(peers=1, spare_peers=0, peers_per_address=1)
+    first, second = world.prove(Peer("192.0.2.7")), Peer("192.0.2.7", 9001)
+    world.pass_time(11)
+
+    world.send(second, second.ping(), follow=True)
+
+    assert (bool(world.view(first)), world.drops({})) == (True, {"peers_address": 1})
+
+
+def test_a_peer_whose_name_was_refused_gets_a_free_one_with_a_ping(
+    world: World, victim: Peer
+) -> None:
+    peer = world.prove(Peer("192.0.2.7", peer_id=NAME))
+    peer.peer_id = named("free")
+
+    world.send(peer, peer.connection_ping())
+
+    assert world.holder(peer.peer_id) == peer.endpoint
+
+
+def test_a_holder_is_connected_again_each_time_that_it_gets_its_name_back(
+    world: World, victim: Peer
+) -> None:
+    """That is no new name, of which an endpoint gets only four in a minute."""
+    thief, connected = Peer("192.0.2.7", peer_id=NAME), []
+    to_thief = only(world.send(thief, thief.ping()), codec.PING)[0]
+
+    for _ in range(6):
+        world.send(thief, thief.pong(to_thief))
+        world.pass_time(0.7)
+        (to_victim,) = only(world.send(thief, thief.pong(to_thief)), codec.PING)
+        connected.append(world.known(victim)["connected"])
+        world.send(victim, victim.pong(to_victim))
+        connected.append(world.known(victim)["connected"])
+
+    assert connected == 6 * [False, True]

@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings, Issuer
-from tests.core.private import NEW, NOW_S, OLD, SERVER, SHOP, Holder, mint, private
+from tests.core.private import NEW, NOW_S, OLD, SERVER, SHOP, Holder, challenge, mint, private
 from tests.support.core import inside
 from tests.support.core.world import CLUSTER, SUB, Peer, World, named, number, only
 
@@ -156,15 +156,41 @@ def test_a_denied_cluster_gets_no_relay():
     assert world.drops({}) == {"denied_cluster": 1}
 
 
-@pytest.mark.parametrize(("still_denied", "is_served"), [([], True), ([OTHER], False)])
-def test_a_refusal_ends_with_the_block_that_caused_it(still_denied, is_served):
+@pytest.mark.parametrize(
+    ("denied", "is_served"),
+    [([], True), ([NEW], True), ([NEW, OTHER], False)],
+    ids=["lifted", "replaced", "extended"],
+)
+def test_a_refusal_ends_with_the_block_that_caused_it(denied, is_served):
     listed = {"clusters": [CLUSTER, OTHER], "clusters_allow": True}
     world = World(rules=node.pack_rules(**listed, denied=[OTHER]))
     member, peer = world.connect(Peer("198.51.100.1")), world.prove(Peer("192.0.2.1"))
     world.send(member, member.publish(b"secret"))
     world.send(peer, replace(peer, cluster=OTHER).join())
 
-    world.node.set_rules(**listed, denied=[NEW, *still_denied])
+    world.node.set_rules(**listed, denied=denied)
 
     sent = world.send(peer, peer.query(codec.sha256(b"secret"), NEW, world.wall_ms))
     assert any(b"secret" in item.data for item in only(sent, codec.QUERY)) == is_served
+
+
+def test_a_member_of_a_cluster_that_leaves_the_list_is_shut_out_at_its_next_join():
+    world = World(rules=node.pack_rules(clusters=[CLUSTER, OTHER], clusters_allow=True))
+    member = world.connect(Peer("198.51.100.1"))
+    former = world.connect(Peer("192.0.2.1", cluster=OTHER))
+    world.send(member, member.publish(b"secret"))
+    world.node.set_rules(**LIST)
+
+    world.send(former, former.join())
+
+    former.cluster = None
+    sent = world.send(former, former.query(codec.sha256(b"secret"), NEW, world.wall_ms))
+    assert not any(b"secret" in item.data for item in sent)
+
+
+def test_a_pong_validates_its_sender_whatever_cluster_it_names():
+    world, peer = World(rules=node.pack_rules(denied=[OTHER])), Holder("198.51.100.1")
+
+    world.send(peer, peer.pong(challenge(world, peer), cluster_id=OTHER))
+
+    assert world.known(peer)["validated"]

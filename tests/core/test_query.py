@@ -8,7 +8,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.support.core import inside
-from tests.support.core.world import KEEP_ALIVE, START_MS, Peer, World, client, named, only
+from tests.support.core.world import KEEP_ALIVE, START_MS, Peer, World, client, named, number, only
 
 
 @pytest.fixture
@@ -352,3 +352,47 @@ def test_an_answer_is_not_relayed_to_its_sender_to_an_expired_asker_or_too_far(
 
     assert world.send(asker if case == "own" else holder, reply) == []
     assert world.drops({}) == {reason: 1}
+
+
+def test_a_client_answers_one_peer_with_an_eighth_of_its_rate_in_the_long_run() -> None:
+    world = client(sync_per_minute=80)
+    asker = world.connect(Peer("198.51.100.7"))
+    world.send(asker, asker.publish(b"x"))
+    answers = []
+
+    for turn in range(300):
+        world.pass_time(0.3)
+        data = asker.query(codec.sha256(b"x"), named(str(turn)), world.wall_ms)
+        answers.append(len(world.send(asker, data)))
+
+    assert sum(answers[-100:]) in (4, 5, 6), "in half a minute"
+
+
+def send_batch(world: World, peer: Peer, packets: list[bytes]) -> list[bytes]:
+    batch = [(data, number(peer.address), peer.port, 0) for data in packets]
+    sent = inside.receive_batch(world.node, batch, world.mono_us, world.wall_ms)
+    return [item[0] for item in sent]
+
+
+def test_a_question_does_not_inherit_the_packet_id_of_the_one_before(world: World) -> None:
+    asker = world.connect(Peer("198.51.100.7"))
+    world.send(asker, asker.publish(b"x"))
+    first = asker.query(codec.sha256(b"x"), named("first"), world.wall_ms)
+
+    assert len(send_batch(world, asker, [first, question(b"{}")])) == 1
+
+
+@pytest.mark.parametrize(
+    "data",
+    [question(WANTED), question(WANTED, usr2=b"\1"), question(b"{}", cluster_id=named("cluster"))],
+    ids=["answer", "receipt", "relayed copy"],
+)
+def test_what_a_question_causes_is_dropped_if_the_queue_is_full(data: bytes) -> None:
+    world = World(queue_datagrams=64)
+    asker, _ = world.connect_many(2)
+    world.send(asker, asker.publish(b"x"))
+
+    sent = send_batch(world, asker, [*64 * [asker.ping()], data])
+
+    assert [each[4] for each in sent] == 64 * [codec.PONG]
+    assert set(world.drops({})) == {"queue_full"}

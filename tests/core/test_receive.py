@@ -236,6 +236,16 @@ def test_all_other_streams_count_towards_the_limit(case: str) -> None:
     assert world.count("drop_rate_endpoint") >= 15
 
 
+def test_only_publishes_to_the_rooms_of_a_client_are_unlimited() -> None:
+    world = client(replicated_per_minute=5, introducer_per_minute=1)
+    member = world.connect(Peer("198.51.100.7", subcluster=SUB))
+
+    for _ in range(20):
+        world.send(member, member.join())
+
+    assert world.count("drop_rate_endpoint") >= 14
+
+
 # --- special sources ---
 
 
@@ -252,6 +262,14 @@ def test_the_probe_socket_of_a_client_takes_only_pongs(data: bytes) -> None:
 
     assert world.send(HERE, data, socket=PROBE) == []
     assert world.drops({}) == {"probe_socket": 1}
+
+
+def test_only_a_stream_may_name_its_sender_from_another_port() -> None:
+    world, peer = with_peer()
+
+    world.send((peer.address, 9001), peer.publish(b"x", usr4=peer.peer_id))
+
+    assert (world.cached(), world.drops({})) == (0, {"unvalidated": 1})
 
 
 def test_a_validation_does_not_extend_to_the_neighbours_in_a_batch() -> None:

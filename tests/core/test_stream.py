@@ -170,7 +170,36 @@ def test_a_path_probe_from_an_unvalidated_port_is_dropped() -> None:
     assert world.drops({}) == {"unvalidated": 1}
 
 
+# --- shares of the receiver's bandwidth ---
+
+
+def flood(world: World, sender: Peer, receiver: Peer, count: int) -> int:
+    """Returns how many streams of 1000 bytes arrive."""
+    data = sender.stream(receiver.peer_id, b"x")
+    data = sender.stream(receiver.peer_id, bytes(1001 - len(data)))
+    return sum(len(world.send(sender, data)) for _ in range(count))
+
+
+def test_a_flood_takes_half_of_a_peers_bandwidth_and_another_sender_still_has_a_quarter() -> None:
+    """What that sender has sent to an idle peer before does not count."""
+    world = World(address_out_bytes_per_second=40_000)
+    flooder, other, receiver, idle = world.connect_many(4)
+    world.pass_time(1)
+    assert flood(world, other, idle, 9) == 9
+
+    assert flood(world, flooder, receiver, 40) in (19, 20)
+    assert flood(world, other, receiver, 40) in (9, 10)
+
+
 # --- ours ---
+
+
+def test_a_client_relays_a_stream_for_another_peer_and_does_not_report_it() -> None:
+    world = client()
+    one, two = world.connect_many(2)
+
+    assert [item.to for item in world.send(one, one.stream(two.peer_id, b"x"))] == [two.endpoint]
+    assert "stream" not in [event[0] for event in world.node.app_events()]
 
 
 def test_a_stream_to_us_is_an_event_once() -> None:

@@ -93,6 +93,11 @@ def test_a_proof_does_not_cover_a_destination_of_another_size():
     assert verdicts(world.send(peer, pong)) == ["token_invalid"]
 
 
+@pytest.mark.parametrize("secret", [SECRET, bytes(32)], ids=["of another issuer", "zeros"])
+def test_no_secret_serves_an_unknown_issuer(secret):
+    assert knock(private(), tokens.derive(secret, f"game:{NOW_S + 60}:ann")) == ["token_invalid"]
+
+
 def test_a_browser_needs_a_token_although_its_gateway_is_in_an_open_prefix():
     loopback = ipaddress.ip_network("127.0.0.0/8")
     world = private(replace(PRIVATE, open_prefixes=(loopback,)), browsers=BROWSERS)
@@ -171,6 +176,14 @@ def test_a_peer_without_a_token_does_not_expire_where_tokens_are_optional():
 
     assert verdicts(world.advance(2 * KEEP_ALIVE + 5)) == []
     assert "subject" not in world.known(peer)
+
+
+def test_new_settings_keep_a_peer_that_still_needs_no_token():
+    world = private(AccessSettings(issuers=(SHOP,)))
+    peer = world.connect(Holder("198.51.100.1"))
+
+    assert configure(world, AccessSettings(issuers=(Issuer("game", NEW),))) == []
+    assert world.known(peer)["connected"]
 
 
 def test_new_settings_keep_a_linked_server_although_it_has_no_token():

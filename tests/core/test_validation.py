@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec, node
+from tests.core.behind import Behind
 from tests.core.pair import Pair
 from tests.support.core.world import (
     KEEP_ALIVE,
@@ -488,3 +489,42 @@ def test_a_cookie_is_good_until_the_end_of_the_next_hour(hours: int, drops: dict
     world.send(peer, with_cookie(peer.join(), pong))
 
     assert world.drops({}) == drops
+
+
+@pytest.mark.parametrize("kind", ["join", "query"])
+def test_a_packet_without_the_cookie_of_its_sender_has_no_effect(world: World, kind: str) -> None:
+    peer, other = world.connect_many(2)
+    world.send(other, other.publish(b"x"))
+    (pong,) = world.send(peer, peer.ping())
+    world.send(peer, with_cookie(peer.ping(), pong))
+    packet = peer.join() if kind == "join" else peer.query(codec.sha256(b"x"), NODE_ID, START_MS)
+
+    assert world.send(peer, packet) == []
+    assert world.send(peer, with_cookie(packet, pong)) != []
+
+
+# --- our own pings ---
+
+
+def test_a_client_tells_its_nat_type_only_when_it_knows_it() -> None:
+    behind, stranger = Behind(7), Peer("192.0.2.7")
+    early = only(behind.world.tick(), codec.PING)
+    behind.carry(early)
+    behind.find_out()
+
+    late = question(behind.world, stranger)
+
+    assert not any({"natType", "isConnection"} & ping.message.keys() for ping in early)
+    assert late.message["natType"] == 7
+
+
+def test_stale_packets_cause_at_most_one_ping_a_second(world: World) -> None:
+    """The ping asks for the peer's clock, which may have been set back."""
+    peer, pings = world.connect(Peer("198.51.100.7", traits=0)), []
+
+    for seconds in (0, 0.9, 0.2):
+        world.pass_time(seconds)
+        sent = world.send(peer, peer.query(named("x"), named("q"), START_MS - 10_000))
+        pings.append(len(only(sent, codec.PING)))
+
+    assert pings == [1, 0, 1]

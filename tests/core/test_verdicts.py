@@ -28,6 +28,7 @@ from tests.support.core.world import (
     START_MS,
     SUB,
     Peer,
+    Sent,
     World,
     client,
     only,
@@ -140,6 +141,13 @@ def test_a_refused_join_gets_a_verdict_at_most_twice_a_second():
     assert [*told, join_with_cookie(world, peer)] == [["cluster"], [], ["cluster"]]
 
 
+def test_a_refused_join_of_an_unvalidated_source_gets_no_verdict():
+    world, peer = World(rules=node.pack_rules(denied=[CLUSTER])), Holder("198.51.100.1")
+
+    assert world.send(peer, with_cookie(peer.join(), pong_for(world, peer))) == []
+    assert world.drops({}) == {"denied_cluster": 1}
+
+
 @pytest.mark.parametrize("kind", ["relayed", "forged", "publish"])
 def test_only_its_own_refused_join_is_held_against_a_peer(kind):
     world = World(rules=node.pack_rules(denied=[CLUSTER]))
@@ -158,6 +166,7 @@ def test_only_its_own_refused_join_is_held_against_a_peer(kind):
 
 
 PING = Peer("192.0.2.1").ping(pingId=VECTORS["pingId"])
+PONG = Peer("192.0.2.1").pong(Sent(PING, ("192.0.2.1", 9000), "", 0))
 
 
 @pytest.mark.parametrize(
@@ -170,7 +179,7 @@ PING = Peer("192.0.2.1").ping(pingId=VECTORS["pingId"])
         (True, ("192.0.2.1", 9000), Peer("192.0.2.1").ping(), []),
         (True, ("192.0.2.1", 9000), PING[:-10], []),
         (True, ("192.0.2.1", 9000), PING.replace(b"uptime", b"future"), []),
-        (True, ("192.0.2.1", 9000), PING[:4] + bytes([codec.PONG]) + PING[5:], []),
+        (True, ("192.0.2.1", 9000), PONG, []),
     ],
     ids=["ping", "blocked", "privileged", "private", "no pingId", "cut", "invalid", "pong"],
 )
@@ -183,17 +192,20 @@ def test_only_a_proper_ping_learns_of_an_exhausted_quota(is_exhausted, source, d
 
 
 @pytest.mark.parametrize(
-    ("change", "holder_answers", "told"),
+    ("make", "change", "holder_answers", "told"),
     [
-        ({}, True, ["cloned"]),
-        ({}, False, []),
-        ({"cookie": 77_777}, True, []),
-        ({"address": "2001:db8::7"}, True, []),
+        (World, {}, True, ["cloned"]),
+        (World, {}, False, []),
+        (World, {"cookie": 77_777}, True, []),
+        (World, {"address": "2001:db8::7"}, True, []),
+        (client, {}, True, []),
     ],
-    ids=["clone", "moved", "second path", "other family"],
+    ids=["clone", "moved", "second path", "other family", "at a client"],
 )
-def test_a_client_is_told_when_another_process_runs_with_its_peer_id(change, holder_answers, told):
-    world = World()
+def test_a_node_tells_a_client_that_another_process_has_its_peer_id(
+    make, change, holder_answers, told
+):
+    world = make()
     holder = world.connect(Holder("198.51.100.1"))
     second = replace(holder, **{"address": "192.0.2.1", "cookie": 88_888} | change)
     world.pass_time(2)
