@@ -296,7 +296,7 @@ def _peer(row: Figures) -> tuple[str | Text, ...]:
     is_fine = row["validated"] and state not in ("unnamed", "stuck", "refused")
     if row.get("browser") and is_fine:  # even a narrow table explains its loopback address
         state = "gateway"
-    via = row.get("path", "-")  # an older node does not tell
+    via: str = row.get("path", "-")  # an older node does not tell
     return (
         row["identity"],
         endpoints(row),

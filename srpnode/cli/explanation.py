@@ -31,7 +31,7 @@ def text(answer: Figures) -> Group:
             about["last relayed"] = f"{duration(pair['relayedAge'])} ago"
         parts.append(fields(about))
         parts += *_findings(pair), ""
-    conclusions = [
+    conclusions: list[RenderableType] = [
         f"Likeliest cause for {peer['query']}: {peer['likeliest']}."
         for peer in answer["peers"]
         if peer.get("likeliest")

@@ -204,3 +204,24 @@ def test_a_network_that_is_first_read_late_is_usable_at_once_in_nodejs(site):
         """)
 
     assert seen == [True, "127.0.0.1"]
+
+
+@asynchronous
+async def test_the_manual_names_the_id_that_the_operator_needs(site):
+    token = mint(site).text
+    room = await srpnode.join(site.url, "chat", create_secret(), token=token)
+    with start_node() as driver:
+        in_nodejs = Evaluator(driver, url=site.url, token=token)("""
+            my.room = await join(url, 'chat', createSecret(), { token })
+            return my.room.client.network.peerId
+        """)
+        wanted = {room.client.network.peer_id, in_nodejs}
+
+        def are_listed():
+            return wanted <= {row["peerId"] for row in list_all(site) if row["port"]}
+
+        await asyncio.to_thread(eventually, are_listed, "both peers")
+    (other,) = site.node.query("explain", peer=room.client.id)["peers"]
+    await room.close()
+
+    assert "`room.client.id` of join() is another ID" in str(other["findings"])
