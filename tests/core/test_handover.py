@@ -8,7 +8,7 @@ import zlib
 import pytest
 
 from srpnode.core import codec
-from srpnode.daemon.state.handover import Handover, read_cache, write_cache
+from srpnode.daemon.state.handover import Handover, _create_memfd, read_cache, write_cache
 from srpnode.process.journal import Journal
 from tests.support.core.applications import CHAT, Host
 from tests.support.core.world import START_US, Peer, named, only
@@ -99,7 +99,7 @@ def test_every_truncation_and_changed_byte_is_detected():
 )
 def test_unusable_data_is_discarded_with_one_log_line(name, data, reason, monkeypatch):
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
-    fd, log, host = os.memfd_create(f"cache-{name}"), io.StringIO(), Host()
+    fd, log, host = _create_memfd(f"cache-{name}"), io.StringIO(), Host()
     os.write(fd, data)
     handover = Handover(Journal(stream=log))
     handover.inherit([fd])

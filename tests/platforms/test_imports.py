@@ -49,7 +49,8 @@ def test_a_command_says_in_one_sentence_that_it_needs_linux(words):
 
 def test_macos_builds_only_the_extensions_of_the_client():
     done = run(
-        "import runpy, sys, multiprocessing, setuptools, Cython.Build; sys.platform = 'darwin'\n"
+        "import runpy, sys, multiprocessing, setuptools.command.build_ext, Cython.Build\n"
+        "sys.platform = 'darwin'\n"
         "Cython.Build.cythonize = lambda wanted, **_: wanted\n"
         "setuptools.setup = lambda ext_modules, **_: print(*(each.name for each in ext_modules))\n"
         "runpy.run_path('setup.py')"
