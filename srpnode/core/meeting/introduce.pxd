@@ -178,6 +178,10 @@ cdef inline void introduce_responder(State *s, Packet *response, srp.Peer *joine
 
 # --- a direct join ---
 
+cdef enum:
+    FIRST_PASS
+    SECOND_PASS
+
 cdef inline uint32_t enough_introductions(State *s, const srp.Peer *joiner, uint64_t room,
                                           bint is_newcomer) noexcept nogil:
     """The number of members that a joiner is introduced to.
@@ -234,6 +238,22 @@ cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint shares_cl
     echoes.follow_introduction(s, join, other, shares_cluster, x.is_further_room)
     selection.add(met, other)
 
+cdef inline void meet_all(State *s, Introduction *x, const Choice *choice,
+                          Choice *met) noexcept nogil:
+    """Introduces a joiner to the chosen peers, in two passes.
+
+    Pairs that need the pool come last: a reference peer's pings queue behind its port guessing.
+    """
+    cdef uint8_t pass_of[selection.CHOICE_MAX]
+    cdef uint32_t i, current
+    for i in range(choice.count):
+        output.prefetch_receiver(s, choice.peer[i])
+        pass_of[i] = SECOND_PASS if pairs.needs_pool(x.join.sender, choice.peer[i]) else FIRST_PASS
+    for current in range(FIRST_PASS, SECOND_PASS + 1):
+        for i in range(choice.count):
+            if pass_of[i] == current:
+                meet(s, x, choice.peer[i], i < choice.members, met)
+
 cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
                                       bint is_further_room, Choice *met) noexcept nogil:
     """Introduces a joiner to members of its subcluster and cluster, and to others if these are few.
@@ -244,7 +264,7 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
     """
     cdef Choice choice
     cdef Introduction x
-    cdef uint32_t i, wanted
+    cdef uint32_t wanted
     cdef srp.Peer *joiner = join.sender
     start(s, &x, join, False)
     x.is_whole = whole_room.is_offered(s, join)
@@ -260,12 +280,4 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
         selection.take_members(s, &choice, join, wanted, met)
         if not joiner.flags & srp.PEER_METERED:
             selection.take_others(s, &choice, OTHERS, met, True)
-    for i in range(choice.count):
-        output.prefetch_receiver(s, choice.peer[i])
-    # Pairs that need the pool come last: a reference peer's pings queue behind its port guessing.
-    for i in range(choice.count):
-        if not pairs.needs_pool(joiner, choice.peer[i]):
-            meet(s, &x, choice.peer[i], i < choice.members, met)
-    for i in range(choice.count):
-        if pairs.needs_pool(joiner, choice.peer[i]):
-            meet(s, &x, choice.peer[i], i < choice.members, met)
+    meet_all(s, &x, &choice, met)
