@@ -8,7 +8,7 @@ deb-relay: $(STAMPS)/relay-$(ARCH)
 lint-deb: $(STAMPS)/lintian-$(ARCH)
 wheel: $(STAMPS)/wheel-$(ARCH)
 
-# The peak is about 320 MB, and a machine of 512 MB has about 390 MB free.
+# The peak is about 330 MB, and a machine of 512 MB has about 390 MB free.
 DEB_MEMORY_MB := 350
 ifneq ($(and $(filter deb deb-relay image wheel,$(MAKECMDGOALS)),$(shell [ $(FREE_MB) -ge $(DEB_MEMORY_MB) ] || echo yes)),)
 $(info Warning: the build needs $(DEB_MEMORY_MB) MB of memory, but only $(FREE_MB) MB are free, so the kernel may kill it or another program.)
