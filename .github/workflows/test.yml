@@ -71,6 +71,7 @@ jobs:
         working-directory: /sys/fs/cgroup
         run: |
           mkdir job
+          # shellcheck disable=SC2013 # the file changes while the loop runs
           for pid in $(cat cgroup.procs); do echo "$pid" >job/cgroup.procs || true; done
           echo +memory >cgroup.subtree_control
       - run: make test-long
