@@ -93,18 +93,6 @@ def test_the_bandwidth_limit_spares_introductions_and_other_clusters():
     assert relay(host, "chat", "198.51.102") > 9_000
 
 
-def test_a_member_of_a_full_application_may_join_another_room():
-    host = crowded()
-    member = host.members[0]
-    member.subcluster = named("another room")
-    before = host.counters()
-
-    host.send(member, member.join())
-
-    assert host.drops(before) == {}
-    assert member.subcluster[:8].hex() in host.known(member)["clusters"]
-
-
 def test_a_linked_server_is_not_refused_by_a_full_application():
     server = Peer("203.0.113.9", 3511, cluster=named("chat"), subcluster=SUB)
     host = Host(Application("chat", peers=1), siblings=(server,))

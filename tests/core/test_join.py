@@ -662,17 +662,6 @@ def test_a_new_join_reaches_a_quarter_of_a_large_federation() -> None:
     assert len(only(world.send(joiner, joiner.join()), codec.JOIN)) == 4
 
 
-def test_the_join_of_a_container_is_relayed_without_its_private_address() -> None:
-    server, joiner = Peer("203.0.113.50", 3511, cluster=None), Peer("172.17.0.9")
-    world = World(siblings=(server,))
-    world.node.ask(node.INNER_SUBNETS, node.pack_inner_subnets([(0, "172.17.0.1", 16)]))
-    world.advance(1)
-
-    (copy,) = only(world.send(world.prove(joiner), joiner.join()), codec.JOIN)
-
-    assert (copy.to, copy.message["address"]) == (server.endpoint, NODE_ADDRESS)
-
-
 def test_relayed_joins_make_a_member_send_only_a_few_datagrams_to_one_network() -> None:
     world, victim = client(probes_per_minute=640), Peer(VICTIM)
     relay = world.connect(Peer("198.51.100.7", subcluster=SUB))

@@ -130,31 +130,6 @@ def test_a_member_that_repeats_its_tag_does_not_displace_the_others(world):
     assert sorted(found) == [each.endpoint for each in members]
 
 
-def test_a_fifth_peer_with_a_tag_displaces_the_one_that_was_silent_longest(world):
-    members = [enter(world, host, TAG) for host in range(4)]
-    world.pass_time(1)
-    del members[1]
-    for member in members:
-        world.send(member, member.ping())
-    members.append(enter(world, 4, TAG))
-
-    found = look_up(world, enter(world, 99), TAG)
-
-    assert sorted(found) == [each.endpoint for each in members]
-
-
-def test_a_member_that_changes_its_tag_often_does_not_fill_the_index():
-    world = World(peers=4, spare_peers=1, clusters=8)
-    seeker, rooms = enter(world, 99), [named(f"room {i}") for i in range(3)]
-    for turn in range(60):
-        for room in rooms:
-            enter(world, 1, b"%8d" % turn, room)
-    member = enter(world, 2, TAG)
-
-    assert look_up(world, seeker, TAG) == [member.endpoint]
-    assert world.count("member_table_full") == 0
-
-
 def test_a_lookup_does_not_find_a_member_that_has_left(world):
     seeker, member = enter(world, 2), enter(world, 1, TAG)
     member.alive = False

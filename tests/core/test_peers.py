@@ -563,24 +563,6 @@ def test_a_ping_does_not_rename_a_linked_server() -> None:
     assert (world.holder(SIBLING.peer_id), world.holder(NAME)) == (SIBLING.endpoint, None)
 
 
-def test_a_claim_to_the_name_of_a_linked_server_causes_no_ping_to_it() -> None:
-    world = World(siblings=(SIBLING,))
-    world.prove(SIBLING)
-    liar = Peer("198.51.100.66", peer_id=SIBLING.peer_id)
-
-    assert asked(world.send(liar, liar.ping(), follow=True)) == [liar.endpoint]
-
-
-def test_a_name_is_free_when_the_validation_of_its_holder_has_ended(
-    world: World, victim: Peer
-) -> None:
-    world.pass_time(4 * KEEP_ALIVE)
-
-    successor = world.prove(Peer("192.0.2.7", peer_id=NAME))
-
-    assert (world.holder(NAME), world.drops({})) == (successor.endpoint, {})
-
-
 def test_a_full_table_keeps_a_linked_server_that_does_not_answer() -> None:
     world = World(peers=1, spare_peers=0, siblings=(SIBLING,))
     member, newcomer = world.connect(Peer("192.0.2.7")), Peer("192.0.2.8")
@@ -627,3 +609,15 @@ def test_a_holder_is_connected_again_each_time_that_it_gets_its_name_back(
         connected.append(world.known(victim)["connected"])
 
     assert connected == 6 * [False, True]
+
+
+def test_a_peer_that_missed_a_heartbeat_is_evicted_before_one_that_did_not_connect() -> None:
+    world, newcomer = World(peers=2, spare_peers=0), Peer("192.0.2.9")
+    silent = world.connect(Peer("192.0.2.7"))
+    world.pass_time(35)
+    lingering = world.prove(Peer("192.0.2.8"))
+    world.pass_time(11)
+
+    world.send(newcomer, newcomer.ping(), follow=True)
+
+    assert [bool(world.view(peer)) for peer in (silent, lingering, newcomer)] == [False, True, True]

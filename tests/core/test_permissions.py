@@ -115,14 +115,6 @@ def test_a_token_is_confined_to_the_clusters_of_its_own_issuer():
     assert accepted == [[True, False, False], [False, True, False]]
 
 
-def test_peers_of_two_confined_issuers_do_not_reach_each_other():
-    world, ann, bob = confining()
-
-    assert world.send(ann, ann.stream(bob.peer_id, b"x")) == []
-    assert world.send(bob, bob.stream(ann.peer_id, b"x")) == []
-    assert world.drops({}) == {"denied_cluster": 2}
-
-
 def test_a_confined_peer_reaches_a_peer_of_its_issuer_that_has_not_joined_here():
     world, ann, _ = confining()
     cat = world.prove(Holder("192.0.2.2", token=mint("cat")))

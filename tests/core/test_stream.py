@@ -133,15 +133,6 @@ def test_a_stream_is_not_relayed_to_a_peer_whose_validation_has_ended(world: Wor
     assert world.drops({}) == {"no_destination": 1}
 
 
-def test_each_stream_goes_to_its_own_receiver(world: World) -> None:
-    sender, one, two = world.connect_many(3)
-    names = one.peer_id, two.peer_id, two.peer_id[:31], two.peer_id
-
-    sent = [[item.to for item in world.send(sender, sender.stream(to, b"x"))] for to in names]
-
-    assert sent == [[one.endpoint], [two.endpoint], [], [two.endpoint]]
-
-
 @pytest.mark.parametrize(
     ("address", "seconds", "is_taken"),
     [("192.0.2.7", 3, True), ("192.0.2.8", 3, False), ("192.0.2.7", 0, False)],

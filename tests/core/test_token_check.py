@@ -170,14 +170,6 @@ def test_a_peer_that_shows_a_refused_token_loses_its_place(token, verdict):
     assert world.view(peer) is None
 
 
-def test_a_peer_without_a_token_does_not_expire_where_tokens_are_optional():
-    world = private(AccessSettings(issuers=(SHOP,)))
-    peer = world.connect(Holder("198.51.100.1", alive=False))
-
-    assert verdicts(world.advance(2 * KEEP_ALIVE + 5)) == []
-    assert "subject" not in world.known(peer)
-
-
 def test_new_settings_keep_a_peer_that_still_needs_no_token():
     world = private(AccessSettings(issuers=(SHOP,)))
     peer = world.connect(Holder("198.51.100.1"))

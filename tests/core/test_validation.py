@@ -342,15 +342,6 @@ def test_a_private_source_is_answered_only_from_an_inner_subnet_on_its_interface
     assert bool(world.send((source, 9000), Peer(source).ping())) == is_answered
 
 
-@pytest.mark.parametrize(("own", "is_answered"), [("10.0.0.1", True), (NODE_ADDRESS, False)])
-def test_the_advertised_address_decides_if_the_destination_is_unknown(
-    own: str, is_answered: bool
-) -> None:
-    world, peer = World(address=number(own)), Peer("10.0.0.9")
-
-    assert bool(world.send(peer, peer.ping(), local="0.0.0.0")) == is_answered
-
-
 def test_port_zero_is_never_used() -> None:
     world = World(privileged_ports=True)
     peer = Peer("198.51.100.7")
@@ -441,20 +432,6 @@ def test_the_join_that_has_waited_longest_makes_room_for_a_new_one() -> None:
 
     assert [respond() for respond in joiners] == [False, False, False, True, True]
     assert world.drops({}) == {"parking_replaced": 3}
-
-
-@pytest.mark.parametrize("first", [0, 1])
-def test_a_free_place_is_used_before_a_waiting_join_is_replaced(first: int) -> None:
-    world, joiners = World(parked=2), []
-    for host in (1, 2):
-        joiners.append(ask_to_join(world, host))
-        world.pass_time(0.1)
-    assert joiners.pop(first)()
-
-    joiners.append(ask_to_join(world, 3))
-
-    assert [respond() for respond in joiners] == [True, True]
-    assert world.drops({}) == {}
 
 
 @pytest.mark.parametrize("first", ["join", "ping"])

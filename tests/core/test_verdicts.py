@@ -296,6 +296,18 @@ def test_a_verdict_may_echo_the_cookie_of_the_last_hour(hours, events):
     assert reported(world) == events
 
 
+def test_a_refusal_that_finds_the_queue_of_events_full_is_reported_when_it_is_repeated():
+    world = client(siblings=(NODE,), event_bytes=2048)
+    for _ in range(100):
+        tell(world, "cloned")
+    tell(world, "token_revoked")
+    assert "token_revoked" not in reported(world)
+
+    tell(world, "token_revoked")
+
+    assert reported(world) == ["token_revoked"]
+
+
 def test_a_verdict_may_echo_a_ping_id():
     world = client(siblings=(NODE,))
     ping = only(world.tick(), codec.PING)[0]

@@ -12,7 +12,7 @@ from tools.mutants.switches import Condition
 COPY = Path("build/mutants/tree")
 PYTEST = [
     *("-m", "pytest", "-p", "tools.mutants.search", "--tier=basic"),
-    *("-p", "no:cacheprovider", "-p", "no:faulthandler"),
+    *("-p", "no:cacheprovider", "-p", "no:faulthandler", "-p", "no:tests.cpu_time"),
     *("-qq", "--no-summary", "--capture=no", "--assert=plain", "--basetemp=build/temporary"),
     # These tests examine the compiled code, which the switches change.
     *("--ignore=tests/core/test_purity.py", "--ignore=tests/core/test_cost.py"),
