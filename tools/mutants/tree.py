@@ -85,6 +85,7 @@ def run_python(copy: Path, *arguments: str) -> int:
 
 
 def build(copy: Path) -> None:
-    for step in ("-W ignore setup.py --quiet build_ext --inplace", "-m tests.support.core.build"):
-        if run_python(copy, *step.split()):
-            sys.exit(f"The copy does not compile. If `make build` works, delete {copy}.")
+    extensions = "-W", "ignore", "setup.py", "--quiet", "build_ext", "--inplace"
+    view = "-c", "from tests.support.core import inside"  # the import compiles it if it is stale
+    if run_python(copy, *extensions) or run_python(copy, *view):
+        sys.exit(f"The copy does not compile. If `make build` works, delete {copy}.")
