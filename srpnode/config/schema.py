@@ -243,9 +243,9 @@ class Limits:
     introductions. If you set only introductions, this is twice that value plus one.
     """
     introductions_per_minute: int = rate(600)
-    """Introductions of one peer. Further ones wait for a later join (introductions_full). At most a
-    sixteenth are to peers of other rooms. Relay pongs and reminders may use a quarter, so a lower
-    limit can make reference peers lose relayed messages.
+    """Introductions of one peer. Further ones wait for a later join (introductions_full). Those to
+    peers of other rooms give way to the rest. Relay pongs and reminders count too, so a lower limit
+    can make reference peers lose relayed messages.
     """
     unvalidated_per_second: int = rate(40_000)
     """Pings and joins from all clients that have not proved their address yet. The node drops
@@ -255,7 +255,7 @@ class Limits:
     """UDP payload sent to all peers. The node drops further packets (drop_bandwidth)."""
     address_out_bytes_per_second: int = rate(2_000_000, 4_000_000_000, "bytes per second")
     """UDP payload sent to one IP address, except direct responses such as pongs. The node drops
-    further packets (drop_address_bandwidth). Relayed stream packets may use three quarters.
+    further packets (drop_address_bandwidth). Relayed stream packets give way to heartbeats.
     """
     publish_fan_out: int = key(108, low=3, high=120)
     """Room members that a published packet is relayed to."""

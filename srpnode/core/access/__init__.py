@@ -13,7 +13,8 @@ The table lists the limits of a node in the order in which a packet meets them. 
 [limits], unless they name another table. A word in capitals stands for the rows of that name.
 Before any limit, the rules may refuse the address (drop_denied_prefix). After the first limits on
 the sender, they may refuse the cluster (drop_denied_cluster). Only pings, pongs and direct joins
-may come from an unvalidated source (drop_unvalidated).
+may come from an unvalidated source (drop_unvalidated), and stream packets from another port of a
+validated peer's address.
 
 packet    limit                                               counter
 --------  --------------------------------------------------  ---------------------------------
@@ -85,7 +86,7 @@ DEFER     deferred_joins_per_peer                             drop_deferred_peer
 
 Limits on a receiver (output.pxd, selection.pxd, cache/sync.pxd)
 CARRY     cross_cluster_per_minute                            crossings_refused
-          half of sync_per_minute, then SEND                  drop_foreign_share
+          sync_per_minute with low priority, then SEND        drop_foreign_share
 STORED    sync_per_minute, then SEND. A [[peer]] has          drop_sync_share
             introducer_per_minute instead, for any room, and
             gets at most one whole cache in ten minutes
@@ -104,6 +105,9 @@ So a relayed stream packet meets control_per_minute, address_out_bytes_per_secon
 application.bytes_per_second and bandwidth_out_bytes_per_second.
 
 CONTROL and GOSSIP drain one bucket of the sender, each at its own rate; only questions have another
-one. Many callers may use only a part of a limit (rate.pxd). For example, cached packets get half of
-address_out_bytes_per_second, and relayed stream packets three quarters.
+one. So a large burst of publishes can briefly drop the sender's stream packets.
+
+Many callers may use only a part of a bucket (rate.pxd). That limits their bursts, and gives other
+callers priority, but a steady flow alone still gets the whole rate. For example, cached packets may
+use half of the bucket of address_out_bytes_per_second, and relayed stream packets three quarters.
 """

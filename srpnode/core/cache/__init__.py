@@ -15,15 +15,17 @@ A packet leaves
                          cache_ejected).
     when it is purged    because history has removed it (forget.pxd)
 
-    An expired or evicted packet is relayed one last time. Its packet ID stays for a while, so
-    that the cache refuses copies. With `cache_retention`, an expired packet stays instead, for
-    new members only, and is the first to be evicted (retention.pxd, cache_retained).
+    An expired or evicted packet is relayed one last time, if `sync_per_minute` allows it. Its
+    packet ID stays for a while, so that the cache refuses copies. With `cache_retention`, an
+    expired packet with the default ttl stays instead, for new members only, and is the first to be
+    evicted (retention.pxd, cache_retained).
 
 A cached packet goes to
     a client of srpnode   which requests its rooms page by page (pages.pxd, client/catchup.pxd)
     another new member    unasked when it joins: first the current packets of the room, then the
                           retained ones. These are reference peers, and our clients before 0.3.0
-                          (sync.send_room).
+                          (sync.send_room). A repeated join brings nothing. If no sync job is free,
+                          the room waits for the peer's next synchronisation.
     a peer that lacks it  when the two compare summaries, as linked servers and reference peers do.
                           Its own rooms come first. It gets packets of other rooms too, unless it is
                           metered or the access rules do not admit it (sync.pxd, summary.pxd).

@@ -45,8 +45,9 @@ MEMORY_REMEDY = "raise that setting if the machine has free memory, and restart"
 REMEDIES = {
     "drop_address_limit": "add any proxy to http.trusted_proxies; otherwise raise that setting",
     "drop_rate_endpoint": (
-        "unless the traffic is unwanted, raise the first for publishes, joins and queries of "
-        "clients, the second for those of a [[peer]], or the third for relayed streams"
+        "unless the traffic is unwanted, raise replicated_per_minute for publishes, joins and "
+        "queries, introducer_per_minute if a [[peer]] sends them, or control_per_minute for "
+        "relayed streams"
     ),
     "drop_bandwidth": "raise that setting, or limits.volume_bytes_per_month if that is exhausted",
     "drop_memory": MEMORY_REMEDY,
