@@ -161,6 +161,29 @@ def test_a_path_probe_from_an_unvalidated_port_is_dropped() -> None:
     assert world.drops({}) == {"unvalidated": 1}
 
 
+# The byte after a field is 0, so it would complete a peer ID that ends with 0.
+ENDS_WITH_ZERO = NODE_ID[:31] + b"\0"
+
+
+def test_a_truncated_peer_id_names_no_sender() -> None:
+    world = World()
+    hard = world.connect(Peer("198.51.100.8", peer_id=ENDS_WITH_ZERO))
+    easy = world.connect(Peer("198.51.100.9"))
+    data = codec.encode(codec.STREAM, usr3=easy.peer_id, usr4=hard.peer_id[:31], message=b"x")
+
+    assert world.send((hard.address, 40_000), data) == []
+
+
+def test_a_truncated_peer_id_does_not_name_a_client() -> None:
+    world = client(peer_id=ENDS_WITH_ZERO, control_per_minute=5)
+    peer = world.connect(Peer("198.51.100.7"))
+
+    for i in range(10):
+        world.send(peer, peer.stream(ENDS_WITH_ZERO[:31], b"%d" % i))
+
+    assert set(world.drops({})) == {"no_destination", "rate_endpoint"}
+
+
 # --- shares of the receiver's bandwidth ---
 
 
