@@ -2,7 +2,7 @@
 
 It is a minimal Debian with one core and little memory. Its mirror is in a list, as on a cloud
 image, and its apt trusts no key by default, as on Ubuntu. It may neither create devices nor mount
-a second /proc, like an unprivileged container without nesting.
+a second /proc or a devpts, like an unprivileged container without nesting.
 
 The commands clone the last commit, build the package and install it. They download packages, which
 a test cannot, so they run beforehand in this machine's network, where the node does not start.
@@ -46,7 +46,14 @@ COVER_PROC = [
     "sh",
 ]
 UNPRIVILEGED = ["unshare", "--mount", "--map-users=0:0:65536", "--map-groups=0:0:65536"]
-CHECK_LIMITS = ["! mknod /tmp/null c 1 3", "! unshare --pid --fork --mount-proc true"]
+# LXC's profile of AppArmor refuses a devpts. This script stands in for it.
+MOUNT = "usr/local/sbin/mount"
+REFUSE_DEVPTS = '#!/bin/sh\ncase $* in *devpts*) exit 32 ;; esac\nexec /usr/bin/mount "$@"\n'
+CHECK_LIMITS = [
+    "! mknod /tmp/null c 1 3",
+    "! unshare --pid --fork --mount-proc true",
+    "! mount -t devpts none /mnt",
+]
 
 
 def read_commands(page):
@@ -77,6 +84,8 @@ def prepare(root):
     subprocess.run(["git", "clone", "--quiet", "--bare", ROOT, root / "srv/origin"], check=True)
     shutil.copy(ssl.get_default_verify_paths().cafile, root / CERTIFICATES.lstrip("/"))
     (root / "etc/apt/apt.conf.d/yes").write_text("APT::Get::Assume-Yes true;\n")
+    (root / MOUNT).write_text(REFUSE_DEVPTS)
+    (root / MOUNT).chmod(0o755)
     imitate_provider(root)
 
 
@@ -104,6 +113,7 @@ def main():
         if not install(root, log):
             sys.exit(f"{LOG.read_text()[-3000:]}\nThe README's commands failed in {root}.")
     (root / "etc/apt/sources.list.d/debian.sources").unlink()  # the test has no network
+    (root / MOUNT).unlink()
     tools = [f"--exclude=.{CLONE}/{name}" for name in (".venv", "build", "web")]
     subprocess.run(["tar", "-C", root, *tools, "-cf", IMAGE, "."], check=True)
     shutil.rmtree(root)
