@@ -78,6 +78,20 @@ def test_a_newcomer_inherits_neither_the_figures_nor_the_partners_of_its_slot():
     assert traffic_of(world, a)["partner"] is None
 
 
+def test_a_new_peer_id_at_the_same_endpoint_inherits_no_figures_or_partners():
+    world = World()
+    a, b = world.connect_many(2)
+    world.send(a, a.stream(b.peer_id, b"hello"))
+    world.send(b, b.stream(a.peer_id, b"hello"))
+    world.advance(5)
+
+    restarted = world.prove(Peer(b.address, b.port, peer_id=named("restarted")))
+    world.send(restarted, restarted.connection_ping(), follow=True)
+
+    assert traffic_of(world, restarted) == {"bytes": 0, "partner": None, "relayedAge": None}
+    assert traffic_of(world, a)["partner"] is None
+
+
 @pytest.mark.parametrize("is_reversed", [False, True])
 def test_a_relayed_pair_gets_the_fact_and_later_the_forecast_again(is_reversed):
     world = World()

@@ -1,7 +1,7 @@
 """Counts the bytes that we relay for each peer, and remembers the receiver of its last stream.
 
 The figures lie beside the peer table, so a ping touches no further memory. They end with the peer's
-record, and only `srpnode peers` shows them.
+record or its peer ID, and only `srpnode peers` shows them.
 """
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -28,4 +28,4 @@ cdef inline void count_stream(State *s, const srp.Peer *sender, const srp.Peer *
 cdef inline bint is_partner_known(const Traffic *t) noexcept nogil:
     """Whether the partner's slot still holds the same peer. A handle would slow down the relay."""
     return t.partner != NULL and t.partner.flags & srp.PEER_USED \
-        and t.partner.added_us <= t.relayed_us
+        and max(t.partner.added_us, t.partner.named_us) <= t.relayed_us
