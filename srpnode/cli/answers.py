@@ -154,7 +154,7 @@ def _used(value: int, limit: int, unit: str = "") -> str:
 def _identity(identity: Figures) -> Iterator[RenderableType]:
     gauges, udp, counters = identity["gauges"], identity["udp"], identity["counters"]
     nat = NAT_NAMES.get(identity["natType"], "unknown")
-    names = {"peers": "known", "connected": "connected", "indexed": "from servers"}
+    names = {"peers": "known", "connected": "connected", "indexed": "of them servers"}
     traffic = (
         f"{way} {amount(udp[way + '_datagrams'])} datagrams, {amount(udp[way + '_bytes'], 'B')}"
         for way in ("in", "out")

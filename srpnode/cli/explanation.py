@@ -36,7 +36,9 @@ def text(answer: Figures) -> Group:
         for peer in answer["peers"]
         if peer.get("likeliest")
     ]
-    return Group(*parts, *conclusions or [Text(answer["unseen"], "dim")])
+    if not conclusions and not (pair and any(each["causes"] for each in pair["findings"])):
+        conclusions.append(Text(answer["unseen"], "dim"))
+    return Group(*parts, *conclusions)
 
 
 def _peer(peer: Figures) -> Iterator[RenderableType]:
@@ -55,7 +57,7 @@ def _peer(peer: Figures) -> Iterator[RenderableType]:
 
 
 def _traffic(traffic: Figures) -> dict[str, str]:
-    about = {"relayed": f"{amount(traffic['bytes'], 'B')} of its direct messages and publishes"}
+    about = {"relayed": f"{amount(traffic['bytes'], 'B')} of messages that it sent or passed on"}
     if traffic["relayedAge"] is not None:
         partner = traffic["partner"]
         who = f"{partner['peerId'][:16]} at {endpoints(partner)}" if partner else "a former peer"

@@ -80,6 +80,52 @@ def test_a_rule_against_their_cluster_is_stated_before_their_next_join(world, se
     assert (names(answer["peers"][0]), names(answer["pair"])) == ([name], ["partly_refused"])
 
 
+def test_a_block_of_another_room_leaves_the_verdict(world):
+    a = world.peers[A, 9000]
+    a.subcluster = named("another room")
+    world.send(a, a.join())
+
+    answer = ask(world, blocking(named("another room").hex()[:16]), A, B)
+
+    assert (names(answer["peers"][0]), names(answer["pair"])) == (["blocked"], ["meet"])
+
+
+@pytest.mark.parametrize("what", [f"{B}/32", CLUSTER.hex()])
+def test_a_refused_pair_keeps_the_keys_that_scripts_read(world, what):
+    pair = ask(world, blocking(what), A, B)["pair"]
+
+    assert (pair["outcome"], pair["path"]) == ("meet", "direct")
+
+
+def test_a_refusal_hides_no_other_mistake(world):
+    other = world.connect(Peer("198.51.100.3", subcluster=named("another room")))
+
+    answer = ask(world, blocking(f"{A}/32"), A, other.address)
+
+    assert names(answer["pair"]) == ["not_served", "other_room"]
+
+
+def test_the_answer_on_different_rooms_ends_with_its_cause(world):
+    other = world.connect(Peer("198.51.100.3", subcluster=named("another room")))
+
+    assert text_of(ask(world, Setup(), A, other.address)).endswith("or room names")
+
+
+def test_a_peer_that_connected_to_one_identity_and_ended_has_merely_stopped():
+    peer, worlds = Peer(A, subcluster=SUB, alive=False), {"a": World(), "b": World()}
+    worlds["a"].connect(peer)
+    worlds["b"].prove(peer)
+    for world in worlds.values():
+        world.advance(45)
+        world.tick()
+    tables = [PeerTable(name, NODE_PORT, world.node.ask) for name, world in worlds.items()]
+
+    (answer,) = explain(tables, [A])["peers"]
+
+    assert answer["identities"][1]["state"] == "stuck"
+    assert answer["likeliest"].startswith("it has stopped")
+
+
 def test_a_block_of_a_cluster_that_only_begins_alike_is_not_stated():
     world = World()
     chat, shop = (b"com.example." + name.ljust(20, b"\0") for name in (b"chat", b"shop"))

@@ -53,7 +53,8 @@ class Setup:
 def find_refusals(setup: Setup, peer: Whereabouts) -> list[Refusal]:
     """The rules that apply to a peer, whether or not the node has a record of it."""
     found = [each for address in peer.addresses for each in _check_address(setup, address)]
-    found += find_denied_clusters(setup, peer)
+    joined = {each.prefix for at in peer.sightings.values() for each in at.memberships}
+    found += _find_denied_clusters(setup, joined)
     action = setup.config.limits.volume_action if setup.is_over_quota else ""
     if action == "refuse":
         found.insert(0, Refusal("quota", f"{QUOTA} refuses all peers", RAISE_QUOTA))
@@ -75,9 +76,13 @@ def _check_address(setup: Setup, address: str) -> Iterator[Refusal]:
         yield Refusal("denied", f"access.allow_prefixes does not include {address}", EDIT_ACCESS)
 
 
-def find_denied_clusters(setup: Setup, peer: Whereabouts) -> list[Refusal]:
+def are_all_denied(setup: Setup, prefixes: Sequence[str]) -> bool:
+    """Whether there are such clusters or rooms, and a rule refuses each of them."""
+    return bool(prefixes) and all(_find_denied_clusters(setup, {each}) for each in prefixes)
+
+
+def _find_denied_clusters(setup: Setup, joined: set[str]) -> list[Refusal]:
     """Rules against a peer's clusters or rooms. Its memberships outlast such a rule for a while."""
-    joined = {each.prefix for at in peer.sightings.values() for each in at.memberships}
     blocks = [block for block in setup.blocks if _is_joined(block["what"], joined)]
     denied = [rule for rule in setup.config.access.deny_clusters if _is_joined(rule, joined)]
     return [_describe_block(block, is_total=False) for block in blocks] + [

@@ -19,6 +19,7 @@ Finding = dict[str, Any]
 BothSightings = list[tuple[Sighting, Sighting]]  # of two peers, at each identity that knows both
 
 RELAYED_S = 40.0  # an idle pair of our clients probes its relay every 30 s
+OF_MEETING = ("meet", "sampled", "lobby")  # the findings that a refusal makes wrong
 UNKNOWN_VERSION = "Socket"
 UNSEEN = "whether a direct path works, or what an application does with its messages."
 PATHS = {
@@ -119,12 +120,13 @@ def _state(at: Sighting) -> str:
 def _examine(peer: Whereabouts, tables: Sequence[PeerTable], setup: Setup) -> Iterator[Finding]:
     states = {_state(at) for at in peer.sightings.values()}
     is_silent = bool(states) and all(at.row["silent"] for at in peer.sightings.values())
+    has_ended_early = is_silent and bool(states & {"connected", "joined"})  # at only one identity
     if not states:
         likely = causes.list_unknown(setup, peer.address)
         yield _finding("unknown", "No identity knows this peer.", *likely)
     elif "indexed" in states:
         yield _finding("indexed", "This is an identity of a server, which is never introduced.")
-    elif "stuck" in states:
+    elif "stuck" in states and not has_ended_early:
         unreached = [table for table in tables if table.identity not in peer.sightings]
         likely = list_stuck_causes(tables, unreached, _program(peer) != "srpnode", is_silent)
         yield _finding("stuck", "It never finished NAT discovery.", *likely)
@@ -140,7 +142,7 @@ def _examine(peer: Whereabouts, tables: Sequence[PeerTable], setup: Setup) -> It
     elif states <= {"validated", "unvalidated"}:
         yield _finding("starting", "It has not finished NAT discovery yet; ask again in a minute.")
     if is_silent:
-        likely = [] if "stuck" in states else list(causes.SILENT)
+        likely = list(causes.SILENT) if has_ended_early or "stuck" not in states else []
         yield _finding("silent", "It has not responded to the node's last ping.", *likely)
     if peer.rivals or "unnamed" in states:
         yield _examine_name(peer, "unnamed" in states)
@@ -168,13 +170,29 @@ def _describe_pair(a: Whereabouts, b: Whereabouts, setup: Setup) -> dict[str, An
     both = [(at, b.sightings[name]) for name, at in a.sightings.items() if name in b.sightings]
     relayed_s = _find_relayed_age_s(both)
     pair = _judge_pair(a, b, both, relayed_s, setup) | {"relayedAge": relayed_s}
+    if obstacle := _find_obstacle(a, b, pair["sharedRooms"], setup):
+        outdated = (*OF_MEETING, obstacle["name"])
+        others = [each for each in pair["findings"] if each["name"] not in outdated]
+        pair["findings"] = [obstacle, *others]
+    return pair
+
+
+def _find_obstacle(
+    a: Whereabouts, b: Whereabouts, shared: list[str], setup: Setup
+) -> Finding | None:
+    """A rule that keeps the pair apart, although the core still has their memberships."""
     if refused := [peer.query for peer in (a, b) if _is_shut_out(peer, setup)]:
         text = (
             f"The node refuses {' and '.join(refused)}, so it neither introduces them nor relays "
             "their messages."
         )
-        pair["findings"] = [_finding("not_served", text)]
-    return pair
+        return _finding("not_served", text)
+    for peer in (a, b) if shared else ():
+        clusters = [each.prefix for at in peer.sightings.values() for each in at.clusters]
+        if causes.are_all_denied(setup, clusters) or causes.are_all_denied(setup, shared):
+            text = "They share a room, but the node refuses that room or its cluster."
+            return _finding("partly_refused", text)
+    return None
 
 
 def _find_relayed_age_s(both: BothSightings) -> float | None:
@@ -202,10 +220,10 @@ def _judge_pair(
                 shared[room.prefix] = verdict
     if not shared:
         return {"sharedRooms": [], "findings": [_examine_strangers(a, b, both, setup)]}
-    if any(_is_refused(peer) or causes.find_denied_clusters(setup, peer) for peer in (a, b)):
+    if _is_refused(a) or _is_refused(b):  # memberships outlast a new rule
         text = (
-            "They share a room, but the node refuses a cluster or room that one of them joins. "
-            "If that applies to this room, the node neither introduces them nor relays for them."
+            "They share a room, but the node has refused the last join of at least one. "
+            "If that join was for this room, they are no longer introduced."
         )
         return {"sharedRooms": list(shared), "findings": [_finding("partly_refused", text)]}
     verdict = min(shared.values(), key=lambda each: each.is_sampled)  # one small room is enough
