@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import errno
 from typing import Any
 
 from srpnode.cli.client import command
@@ -11,6 +12,14 @@ from srpnode.peer.errors import UnreachableError
 from srpnode.peer.transport import probe
 
 INTERVAL_S = 0.25
+# The errors that a firewall's ICMP message causes. "Prohibited" is EACCES over IPv6.
+REJECTED = "; a firewall may have rejected the datagram"
+HINTS: dict[int | None, str] = {
+    errno.EHOSTUNREACH: REJECTED,
+    errno.ENETUNREACH: REJECTED,
+    errno.EACCES: REJECTED,
+    errno.ECONNREFUSED: "; nothing listens there, or a firewall has rejected the datagram",
+}
 
 
 @command
@@ -23,7 +32,7 @@ async def ping(options: argparse.Namespace) -> int:
             try:
                 pong = await peer.ping(options.timeout)
             except UnreachableError as error:
-                line = str(error)
+                line = str(error) + HINTS.get(getattr(error.__cause__, "errno", None), "")
             else:
                 pongs.append(pong)
                 line = f"{pong.took_ms:.3f} ms from {format_endpoint(pong.address, pong.port)}"

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import errno
 import functools
 import secrets
 import socket
@@ -21,14 +20,6 @@ TRAILER_MARK = b"srp1"  # in the packetId of a pong that tells its time (core/co
 ENDPOINT6_BYTES = 18
 # A ping of one of these sizes gets a pong of the same size (core/contact/mtu.pxd).
 SIZES = (1421, 1392, 1372, 1352, 1332, 1312, 1292, 1272, 1252, 1232, 1000, 548)
-# The errors that a firewall's ICMP message causes. "Prohibited" is EACCES over IPv6.
-REJECTED = "; a firewall may have rejected the datagram"
-HINTS: dict[int | None, str] = {
-    errno.EHOSTUNREACH: REJECTED,
-    errno.ENETUNREACH: REJECTED,
-    errno.EACCES: REJECTED,
-    errno.ECONNREFUSED: "; nothing listens there, or a firewall has rejected the datagram",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,8 +114,7 @@ class Probe(asyncio.DatagramProtocol):
         except TimeoutError:
             raise UnreachableError(f"no answer in {timeout_s:g} s") from None
         except OSError as error:
-            reason = f"{error.strerror}{HINTS.get(error.errno, '')}"
-            raise UnreachableError(f"{self.address}:{self.port}: {reason}") from None
+            raise UnreachableError(f"{self.address}:{self.port}: {error.strerror}") from error
         if pong.is_at_quota:
             raise QuotaError(pong)
         return pong
