@@ -63,7 +63,7 @@ PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildc
 # $(call lost-a-source,STAMP) is a prerequisite that outdates the stamp in that case.
 lost-a-source = $(if $(filter-out $(PACKAGE_SOURCES),$(file <$(STAMPS)/$(1))),always)
 
-.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 
 all: build
@@ -79,6 +79,7 @@ make test       Run the tests for everybody. They take about five minutes.
 make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
 make test-long  Also run all combinations, releases and platforms.
 make repeat     Run the tests in ARGS until one fails.
+make mutants    List the conditions of the core's guards that no test notices.
 make lint       Run the linters and the type checks.
 make format     Repair the format.
 make generated  Write conf/srpnode.toml and the generated pages of the manual.
@@ -454,8 +455,10 @@ small-server: $(STAMPS)/pytest $(STAMPS)/programs | $(STAMPS)/mmdebstrap
 include packaging/packages.mk tests/platforms.mk bench/measuring.mk
 
 # The build roots belong to root, also after another user's `make deb`.
-clean:
+clean: clean-venv
 	rm -rf --one-file-system build 2>/dev/null || $(SUDO) rm -rf --one-file-system build
 	rm -rf dist .srpnode
-	@if $(MAY_DELETE_VENV); then rm -rf $(VENV); else echo "Keeping $(VENV), which make did not create."; fi
 	find srpnode -name '*.so' -delete
+
+clean-venv:
+	@if $(MAY_DELETE_VENV); then rm -rf $(VENV); else echo "Keeping $(VENV), which make did not create."; fi
