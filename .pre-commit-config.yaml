@@ -15,7 +15,7 @@ repos:
         types_or: [python, pyi]
       - id: mypy
         name: mypy
-        entry: .venv/bin/mypy --strict --explicit-package-bases srpnode
+        entry: .venv/bin/mypy --strict --explicit-package-bases srpnode tools/mutants
         language: system
         types_or: [python, pyi]
         pass_filenames: false

@@ -29,7 +29,7 @@ fuzz: build test-tools
 
 # Lists the conditions of the core's guards whose removal no test notices. It works in build/mutants.
 mutants: basic-tools
-	python -m tools.mutants $(if $(SECONDS),--seconds=$(SECONDS))
+	python -m tools.mutants $(if $(TEST_SECONDS),--seconds=$(TEST_SECONDS))
 
 # One life of the node under valgrind.
 memcheck: build test-tools

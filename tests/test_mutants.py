@@ -57,3 +57,29 @@ def test_a_condition_is_noticed_only_if_a_test_fails_without_it_alone(monkeypatc
         *("noticed", "survived", "survived", "survived", "noticed"),
         *("undecided", "unreached"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "verdict"),
+    [
+        ([False, True, False], "noticed"),
+        ([False, False], "undecided"),
+        ([False, True, True], "undecided"),
+    ],
+    ids=["confirmed", "fails unchanged", "fails once"],
+)
+def test_a_failure_counts_only_if_it_follows_the_removal(monkeypatch, outcomes, verdict):
+    passes = iter(outcomes)
+    monkeypatch.setattr(search, "run", lambda *_: Result("test", "", 0, next(passes), [0]))
+    result = Result("test", "", 0, True, decided=[0])
+
+    search.try_without([0], [], result)
+
+    assert results.judge([result], 1) == [verdict]
+
+
+def test_all_results_depend_on_the_helpers_of_tests():
+    names = {path.name for path in tree.read_core(ROOT)}
+
+    assert {"world.py", "inside.pyx", "private.py", "meetings.txt", "crowds.py"} <= names
+    assert not names & {"test_join.py", "inside.built"}

@@ -12,7 +12,7 @@ class Result:
     """The lists hold the numbers of conditions."""
 
     test: str
-    version: str  # the digest of its function's source
+    version: str  # the digest of its file
     cpu_s: float
     passes: bool  # with all conditions in place
     decided: list[int]  # their removal changes the path of the test through the core

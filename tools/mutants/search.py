@@ -9,7 +9,6 @@ One removal can hide another, so survivors that few tests reach are finally trie
 import contextlib
 import functools
 import hashlib
-import inspect
 import math
 import mmap
 import os
@@ -17,8 +16,8 @@ import resource
 import signal
 import tempfile
 from collections import Counter, defaultdict
-from collections.abc import Callable
 from itertools import zip_longest
+from pathlib import Path
 from typing import NoReturn
 
 import pytest
@@ -29,6 +28,8 @@ from tools.mutants.switches import CONDITIONS_MAX, SWITCHES_VARIABLE
 
 # A test that takes this many times its usual CPU time is in an endless loop.
 SLOWDOWN_MAX = 5
+# A test that takes this many times its CPU limit on the wall clock is blocked.
+WAITING_MAX = 30
 FIRST_RUN_MAX_S = 600
 FEW_TESTS = 60
 
@@ -47,6 +48,7 @@ def run_and_exit(items: list[pytest.Item], limit_s: int) -> NoReturn:
         os.setpgid(0, 0)
         resource.setrlimit(resource.RLIMIT_CPU, (limit_s, limit_s))
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        signal.alarm(WAITING_MAX * limit_s)
         for output in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), output)
         for item, following in zip_longest(items, items[1:]):
@@ -78,20 +80,21 @@ def run(items: list[pytest.Item], removed: list[int], limit_s: int) -> Result:
 
 
 @functools.cache
-def digest_source(function: Callable[..., object]) -> str:
-    return hashlib.sha256(inspect.getsource(function).encode()).hexdigest()[:16]
+def digest_file(path: Path) -> str:
+    return hashlib.sha256(path.read_bytes()).hexdigest()[:16]
 
 
 def version_of(item: pytest.Item) -> str:
-    assert isinstance(item, pytest.Function)
-    return digest_source(item.function)
+    """Covers the whole file, which also holds the test's helpers, fixtures and parameters."""
+    return digest_file(item.path)
 
 
 def try_without(removed: list[int], items: list[pytest.Item], result: Result) -> None:
     """Adds each of these conditions to those that the test notices, or to those that survive it."""
     if not removed:
         return
-    outcome = run(items, removed, math.ceil(1 + SLOWDOWN_MAX * result.cpu_s))
+    limit_s = math.ceil(1 + SLOWDOWN_MAX * result.cpu_s)
+    outcome = run(items, removed, limit_s)
     if outcome.passes:
         # The removal of one condition can keep the test from reaching another.
         reached = [number for number in removed if number in outcome.decided] or removed
@@ -99,7 +102,9 @@ def try_without(removed: list[int], items: list[pytest.Item], result: Result) ->
         result.survived_alone += removed if len(removed) == 1 else []
         try_without([number for number in removed if number not in reached], items, result)
     elif len(removed) == 1:
-        result.noticed += removed
+        # One failure may be chance. Unless it is confirmed, the next run tries again.
+        if run(items, [], limit_s).passes and not run(items, removed, limit_s).passes:
+            result.noticed += removed
     else:
         # Neighbours often repeat each other, so that a test fails only without both.
         try_without(removed[0::2], items, result)
@@ -129,7 +134,7 @@ def group_tests(items: list[pytest.Item]) -> dict[str, list[pytest.Item]]:
 
 
 def record(tests: dict[str, list[pytest.Item]]) -> list[Result]:
-    """Returns a result for each test. Only new and changed tests have to run for that."""
+    """Returns a result for each test. Only the tests of changed files have to run for that."""
     known = results.load(RESULTS)
     for name, items in tests.items():
         if name not in known or known[name].version != version_of(items[0]):

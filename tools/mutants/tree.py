@@ -22,6 +22,8 @@ GUARDS = [
     "receive.pxd",
     "stream.pxd",
 ]
+TEST_HELPERS = ("tests/support/core", "tests/core", "tests/sim")
+COMPILED = (".so", ".built")
 LEFT_OUT = ("build", "dist", "node_modules", "__pycache__")
 # With these results of the ordinary build, the copy compiles only what the switches change.
 BUILT = ["build/ngtcp2", "build/cython", "build/lib.*", "build/temp.*", "build/tests/c"]
@@ -64,7 +66,7 @@ def update(copy: Path) -> list[Condition]:
     write_if_new(copy / CORE / "mutation.pxd", switches.DECLARATION.encode())
     write_if_new(copy / "cext/mutation.inc", switches.HEADER.encode())
     for path in sources.difference(guards):
-        if path.suffix not in (".so", ".built"):
+        if path.suffix not in COMPILED:
             write_if_new(copy / path, path.read_bytes())
     for path in (copy / "tests").rglob("test_*.py"):
         if path.relative_to(copy) not in sources:
@@ -73,8 +75,14 @@ def update(copy: Path) -> list[Condition]:
 
 
 def read_core(copy: Path) -> dict[Path, bytes]:
-    """Returns the sources that earlier results depend on."""
+    """Returns the sources that all earlier results depend on: the core and the tests' helpers."""
     paths = [*(copy / CORE).rglob("*.pxd"), *(copy / CORE).glob("*.pyx"), *copy.glob("cext/*.[ch]")]
+    for folder in TEST_HELPERS:
+        paths += [
+            path
+            for path in (copy / folder).glob("*.*")
+            if path.suffix not in COMPILED and not path.name.startswith("test_")
+        ]
     return {path: path.read_bytes() for path in paths}
 
 
