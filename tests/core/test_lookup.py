@@ -56,6 +56,21 @@ def test_a_tag_ends_when_its_member_announces_another(world):
     assert look_up(world, seeker, b"87654321") == [member.endpoint]
 
 
+def test_ended_tags_leave_room_for_new_ones():
+    world = World(peers=32, spare_peers=0, replicated_per_minute=0)
+    members = [enter(world, host) for host in range(30)]
+    for turn in range(40):
+        world.pass_time(0.6)
+        tags = [b"%4d%4d" % (turn, host) for host in range(30)]
+        for member, tag in zip(members, tags, strict=True):
+            world.send(member, with_fields(member.join(), usr1=tag))
+    seeker = enter(world, 99)
+
+    found = [look_up(world, seeker, tag) for tag in tags]
+
+    assert found == [[each.endpoint] for each in members]
+
+
 def test_the_four_peers_with_a_tag_that_were_heard_last_are_found(world):
     members = []
     for host in range(20):

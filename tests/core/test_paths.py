@@ -6,6 +6,7 @@ import ipaddress
 import pytest
 
 from srpnode.core import codec, node
+from tests.core.behind import HUBS, Behind
 from tests.core.paths import NODE, events, introduced, relayed, ways
 from tests.support.core.world import (
     KEEP_ALIVE,
@@ -16,6 +17,7 @@ from tests.support.core.world import (
     Peer,
     World,
     client,
+    named,
     only,
     with_cookie,
 )
@@ -66,6 +68,17 @@ def test_a_local_candidate_needs_our_token_our_public_address_and_a_node(flaw):
     message = answer(bytes(8) if flaw == "token" else token, "192.168.1.3")
     message = message[:-1] if flaw == "truncated" else message
     assert pings_after(world, relay, relayed(member, message)) == 0
+
+
+def test_a_member_gets_its_name_at_the_ipv6_address_that_it_has_told():
+    world, member, token = introduced("198.51.100.9")
+    direct = Peer("2001:db8::3", 4000, member.peer_id)
+    world.peers[direct.endpoint] = direct
+
+    world.send(NODE, relayed(member, answer(token, *direct.endpoint)))
+    world.advance(1)
+
+    assert world.holder(member.peer_id) == direct.endpoint
 
 
 def test_local_addresses_are_not_told_to_other_networks():
@@ -119,6 +132,70 @@ def test_a_path_is_not_left_for_a_relay_that_carries_nothing_either():
 
 
 # --- peers that answer no relay probes ---
+
+
+def test_a_member_whose_direct_path_has_died_stays_while_the_relay_reaches_it():
+    world, member = connected()
+    member.alive = False
+
+    assert talk(world, member, 5 * round(KEEP_ALIVE), [NODE]) == NODE.endpoint
+    assert (world.view(member), events(world, "leave")) == (None, [])
+
+
+def test_a_silent_peer_without_a_route_leaves_with_its_endpoint():
+    world = client()
+    peer = world.connect(Peer("198.51.100.9", alive=False))
+
+    world.advance(5 * KEEP_ALIVE)
+
+    assert (world.view(peer), events(world, "leave")) == (None, [("leave", peer.peer_id)])
+
+
+def test_a_member_that_restarts_under_another_name_leaves_once():
+    world, member = connected()
+    talk(world, member, 1, [member, NODE])
+    again = world.peers[member.endpoint] = Peer(*member.endpoint, named("new key"), nat_type=5)
+
+    world.send(again, again.connection_ping(), follow=True)
+    assert events(world, "leave") == [("leave", member.peer_id)]
+
+    world.advance(10 * KEEP_ALIVE)
+    assert events(world, "leave") == []
+
+
+def carry(behind, seconds):
+    for _ in range(10 * seconds):
+        behind.carry(behind.world.advance(0.1))
+
+
+def served():
+    behind = Behind(5)
+    behind.find_out()
+    carry(behind, 2)
+    return behind
+
+
+def test_streams_avoid_a_relay_that_has_missed_two_pings():
+    behind, (relay, other) = served(), HUBS
+    world, member = behind.world, Peer("198.51.100.9", nat_type=5)
+    world.send(relay, relay.intro(member))
+    assert ways(world, member) == {relay.endpoint}
+    behind.is_lost = lambda ping: ping.to == relay.endpoint
+
+    carry(behind, round(KEEP_ALIVE))
+
+    assert world.known(relay)["validated"]
+    assert ways(world, member) == {other.endpoint}
+
+
+def test_an_outage_of_a_node_does_not_count_as_its_distance():
+    behind = served()
+    before = behind.world.known(HUBS[0])["distance"]
+    unanswered = only(behind.world.advance(KEEP_ALIVE), codec.PING)
+
+    behind.carry([ping for ping in unanswered if ping.to == HUBS[0].endpoint][-1:])
+
+    assert (behind.world.known(HUBS[0])["distance"], behind.world.drops({})) == (before, {})
 
 
 def test_a_relayed_reference_peer_stays_while_it_is_introduced():

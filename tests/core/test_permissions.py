@@ -8,7 +8,7 @@ from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings, Issuer
 from tests.core.private import NEW, NOW_S, OLD, SERVER, SHOP, Holder, challenge, mint, private
 from tests.support.core import inside
-from tests.support.core.world import CLUSTER, SUB, Peer, World, named, number, only
+from tests.support.core.world import CLUSTER, START_MS, SUB, Peer, World, named, number, only
 
 OTHER = named("other")
 OPTIONAL = AccessSettings(issuers=(SHOP,))
@@ -122,6 +122,15 @@ def test_a_confined_peer_reaches_a_peer_of_its_issuer_that_has_not_joined_here()
     assert [item.to for item in world.send(ann, ann.stream(cat.peer_id, b"x"))] == [cat.endpoint]
 
 
+@pytest.mark.parametrize(("size", "reason"), [(32, "denied_cluster"), (31, "no_destination")])
+def test_a_confined_peer_reaches_no_foreign_peer_by_a_whole_or_truncated_id(size, reason):
+    world, ann, bob = confining()
+    cat = world.connect(replace(bob, port=9001, peer_id=named("cat")[:31] + b"\0"))
+
+    assert world.send(ann, ann.stream(cat.peer_id[:size], b"x")) == []
+    assert world.drops({}) == {reason: 1}
+
+
 def test_a_confined_peer_gets_no_relayed_answer_of_another_cluster():
     world, ann, _ = confining()
     other = world.connect(Holder("203.0.113.77", cluster=OLD))
@@ -173,11 +182,15 @@ def test_a_member_of_a_cluster_that_leaves_the_list_is_shut_out_at_its_next_join
     world.send(member, member.publish(b"secret"))
     world.node.set_rules(**LIST)
 
+    def is_served(query_id):
+        query = replace(former, cluster=None).query(codec.sha256(b"secret"), query_id, START_MS)
+        return any(b"secret" in item.data for item in world.send(former, query))
+
+    assert is_served(OLD)
+
     world.send(former, former.join())
 
-    former.cluster = None
-    sent = world.send(former, former.query(codec.sha256(b"secret"), NEW, world.wall_ms))
-    assert not any(b"secret" in item.data for item in sent)
+    assert not is_served(NEW)
 
 
 def test_a_pong_validates_its_sender_whatever_cluster_it_names():

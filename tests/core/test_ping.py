@@ -497,6 +497,14 @@ def test_the_temporal_distance_is_smoothed(world: World) -> None:
     assert seen == [80, 80, 120, 150]
 
 
+def test_one_short_uptime_does_not_shorten_the_heartbeats(world: World) -> None:
+    world.connect(Peer("198.51.100.7", uptime_ms=3_600_000))
+    world.advance(5)
+    world.connect(Peer("198.51.100.8", uptime_ms=1000))
+
+    assert len(only(world.advance(4 * KEEP_ALIVE + 1), codec.PING)) == 2 * 4
+
+
 # --- departures and restarts ---
 
 

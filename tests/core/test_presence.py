@@ -3,7 +3,8 @@
 import pytest
 
 from srpnode.core import codec, node
-from tests.support.core.world import CLUSTER, SUB, Peer, World, client, named, only
+from tests.support.core import inside
+from tests.support.core.world import CLUSTER, SUB, Peer, World, client, named, number, only
 from tests.support.wire import summaries
 
 STRANGER, BEST_EFFORT, SESSIONS = b"\1", b"\2", b"\3"
@@ -86,6 +87,23 @@ def test_a_leave_needs_the_cookie():
     assert world.known(peer)["connected"]
 
 
+def test_a_peer_that_has_left_is_not_taken_for_a_newcomer_of_the_same_batch():
+    world = World()
+    peer, newcomer = members(2)
+    join(world, peer)
+    (ping,) = only(world.send(newcomer, newcomer.ping()), codec.PING)
+    datagrams = [
+        (peer, codec.encode(codec.STREAM, usr1=b"leave", clock=cookie(world, peer))),
+        (newcomer, newcomer.pong(ping)),
+        (peer, peer.publish(b"late")),
+    ]
+    batch = [(data, number(sender.address), sender.port, 0) for sender, data in datagrams]
+
+    inside.receive_batch(world.node, batch, world.mono_us, world.wall_ms)
+
+    assert (world.cached(), world.drops({})) == (0, {"unvalidated": 1})
+
+
 def test_a_peer_can_leave_a_subcluster_and_return_at_once():
     world = World()
     peer, other = members(2)
@@ -125,8 +143,8 @@ def test_nodes_share_the_requests_for_receipts(given_cookie, request_type):
     nodes = tuple(Peer(f"198.51.100.{n}", cookie=given_cookie) for n in (1, 2))
     world = client(siblings=nodes)
     world.advance(1)
-    for number in range(20):
-        world.node.ask(node.HAND_OVER, nodes[0].publish(b"%d" % number, hops=0))
+    for i in range(20):
+        world.node.ask(node.HAND_OVER, nodes[0].publish(b"%d" % i, hops=0))
     requests = only(world.take(), codec.QUERY, codec.SYNC)
     assert [request.type for request in requests] == [request_type] * 20
     assert len({request.frame["packet_id"] for request in requests}) == 20

@@ -193,6 +193,29 @@ def test_a_new_peer_at_the_endpoint_of_a_member_gets_them_too():
     assert got(successor) == old
 
 
+def test_a_member_that_gets_its_name_back_does_not_get_them_again():
+    host = Host(WEEK)
+    old = publish(host, 3)
+    wait(host, DAY)
+    member = join(host)
+    host.advance(2)
+    assert got(member) == old
+    member.received.clear()
+    thief = Peer("192.0.2.7", peer_id=member.peer_id)
+    to_thief = only(host.send(thief, thief.ping()), codec.PING)[0]
+    host.send(thief, thief.pong(to_thief))
+    host.pass_time(0.7)
+    (to_member,) = only(host.send(thief, thief.pong(to_thief)), codec.PING)
+    assert host.holder(member.peer_id) == thief.endpoint
+
+    host.send(member, member.pong(to_member))
+    host.advance(35)
+    host.send(member, member.join())
+    host.advance(35)
+
+    assert (host.holder(member.peer_id), got(member)) == (member.endpoint, [])
+
+
 def test_more_newcomers_than_jobs_all_get_everything_once_at_their_rate():
     host = Host(WEEK, sync_jobs=2, sync_per_minute=20)
     old = publish(host, 30)

@@ -717,3 +717,18 @@ def test_convergence_within_the_default_rates() -> None:
         if pair.equal():
             break
     assert pair.equal(), [len(ids) for ids in pair.caches()]
+
+
+@pytest.mark.parametrize(("silence", "rounds"), [(1, 0), (2.5, 1)])
+def test_a_round_starts_soon_after_two_keep_alives_of_silence(silence: float, rounds: int) -> None:
+    """The node may have missed packets, although its rounds have become rare."""
+    world = World()
+    peer = world.connect(Peer("198.51.100.7"))
+    world.advance(1200)
+    world.pass_time(silence * KEEP_ALIVE)
+    before = world.count("sync_rounds")
+
+    world.send(peer, peer.ping())
+    world.advance(15)
+
+    assert world.count("sync_rounds") - before == rounds

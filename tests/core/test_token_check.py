@@ -1,6 +1,7 @@
 """Which tokens and federation proofs a node accepts, and what it does when they change."""
 
 import ipaddress
+import itertools
 from dataclasses import replace
 
 import pytest
@@ -91,6 +92,19 @@ def test_a_proof_does_not_cover_a_destination_of_another_size():
     pong = peer.pong(ping, usr1=proof, usr3=destination(NODE_ADDRESS, NODE_PORT) + b"x")
 
     assert verdicts(world.send(peer, pong)) == ["token_invalid"]
+
+
+@pytest.mark.parametrize(("size", "verdict"), [(32, "admitted"), (31, "token_invalid")])
+def test_a_truncated_proof_is_refused(size, verdict):
+    """The missing byte is a zero, like the one that follows the field in the datagram."""
+    world, peer = private(), Holder("198.51.100.1")
+    ping = challenge(world, peer)
+    pongs = (replace(peer, token=mint(f"user{i}")).pong(ping) for i in itertools.count())
+    frame = next(each for each in map(codec.decode, pongs) if each["usr1"].endswith(b"\0"))
+
+    pong = peer.pong(ping, sig=frame["sig"], usr1=frame["usr1"][:size])
+
+    assert verdicts(world.send(peer, pong)) == [verdict]
 
 
 @pytest.mark.parametrize("secret", [SECRET, bytes(32)], ids=["of another issuer", "zeros"])

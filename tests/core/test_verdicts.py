@@ -111,6 +111,17 @@ def test_an_expelled_peer_is_told_why_if_it_or_its_gateway_understands(peer, tol
     assert world.view(peer) is None
 
 
+def test_verdicts_that_find_the_queue_full_are_dropped_whole():
+    world = private(AccessSettings(), queue_bytes=70_000)
+    for i in range(300):
+        world.prove(Holder(f"198.51.{i // 10}.{i % 10 + 1}"))
+
+    sent = configure(world, PRIVATE)
+
+    assert verdicts(sent) == len(sent) * ["token_missing"]
+    assert 0 < world.count("drop_queue_full") == 300 - len(sent)
+
+
 def test_a_refused_reference_peer_gets_no_verdict():
     world, peer = private(), Peer("198.51.100.1")
 
@@ -218,6 +229,18 @@ def test_a_node_tells_a_client_that_another_process_has_its_peer_id(
     sent += world.send(second, second.pong(to_second))
 
     assert verdicts(sent) == told
+
+
+def test_a_peer_that_has_a_name_is_not_told_that_it_is_a_clone():
+    world = World()
+    second = Holder("192.0.2.1", cookie=88_888)
+    ping, *_ = only(world.send(second, second.ping(), follow=True), codec.PING)
+    world.pass_time(0.1)
+    holder = world.connect(Holder("198.51.100.1"))
+
+    sent = world.send(second, replace(second, peer_id=holder.peer_id).pong(ping))
+
+    assert (verdicts(sent), world.drops({})) == ([], {"name_taken": 1})
 
 
 # --- what a client believes ---

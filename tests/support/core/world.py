@@ -75,8 +75,9 @@ class Sent:
         return codec.decode(self.data)
 
     @property
-    def type(self) -> int:
-        return self.data[4]
+    def type(self) -> int | None:
+        """None for a datagram that is too short to have a type."""
+        return self.data[4] if len(self.data) > 4 else None
 
     @cached_property
     def message(self) -> dict[str, Any]:
