@@ -90,6 +90,21 @@ def test_a_block_of_another_room_leaves_the_verdict(world):
     assert (names(answer["peers"][0]), names(answer["pair"])) == (["blocked"], ["meet"])
 
 
+def test_a_block_of_a_whole_room_id_refuses_nothing_and_is_not_stated(world):
+    answer = ask(world, blocking(SUB.hex()), A, B)
+
+    assert (names(answer["peers"][0]), names(answer["pair"])) == ([], ["meet"])
+
+
+def test_a_block_of_their_common_cluster_counts_although_each_has_another(world):
+    for address in (A, B):
+        peer = world.peers[address, 9000]
+        peer.cluster = named(f"cluster of {address}")
+        world.send(peer, peer.join())
+
+    assert names(ask(world, blocking(CLUSTER.hex()), A, B)["pair"]) == ["partly_refused"]
+
+
 @pytest.mark.parametrize("what", [f"{B}/32", CLUSTER.hex()])
 def test_a_refused_pair_keeps_the_keys_that_scripts_read(world, what):
     pair = ask(world, blocking(what), A, B)["pair"]

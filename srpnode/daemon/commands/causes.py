@@ -53,14 +53,18 @@ class Setup:
 def find_refusals(setup: Setup, peer: Whereabouts) -> list[Refusal]:
     """The rules that apply to a peer, whether or not the node has a record of it."""
     found = [each for address in peer.addresses for each in _check_address(setup, address)]
-    joined = {each.prefix for at in peer.sightings.values() for each in at.memberships}
-    found += _find_denied_clusters(setup, joined)
+    rooms = {each.prefix for at in peer.sightings.values() for each in at.rooms}
+    found += find_denied(setup, list_clusters(peer), rooms)
     action = setup.config.limits.volume_action if setup.is_over_quota else ""
     if action == "refuse":
         found.insert(0, Refusal("quota", f"{QUOTA} refuses all peers", RAISE_QUOTA))
     elif action == "throttle":
         found.append(Refusal("throttled", f"{QUOTA} throttles all traffic", RAISE_QUOTA, False))
     return found
+
+
+def list_clusters(peer: Whereabouts) -> set[str]:
+    return {each.prefix for at in peer.sightings.values() for each in at.clusters}
 
 
 def _check_address(setup: Setup, address: str) -> Iterator[Refusal]:
@@ -76,25 +80,24 @@ def _check_address(setup: Setup, address: str) -> Iterator[Refusal]:
         yield Refusal("denied", f"access.allow_prefixes does not include {address}", EDIT_ACCESS)
 
 
-def are_all_denied(setup: Setup, prefixes: Sequence[str]) -> bool:
-    """Whether there are such clusters or rooms, and a rule refuses each of them."""
-    return bool(prefixes) and all(_find_denied_clusters(setup, {each}) for each in prefixes)
-
-
-def _find_denied_clusters(setup: Setup, joined: set[str]) -> list[Refusal]:
-    """Rules against a peer's clusters or rooms. Its memberships outlast such a rule for a while."""
-    blocks = [block for block in setup.blocks if _is_joined(block["what"], joined)]
-    denied = [rule for rule in setup.config.access.deny_clusters if _is_joined(rule, joined)]
+def find_denied(setup: Setup, clusters: set[str], rooms: set[str]) -> list[Refusal]:
+    """Rules against these clusters or rooms. A membership outlasts such a rule for a while."""
+    blocks = [block for block in setup.blocks if _matches(block["what"], clusters, rooms)]
+    denied = [rule for rule in setup.config.access.deny_clusters if _matches(rule, clusters, rooms)]
     return [_describe_block(block, is_total=False) for block in blocks] + [
         Refusal("denied", f"access.deny_clusters refuses {rule}", EDIT_ACCESS, False)
         for rule in denied
     ]
 
 
-def _is_joined(rule: str, prefixes: set[str]) -> bool:
-    """The node keeps 16 digits of an ID. They identify a hash, but not a text like com.example."""
-    prefix = rule[:16]
-    return prefix in prefixes and (rule == prefix or not bytes.fromhex(prefix).isascii())
+def _matches(rule: str, clusters: set[str], rooms: set[str]) -> bool:
+    """Only a rule of 16 digits also applies to rooms, as in core/access/permissions.pxd.
+
+    The node keeps 16 digits of an ID. They identify a hash, but not a text like com.example.
+    """
+    if rule in clusters or rule in rooms:
+        return True
+    return rule[:16] in clusters and not bytes.fromhex(rule[:16]).isascii()
 
 
 def _describe_block(block: dict[str, Any], is_total: bool) -> Refusal:

@@ -19,7 +19,7 @@ Finding = dict[str, Any]
 BothSightings = list[tuple[Sighting, Sighting]]  # of two peers, at each identity that knows both
 
 RELAYED_S = 40.0  # an idle pair of our clients probes its relay every 30 s
-OF_MEETING = ("meet", "sampled", "lobby")  # the findings that a refusal makes wrong
+OF_MEETING = ("meet", "sampled", "lobby", "other_identity")  # findings that a refusal makes wrong
 UNKNOWN_VERSION = "Socket"
 UNSEEN = "whether a direct path works, or what an application does with its messages."
 PATHS = {
@@ -187,11 +187,12 @@ def _find_obstacle(
             "their messages."
         )
         return _finding("not_served", text)
-    for peer in (a, b) if shared else ():
-        clusters = [each.prefix for at in peer.sightings.values() for each in at.clusters]
-        if causes.are_all_denied(setup, clusters) or causes.are_all_denied(setup, shared):
-            text = "They share a room, but the node refuses that room or its cluster."
-            return _finding("partly_refused", text)
+    common = causes.list_clusters(a) & causes.list_clusters(b)
+    open_clusters = [each for each in common if not causes.find_denied(setup, {each}, set())]
+    open_rooms = [each for each in shared if not causes.find_denied(setup, set(), {each})]
+    if shared and (not open_rooms or (common and not open_clusters)):
+        text = "They share a room, but the node refuses that room or its cluster."
+        return _finding("partly_refused", text)
     return None
 
 

@@ -45,7 +45,7 @@ def list_stuck_causes(
         if may_be_reference:
             causes += ["a peer with Socket 0.5 lost a packet at its start, and has to reconnect"]
     if may_have_ended:
-        causes += ["the program has ended just after its own start, or after the node's restart"]
+        causes += ["the program has ended just after it started, or just after the node did"]
     return causes
 
 
