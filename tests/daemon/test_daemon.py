@@ -114,7 +114,8 @@ def test_status_and_peers_show_what_the_node_counted(node: Node) -> None:
         ("a", node.ports[1]),
         ("b", node.ports[0]),
     }
-    assert "unrestricted  server" in srpnode("peers", "-c", str(node.file), check=True).stdout
+    table = srpnode("peers", "-c", str(node.file), check=True).stdout
+    assert "  server  " in table  # the other columns depend on COLUMNS, which pytest-xdist sets
 
 
 def test_the_commands_print_the_responses_of_the_control_socket_as_json(node: Node) -> None:
