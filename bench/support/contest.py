@@ -40,7 +40,7 @@ class Contest:
     def contestants(self, row: Row) -> list[Contestant]:
         """The programs of a row; with --against the node of two checkouts."""
         found = row.contestants(self.paths["bare"])
-        if not self.arguments.against:
+        if not self.arguments.against or not found:
             return [
                 c for c in found if not self.arguments.program or c.label in self.arguments.program
             ]
