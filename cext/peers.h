@@ -86,6 +86,7 @@ typedef struct srp_peer {
     bool has_traits : 1;    /* its pongs tell its clock */
     bool has_pinged : 1;    /* with our cookie, since our last heartbeat was due */
     bool is_synced : 1;     /* a node whose cache we have received since our start */
+    bool is_rechecked : 1;  /* we have compared caches with that node again (sync.pxd) */
     bool is_rendezvous : 1; /* may ask for our token (token_proof.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */

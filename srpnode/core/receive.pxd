@@ -155,7 +155,7 @@ cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
     elif label != labels.END:
         sync.on_sync(s, packet)
     elif validation.require_cookie(s, packet):
-        sync.note_synced(s, packet.sender)
+        sync.on_end(s, packet.sender)
 
 cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.PING:

@@ -1,7 +1,8 @@
-"""Two nodes, each the other's indexed peer, over a network that neither loses nor delays."""
+"""Two nodes, each the other's indexed peer, over a network without delay."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from tests.support.core import inside
@@ -29,6 +30,7 @@ class Pair:
         ]
         self.one, self.two = self.worlds
         self.traffic: list[Sent] = []
+        self.is_lost: Callable[[Sent], bool] = lambda _: False
 
     def advance(self, seconds: float, step: float = 0.02) -> None:
         """Lets time pass for both."""
@@ -38,7 +40,7 @@ class Pair:
                 queue += [(i, item) for item in world.advance(step)]
             while queue:
                 i, item = queue.pop(0)
-                if item.to != self.at[1 - i].endpoint:
+                if item.to != self.at[1 - i].endpoint or self.is_lost(item):
                     continue
                 self.traffic.append(item)
                 sent = self.worlds[1 - i].send(self.at[i], item.data, local=item.to[0])

@@ -1,6 +1,7 @@
 """The cache by room: pages, fair eviction, and peers that only know summaries."""
 
 import io
+import itertools
 import json
 from pathlib import Path
 
@@ -192,13 +193,49 @@ def test_any_number_of_lacking_ranges_fits_into_one_job():
     assert world.count("drop_sync_jobs") == world.node.gauges()["sync_jobs"] == 0
 
 
-@pytest.mark.parametrize("count", [0, 900])
-def test_a_node_reports_the_end_of_its_first_sync(count):
-    pair, held = Pair(), []
-    pair.put(pair.one, [b"%d" % i for i in range(count)])
-    for _ in range(80):
+def cached_when_synced(pair):
+    """The number of packets that the second node holds whenever it reports the end of its sync."""
+    held = []
+    for _ in range(100):
         pair.advance(0.1)
         buffer = bytearray(65_536)
         events = node.unpack_events(buffer[: pair.two.node.run_command(node.EVENTS, buffer)])
         held += [pair.two.cached() for e in events if e[0] == "log" and e[1]["event"] == "synced"]
-    assert held == [count]
+    return held
+
+
+@pytest.mark.parametrize(("count", "lost"), [(0, ()), (900, ()), (900, range(300, 320))])
+def test_a_node_reports_the_end_of_its_first_sync(count, lost):
+    pair, publishes = Pair(), itertools.count()
+    pair.put(pair.one, [b"%d" % i for i in range(count)])
+    pair.is_lost = lambda item: item.frame["type"] == codec.PUBLISH and next(publishes) in lost
+    assert cached_when_synced(pair) == [count]
+
+
+@pytest.mark.parametrize("after_s", [1, 2])
+@pytest.mark.parametrize("side", [0, 1])
+def test_a_sync_is_complete_although_one_node_lists_the_other_late(side, after_s):
+    """A daemon first has to learn the other's peer ID. Until then, the other is a stranger."""
+    pair = Pair()
+    pair.put(pair.one, [b"%d" % i for i in range(900)])
+    late, other = pair.worlds[side].node, pair.at[1 - side]
+    entry = node.pack_bootstrap(*other.endpoint, other.peer_id)
+    assert late.run_command(node.REMOVE_BOOTSTRAP, bytearray(entry)) == 0
+    pair.advance(after_s)
+    assert late.run_command(node.ADD_BOOTSTRAP, bytearray(entry)) == 0
+    assert cached_when_synced(pair) == [900]
+
+
+def test_nodes_with_equal_caches_compare_them_only_once():
+    pair = Pair()
+    for world in pair.worlds:
+        pair.put(world, [b"%d" % i for i in range(50)])
+    assert cached_when_synced(pair) == [50]
+    assert pair.two.count("syncs_started") == 1
+
+
+def test_a_node_that_is_still_sending_starts_no_second_comparison():
+    pair = Pair()
+    pair.put(pair.one, [b"%d" % i for i in range(900)])
+    assert cached_when_synced(pair) == [900]
+    assert (pair.one.count("syncs_started"), pair.one.count("sync_packets")) == (1, 900)

@@ -35,6 +35,7 @@ cdef enum:
     REFILL_KEEP_ALIVES = 6      # a client offers its cache to the nodes so long after an outage
     QUIET_US = 1000000          # a comparison has ended after this time without a summary
     END_COPIES = 2
+    END_COPIES_MS = 500         # an end within this time of another is its copy
     CELL_DIGITS = 3
     CELLS = 4096
 
@@ -83,6 +84,9 @@ cdef inline bint first_bucket(const Range *r, srp.Prefix *bucket) noexcept nogil
     return True
 
 # --- jobs ---
+
+cdef inline bint has_packets_left(const SyncJob *job) noexcept nogil:
+    return job.in_pass or job.has_reported or first_cell(&job.others) != CELLS
 
 cdef inline void end_job(State *s, SyncJob *job) noexcept nogil:
     cdef srp.Peer *p = srp.peer_of(&s.peers, job.peer)
@@ -207,6 +211,26 @@ cdef inline void note_equal(State *s, srp.Peer *p) noexcept nogil:
         note_synced(s, p)
     elif not p.is_synced and not s.is_client:
         offer(s, p)
+
+cdef inline void on_end(State *s, srp.Peer *p) noexcept nogil:
+    """Another node has sent what a comparison showed.
+
+    That comparison may have covered only one digit, and packets may have been lost. Unless the
+    hashes agree, we therefore compare the whole caches again, and wait for that end. A node that is
+    still sending does not, because it would send its remaining packets twice.
+    """
+    cdef bint is_sending = p.sync_job != 0 and has_packets_left(&s.sync.job[p.sync_job - 1])
+    cdef bint is_equal = p.summary != 0 \
+        and srp.memcmp(&p.summary, s.cache.top, sizeof(p.summary)) == 0
+    if p.is_synced or not p.flags & srp.PEER_INDEXED \
+            or not dedup.remember(s, &s.dedup.others, srp.hash(&s.key, p.id, 32), END_COPIES_MS):
+        return
+    if is_equal or is_sending or p.is_rechecked:
+        note_synced(s, p)
+        return
+    p.is_rechecked = True
+    p.next_sync_us = 0
+    offer(s, p)
 
 cdef inline void offer_retained(State *s, srp.Peer *p) noexcept nogil:
     """Starts a job for a new member's retained packets. Each heartbeat tries again.
@@ -489,8 +513,7 @@ cdef inline void serve(State *s, SyncJob *job, srp.Peer *p) noexcept nogil:
     left = serve_rooms(s, job, p, STEP_PACKETS)
     if left != 0:
         serve_others(s, job, p, left)
-    if job.offers or job.in_pass or job.has_reported or job.compare.digits != 0 \
-            or first_cell(&job.others) != CELLS:
+    if job.offers or job.compare.digits != 0 or has_packets_left(job):
         return
     if not serve_retained(s, job, p):
         finish(s, job, p)
