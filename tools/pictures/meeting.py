@@ -25,7 +25,7 @@ TEXTS = {
     "stream": ("stream: the handshake", COLOURS[4]),
 }
 
-Step = tuple[float, str, str, str]  # milliseconds, sender, receiver or ? when a NAT stops it, type
+Step = tuple[float, str, str, str]  # milliseconds, sender, receiver, type
 
 
 def meet() -> str:
@@ -51,6 +51,7 @@ def read_steps(trace: str) -> list[Step]:
                 INTRODUCERS[1] in found[4]
                 or "isReflection" in found[6]
                 or way == ("i", "b", "pong")
+                or found[3] == "?"  # a NAT stopped it, or the trace ended first
             ):
                 continue
         if found and (steps or way == ("b", "i", "join")):
