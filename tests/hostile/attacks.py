@@ -48,6 +48,9 @@ NEWCOMER_TICKS: Final = 20
 RETRY_TICKS: Final = 10
 ENOUGH: Final = 0.95
 VICTIM_MOST: Final = 1.1 * Limits().address_out_bytes_per_second  # from an identity, with a burst
+# That limit does not cover responses. Pings from a known address get half of the budget for
+# unvalidated sources, and each gets at most three times its 250 bytes.
+RESPONSES_MOST: Final = Limits().unvalidated_per_second / 2 * 3 * 250
 FULL_BYTES: Final = 1024  # the longest message
 FLOODED: Final = 8
 QUOTA_PER_S: Final = 17  # publishes that a node takes from one endpoint
@@ -241,10 +244,10 @@ class Result:
 
     @property
     def is_harmless(self) -> bool:
-        return (
-            min(self.packets, self.pings, self.joins) >= ENOUGH
-            and self.victim_bytes_per_s <= VICTIM_MOST
-        )
+        is_answered = self.attack == pings_from_a_known_address.__name__
+        most = RESPONSES_MOST if is_answered else VICTIM_MOST
+        is_served = min(self.packets, self.pings, self.joins) >= ENOUGH
+        return is_served and self.victim_bytes_per_s <= most
 
 
 class Honest:
@@ -357,7 +360,7 @@ def row(result: Result) -> str:
 
 def head() -> str:
     bar = f"≥ {ENOUGH:.0%}"
-    victim = f"kB/s at a victim ≤ {VICTIM_MOST / 1000:.0f}"
+    victim = f"kB/s at a victim ≤ {VICTIM_MOST / 1000:.0f}, responses ≤ {RESPONSES_MOST / 1000:.0f}"
     names = f"| attack | packets {bar} | pings {bar} | joins {bar} | {victim} | harmless |"
     return f"{names}\n|---|---:|---:|---:|---:|---|"
 
