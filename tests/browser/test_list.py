@@ -450,11 +450,12 @@ def test_a_page_of_0_8_0_shares_the_list_and_gets_its_repair(stage, front, user,
 
     WITH_COPIES.require()
     old, new = user.tab, user.other_tab
-    old.install(secret)
+    # Today's worker would delete the cache that the older one fills while it installs.
+    old.page.request("forgetWorker", scope=front.origin + LIST)
     files = {f"/{name}": serve(name) for name in ("page.js", "list.js", "worker.js")}
     front.edits = files | {"/list/": serve("index.html"), "/srpnode.js": serve(LIBRARY)}
-    old.visit_until(secret, "#room:not(:has(#lists))")
-    poll(lambda: front.origin + LIST in old.list_caches(), "the worker of 0.8.0")
+    old.install(secret)
+    assert old.list_caches() == [front.origin + LIST]
     old.visit_until(secret, "#room:not(:has(#lists))")
     old.add("milk")
     front.edits["/page.js"] = break_page
