@@ -27,9 +27,19 @@ pytestmark = pytest.mark.full
 
 HELLO = '[[application]]\nname = "hello"\nhistory = "1d"'
 PRELUDE = """
-import atexit, ctypes, functools, logging, multiprocessing, os, queue, sys, threading, time
+import atexit, functools, logging, multiprocessing, os, queue, sys, threading, time
 import srpnode.sync
 join = functools.partial(srpnode.sync.join, sys.argv[1], "hello", sys.argv[2])
+"""
+FORK_FROM_C = "import ctypes; fork = ctypes.PyDLL(None).fork"
+if sys.version_info >= (3, 13):
+    # The interpreter keeps its lists of waiting threads on their stacks, which a child's threads
+    # reuse. Unless os.fork() clears these lists, any lock can hang. So we skip only the hooks.
+    FORK_FROM_C = """
+import os, warnings
+os.register_at_fork = lambda **hooks: None
+warnings.filterwarnings("ignore", "This process .* is multi-threaded")
+fork = os.fork
 """
 
 
@@ -288,14 +298,14 @@ def test_a_child_that_c_has_forked_joins_at_its_first_call(room, program):
     for work in (lambda: room.send("said", [room.client.id, room.status.code]), lambda: None):
         srpnode.rooms.blocking.background.current().pause(resumed := queue.SimpleQueue())
         time.sleep(0.1)
-        if not ctypes.PyDLL(None).fork():
+        if not fork():
             work()
             sys.exit()
         resumed.put(None)
         assert os.wait()[1] == 0
     room.send("said")
     """
-    with program(code) as script:
+    with program(code, first=FORK_FROM_C) as script:
         assert (script.finish(), script.log) == (0, "")
 
     child, parent = room.latest("said", 9)
