@@ -18,7 +18,7 @@ from srpnode.errors import OperatorError, require_linux
 # Commands that share a file or a function. All others have a file and a function of their name.
 SHARED = {
     **{name: ("tunnel", name) for name in ("expose", "connect")},
-    **{name: ("processes", name) for name in ("run", "web", "http", "check", "info")},
+    **{name: ("processes", name) for name in ("run", "web", "http", "check")},
     **dict.fromkeys(("peers", "block", "unblock", "blocks"), ("answers", "ask")),
 }
 

@@ -1,4 +1,4 @@
-"""The commands run, web, http, check and info. They need no running node."""
+"""The commands run, web, http and check. They need no running node."""
 
 import argparse
 import contextlib
@@ -11,7 +11,7 @@ import sys
 from srpnode.config import load as configuration
 from srpnode.config.installation import explain_missing_file
 from srpnode.config.locations import SUPERVISED, find_demo_file
-from srpnode.config.schema import DEFAULT_FILE, Config, Peer
+from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon.state import accepted
 from srpnode.errors import OperatorError
 from srpnode.process import tcp_ports
@@ -127,20 +127,3 @@ def check(options: argparse.Namespace) -> int:
     elif not problems:
         print(text)
     return 1 if problems else 0
-
-
-def info(options: argparse.Namespace) -> int:
-    """Prints the bootstrap entries, for an application or for another node."""
-    from srpnode.daemon.commands import info as module
-
-    entries = module.collect(configuration.load(options.config).config)
-    if options.toml:
-        from srpnode.config import write
-
-        peers = [write.settings(Peer(at["address"], at["port"], at["peerId"])) for at in entries]
-        print(write.text({"peer": peers}))
-    else:
-        print(json.dumps(entries, indent=2) if options.json else module.text(entries))
-    for remark in module.remarks(entries):
-        print(remark, file=sys.stderr)
-    return 0

@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
-from srpnode.daemon.node.worker import FORGETTING
+from srpnode.daemon.state.cache_records import FORGETTING
 from srpnode.daemon.state.handover import read_cache, write_cache
 from tests.core.syncing import got
 from tests.support.core import inside

@@ -1,17 +1,12 @@
 """The entries that applications list for this node: address, port and peerId of each identity."""
 
-import contextlib
 import json
 from typing import Any
 
-from srpnode.config.schema import Config, Listen, advertised_port
-from srpnode.daemon.commands import control
-from srpnode.daemon.state import identity
-from srpnode.errors import OperatorError
+from srpnode.config.schema import Listen, advertised_port
 from srpnode.parse import format_endpoint
-from srpnode.process import interfaces, own_names, state_dir
+from srpnode.process import interfaces
 
-ANSWER_S = 2.0
 NAT_UNRESTRICTED = 31
 NAT_NAMES = {
     31: "unrestricted",
@@ -60,37 +55,6 @@ def endpoints(item: dict[str, Any]) -> str:
     """The IPv4 and IPv6 endpoints of an entry, as text."""
     keys = [key for key in ("address", "address6") if key in item]
     return " and ".join(format_endpoint(item[key], item["port"]) for key in keys)
-
-
-def collect(config: Config) -> list[dict[str, Any]]:
-    """Asks the running node. Without one, takes the entries from configuration and keys.
-
-    Makes missing keys. Raises OperatorError.
-    """
-    with contextlib.suppress(OperatorError):
-        control.await_start(config, ANSWER_S)  # the entries name the gateway only once it runs
-    with contextlib.suppress(OperatorError):
-        entries: list[dict[str, Any]] = control.ask(config, "info", ANSWER_S)
-        return entries
-    if problems := own_names.find_problems(config.listen, wait=True):
-        raise OperatorError(f"advertise: {problems[0]}")
-    state_dir.prepare(config.state_dir)
-    keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
-    snapshot = interfaces.snapshot_for(config)
-    return [
-        entry(listen, snapshot.advertised(listen), key.peer_id)
-        for listen, key in zip(config.listen, keys, strict=True)
-    ]
-
-
-def remarks(entries: list[dict[str, Any]]) -> list[str]:
-    """Warnings about entries that applications cannot use."""
-    remedy = "behind a 1:1 NAT set advertise to the public address"
-    return [
-        f"{address} cannot be reached from the Internet; {remedy}"
-        for address in sorted({item["address"] for item in entries})
-        if interfaces.is_private(address)
-    ]
 
 
 def text(entries: list[dict[str, Any]]) -> str:

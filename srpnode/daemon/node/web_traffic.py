@@ -1,19 +1,11 @@
 """Reads from their status files what gateway and HTTP service have carried past the node."""
 
-from typing import NamedTuple
-
 from srpnode.config.schema import Config
+from srpnode.daemon.state.volume import Reading
 from srpnode.process import exchange
 from srpnode.process.status_files import GatewayStatus, Status
 
 USAGE_KEYS = ("in_bytes", "out_bytes", "dropped")
-
-
-class Reading(NamedTuple):
-    """The volume of one process."""
-
-    started_s: float  # tells it from its predecessor, which in a container has the same PID
-    total_bytes: int
 
 
 def read_volumes(config: Config) -> dict[str, Reading]:

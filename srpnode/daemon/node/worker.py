@@ -4,7 +4,6 @@ import contextlib
 import ipaddress
 import os
 import socket
-import struct
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -21,7 +20,7 @@ from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.state import cache_records
-from srpnode.daemon.state.cache_records import CacheRecord
+from srpnode.daemon.state.cache_records import FORGETTING, CacheRecord
 from srpnode.daemon.state.identity import Identity
 from srpnode.errors import OperatorError
 from srpnode.net.binding import open_twins
@@ -45,7 +44,6 @@ EXPORT_BYTES = 65_536  # of cached packets, likewise
 RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
 NAT_UNKNOWN = 0
 IP_PKTINFO = 8
-FORGETTING = struct.Struct("32s32s4I")  # Question of core/cache/forget.pxd
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from srpnode.net.clock import now_ns
 
 HEADER = struct.Struct(">II")
 PADDING = struct.Struct(">4xi")  # the first arrival
+FORGETTING = struct.Struct("32s32s4I")  # Question of core/cache/forget.pxd
 
 
 class CacheRecord(NamedTuple):

@@ -19,9 +19,8 @@ from typing import BinaryIO
 
 from srpnode.core import codec
 from srpnode.core.node import EXPORT_CACHE, EXPORT_SERVED, FORGET, IMPORT_CACHE, Node
-from srpnode.daemon.node.worker import FORGETTING
 from srpnode.daemon.state import cache_records
-from srpnode.daemon.state.cache_records import CacheRecord
+from srpnode.daemon.state.cache_records import FORGETTING, CacheRecord
 from srpnode.process import journal, systemd
 from srpnode.process.journal import Journal, Level
 

@@ -3,9 +3,9 @@
 import contextlib
 import os
 import time
+from typing import NamedTuple
 
 from srpnode.config.schema import Limits
-from srpnode.daemon.node.web_traffic import Reading
 from srpnode.process import journal
 from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
@@ -13,6 +13,13 @@ from srpnode.process.state_files import StateFile
 # For each identity. This is enough to answer pings, so that peers find other nodes.
 THROTTLED_BYTES_PER_SECOND = 16_384
 HEADER_BYTES = 28  # IPv4 and UDP, as in core/access/volume.pxd
+
+
+class Reading(NamedTuple):
+    """The volume of one process."""
+
+    started_s: float  # tells it from its predecessor, which in a container has the same PID
+    total_bytes: int
 
 
 class Volume:
