@@ -19,9 +19,9 @@ from srpnode.config import load as configuration
 from srpnode.config.applications import OTHER
 from srpnode.config.schema import Config
 from srpnode.daemon.commands import control
-from srpnode.daemon.commands.info import NAT_NAMES, endpoints, state_of
 from srpnode.daemon.health.conditions import CRITICAL
 from srpnode.daemon.health.history import figures_of
+from srpnode.daemon.node.info import NAT_NAMES, endpoints, state_of
 from srpnode.errors import OperatorError
 from srpnode.process.units import amount, duration
 from srpnode.terminal import printable

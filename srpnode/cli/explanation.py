@@ -8,7 +8,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from srpnode.cli.formatting import fields
-from srpnode.daemon.commands.info import NAT_NAMES, endpoints
+from srpnode.daemon.node.info import NAT_NAMES, endpoints
 from srpnode.process.units import amount, count, duration
 
 Figures = dict[str, Any]

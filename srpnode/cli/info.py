@@ -9,7 +9,7 @@ from typing import Any
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config, Peer
 from srpnode.daemon.commands import control
-from srpnode.daemon.commands.info import entry, text
+from srpnode.daemon.node.info import entry, text
 from srpnode.daemon.state import identity
 from srpnode.errors import OperatorError
 from srpnode.process import interfaces, own_names, state_dir

@@ -28,15 +28,15 @@ def run(options: argparse.Namespace) -> int:
     if options.web:
         os.environ[SUPERVISED] = str(os.getpid())
     loaded = configuration.load(options.config)
-    from srpnode.daemon.node import process
+    from srpnode.daemon import main_loop
 
     gc.freeze()  # the modules stay, so no collection needs to visit them
     if not options.web:
-        return process.run(loaded, options.config)
+        return main_loop.run(loaded, options.config)
     from srpnode.cli import supervisor
 
     loaded = _avoid_taken_http_port(loaded, options.config)
-    return process.run(loaded, options.config, supervisor.running(loaded.config, options.config))
+    return main_loop.run(loaded, options.config, supervisor.running(loaded.config, options.config))
 
 
 def _avoid_taken_http_port(loaded: configuration.Loaded, path: str | None) -> configuration.Loaded:

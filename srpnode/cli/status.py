@@ -9,8 +9,8 @@ from rich.text import Text
 
 from srpnode.cli import answers, traffic
 from srpnode.cli.formatting import fields, show
-from srpnode.daemon.commands.info import endpoints
 from srpnode.daemon.health import assessment, backup
+from srpnode.daemon.node.info import endpoints
 from srpnode.process.units import amount, count
 
 HTTP_SERVICE = Path(__file__).parents[1] / "service/process.py"  # the package srpnode-web has it

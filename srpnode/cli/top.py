@@ -23,8 +23,8 @@ from srpnode.cli.answers import Figures
 from srpnode.cli.formatting import Rows, console, meter, spark, table, write
 from srpnode.config import load as configuration
 from srpnode.daemon.commands import control
-from srpnode.daemon.commands.info import NAT_NAMES
 from srpnode.daemon.health.assessment import history_clients
+from srpnode.daemon.node.info import NAT_NAMES
 from srpnode.process.units import amount
 
 INTERVAL_S = 1.0

@@ -81,7 +81,7 @@ def test_the_node_does_not_load_rich(make_node: Callable[[], Node]) -> None:
     node.write()
     node.start(environment={"PYTHONPROFILEIMPORTTIME": "1"})
     loaded = {line.rpartition("|")[2].strip() for line in node.lines if "import time:" in line}
-    assert "srpnode.daemon.node.process" in loaded
+    assert "srpnode.daemon.main_loop" in loaded
     assert "rich" not in loaded
     assert "pyroute2" not in loaded  # because it is bound to loopback
 

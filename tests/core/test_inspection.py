@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.core import codec, node
 from srpnode.daemon.commands.explain import explain
-from srpnode.daemon.health.notes import StuckPeers, log_note
+from srpnode.daemon.node.notes import StuckPeers, log_note
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.errors import OperatorError
 from srpnode.process.journal import Journal

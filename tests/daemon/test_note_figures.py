@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from srpnode.daemon.health.notes import StuckPeers, log_note
+from srpnode.daemon.node.notes import StuckPeers, log_note
 from srpnode.process.journal import Journal
 from tests.support.core.world import Peer, World
 

@@ -5,7 +5,7 @@ import io
 
 from srpnode.core import node
 from srpnode.daemon.commands.explain import explain
-from srpnode.daemon.health.notes import StuckPeers, log_note
+from srpnode.daemon.node.notes import StuckPeers, log_note
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.process.journal import Journal
 from tests.support.lab.model.runner import Cores

@@ -12,7 +12,7 @@ from srpnode.cli.reload import await_parts
 from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
-from srpnode.daemon.node.process import UPKEEP_S
+from srpnode.daemon.main_loop import UPKEEP_S
 from tests.support.base.waiting import eventually, settled
 from tests.support.lab.nat import NatKind
 from tests.support.lab.networks import block_udp

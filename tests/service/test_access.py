@@ -13,7 +13,7 @@ from srpnode import AccessError, network
 from srpnode.cli import traffic
 from srpnode.core import codec, tokens
 from srpnode.core.logwire import LogError
-from srpnode.daemon.node.process import UPKEEP_S
+from srpnode.daemon.main_loop import UPKEEP_S
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.transport import find, netcheck
 from srpnode.peer.transport.bootstrap import Bootstrap

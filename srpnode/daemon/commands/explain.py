@@ -9,9 +9,9 @@ from typing import Any
 
 from srpnode.daemon.commands import causes
 from srpnode.daemon.commands.causes import NOTES, Refusal, Setup
-from srpnode.daemon.commands.info import endpoints, state_of
 from srpnode.daemon.commands.whereabouts import Sighting, Whereabouts, id_of, locate
-from srpnode.daemon.health.notes import list_stuck_causes
+from srpnode.daemon.node.info import endpoints, state_of
+from srpnode.daemon.node.notes import list_stuck_causes
 from srpnode.daemon.node.peer_table import PeerTable, Verdict
 from srpnode.process.units import duration
 

@@ -22,12 +22,12 @@ from srpnode.daemon.health import backup
 from srpnode.daemon.health.compat import add_old_status
 from srpnode.daemon.health.conditions import Health, advise
 from srpnode.daemon.health.history import figures_of
-from srpnode.daemon.health.notes import StuckPeers
 from srpnode.daemon.health.pending_config import Edits
 from srpnode.daemon.health.processes import Parts
 from srpnode.daemon.node.addresses import Addresses
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.listing_file import ListingFile
+from srpnode.daemon.node.notes import StuckPeers
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.purges import Purges
 from srpnode.daemon.node.web_traffic import GatewayUsage

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from srpnode import parse
-from srpnode.daemon.commands.info import endpoints
+from srpnode.daemon.node.info import endpoints
 from srpnode.daemon.node.peer_table import Membership, PeerTable, Row
 from srpnode.errors import OperatorError
 

@@ -5,9 +5,9 @@ from pathlib import Path
 from string import Template
 from typing import Any
 
-from srpnode.daemon.commands import info
 from srpnode.daemon.health.assessment import clients
 from srpnode.daemon.health.conditions import describe
+from srpnode.daemon.node import info
 from srpnode.process.units import amount, duration
 
 

@@ -2,7 +2,7 @@
 
 import time
 
-from srpnode.daemon.commands import info
+from srpnode.daemon.node import info
 from srpnode.daemon.node.identities import Identities
 from srpnode.process import exchange
 from srpnode.process.exchange import Figures

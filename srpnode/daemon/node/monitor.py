@@ -4,8 +4,8 @@ import time
 from collections import Counter
 from typing import Any
 
-from srpnode.daemon.commands import info
-from srpnode.daemon.health.notes import log_note
+from srpnode.daemon.node import info
+from srpnode.daemon.node.notes import log_note
 from srpnode.daemon.node.refusals import MissingTokens, log_refusal
 from srpnode.daemon.node.worker import Worker
 from srpnode.errors import OperatorError

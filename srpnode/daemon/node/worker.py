@@ -14,8 +14,7 @@ from srpnode.config.schema import Access, Application, Config, Limits, advertise
 from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.core.node import Node
-from srpnode.daemon.commands import info
-from srpnode.daemon.node import federation
+from srpnode.daemon.node import federation, info
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
 from srpnode.daemon.node.peer_table import PeerTable

@@ -13,11 +13,12 @@ from collections.abc import Iterator
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
-from srpnode.daemon.commands import control, info
+from srpnode.daemon.commands import control, http_server
 from srpnode.daemon.commands.handlers import Commands
 from srpnode.daemon.commands.stream_server import StreamServer
-from srpnode.daemon.health import assessment, http_server
+from srpnode.daemon.health import assessment
 from srpnode.daemon.health.conditions import Status
+from srpnode.daemon.node import info
 from srpnode.daemon.node.addresses import Addresses
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.monitor import Monitor
