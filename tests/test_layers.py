@@ -18,6 +18,24 @@ def test_no_two_files_import_each_other() -> None:
     assert find_circle(read_graph(PACKAGE)) == []
 
 
+def test_the_daemon_imports_downwards_only():
+    assert layers.find_upward_in_daemon(read_graph(PACKAGE)) == []
+
+
+@pytest.mark.parametrize(
+    ("folder", "target"),
+    [
+        ("state", "node.worker"),
+        ("node", "health.conditions"),
+        ("health", "commands.control"),
+        ("commands", "main_loop"),
+    ],
+)
+def test_a_planted_upward_import_in_the_daemon_is_found(folder, target):
+    graph = {f"srpnode.daemon.{folder}.planted": {f"srpnode.daemon.{target}"}}
+    assert len(layers.find_upward_in_daemon(graph)) == 1
+
+
 def test_tests_share_code_only_through_the_layers_of_support():
     assert layers.find_stray_test_imports(PACKAGE.parent) == []
 

@@ -84,6 +84,8 @@ PYTHON_BASE = {
     *("message", "events", "home", "waiting", "tasks"),
     *("budget", "clock", "listening"),
 }
+# The layers of srpnode/daemon, each of which imports only those before it.
+DAEMON = ("state", "node", "health", "commands", "main_loop")
 # The layers of tests/support, each of which imports only those before it.
 SUPPORT = ("base", "wire", "core", "servers", "lab", "clients")
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)
@@ -141,6 +143,18 @@ def find_upward(graph: Graph) -> list[str]:
         for target in targets - FOR_ALL
         if "." in module.removeprefix("srpnode.")
         and target.split(".")[1] not in {module.split(".")[1], *BELOW[module.split(".")[1]]}
+    )
+
+
+def find_upward_in_daemon(graph: Graph) -> list[str]:
+    """Imports that the layers of the daemon forbid."""
+    return sorted(
+        f"{module} imports {target}"
+        for module, targets in graph.items()
+        for target in targets
+        if module.startswith("srpnode.daemon.")
+        and target.startswith("srpnode.daemon.")
+        and DAEMON.index(target.split(".")[2]) > DAEMON.index(module.split(".")[2])
     )
 
 
