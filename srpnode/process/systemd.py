@@ -84,7 +84,7 @@ def forget_named(name: str) -> None:
 
 
 def store(sock: socket.socket) -> None:
-    """Has systemd keep a bound socket, so that a restart or a crash loses no datagram."""
+    """Has systemd keep a bound socket, so that its port stays open during a restart or a crash."""
     store_named(_store_name(*sock.getsockname()[:2]), sock.fileno())
 
 
