@@ -177,7 +177,11 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     ),
     "info": (
         "print the node's bootstrap entries for applications",
-        (*NODE, option("--toml", "print peer tables for another node's configuration")),
+        (
+            *NODE,
+            option("--toml", "print peer tables for another node's configuration"),
+            option("--linked", "add the entries of all linked servers; fail if one is missing"),
+        ),
     ),
     "status": (
         "show whether the server is healthy, and what it serves",

@@ -1,25 +1,36 @@
-"""The command info. It also works without a running node."""
+"""The command info. Except for --linked, it also works without a running node."""
 
 import argparse
 import contextlib
 import json
 import sys
+import time
+from collections.abc import Iterator
+from dataclasses import asdict
 from typing import Any
 
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config, Peer
 from srpnode.daemon.commands import control
-from srpnode.daemon.node.info import entry, text
+from srpnode.daemon.health.conditions import KINDS, find_link_faults
+from srpnode.daemon.node.info import entry, remote_entry, text
 from srpnode.daemon.state import identity
 from srpnode.errors import OperatorError
 from srpnode.process import interfaces, own_names, state_dir
 
 ANSWER_S = 2.0
+CONNECT_S = 10.0  # for the links of a node that has just started or reloaded
 
 
 def info(options: argparse.Namespace) -> int:
     """Prints the bootstrap entries, for an application or for another node."""
-    entries = _collect(configuration.load(options.config).config)
+    config = configuration.load(options.config).config
+    entries = _collect(config)
+    remarks = _remarks(entries)
+    if options.linked:
+        remotes = _collect_remotes(config)
+        entries += map(remote_entry, remotes)
+        remarks += _remarks_on_links(remotes)
     if options.toml:
         from srpnode.config import write
 
@@ -27,7 +38,7 @@ def info(options: argparse.Namespace) -> int:
         print(write.text({"peer": peers}))
     else:
         print(json.dumps(entries, indent=2) if options.json else text(entries))
-    for remark in _remarks(entries):
+    for remark in remarks:
         print(remark, file=sys.stderr)
     return 0
 
@@ -61,3 +72,53 @@ def _remarks(entries: list[dict[str, Any]]) -> list[str]:
         for address in sorted({item["address"] for item in entries})
         if interfaces.is_private(address)
     ]
+
+
+def _collect_remotes(config: Config) -> list[dict[str, Any]]:
+    """The identities of all other servers. Raises OperatorError unless the node reaches each."""
+    remotes = [at for at in _await_links(config) if at["state"] != "self" or "mistake" in at]
+    missing = [
+        {**at, "state": "silent"} if at["state"] == "connecting" else at
+        for at in remotes
+        if at["state"] != "up"
+    ]
+    if missing:
+        raise OperatorError("\n".join(_describe_faults(missing)))
+    return remotes
+
+
+def _await_links(config: Config) -> list[dict[str, Any]]:
+    """The identities of [[peer]], once the node has tried each. Raises OperatorError."""
+    end_s = time.monotonic() + CONNECT_S
+    while True:
+        links = control.ask(config, "links")
+        if new := [peer.address for peer in config.peer if asdict(peer) not in links["peers"]]:
+            raise OperatorError(f"[[peer]] {new[0]} is not in effect; run `srpnode reload`")
+        remotes: list[dict[str, Any]] = links["remotes"]
+        is_connecting = any(at["state"] == "connecting" for at in remotes)
+        is_late = time.monotonic() > end_s
+        if links["is_current"] and (is_late or not is_connecting):
+            return remotes
+        if is_late:
+            raise OperatorError("the node has not tried every [[peer]] yet; repeat the command")
+        time.sleep(control.POLL_S)
+
+
+def _describe_faults(remotes: list[dict[str, Any]]) -> list[str]:
+    """One line for each kind of fault, with its remedy."""
+    causes: dict[str, list[str]] = {}
+    for name, cause, *_ in find_link_faults(remotes):
+        causes.setdefault(name, []).append(cause)
+    return [f"{', '.join(found)}; {KINDS[name][1]}" for name, found in causes.items()]
+
+
+def _remarks_on_links(remotes: list[dict[str, Any]]) -> Iterator[str]:
+    if not remotes:
+        yield "no other server is linked; name one in [[peer]]"
+    remedy = "list that server's public IPv4 address in [[peer]]"
+    for address in sorted({at["address"] for at in remotes}):
+        if ":" in address:
+            yield f"{address} is an IPv6 address, which Socket applications cannot use; {remedy}"
+        elif interfaces.is_private(address):
+            yield f"{address} cannot be reached from the Internet; {remedy}"
+    yield from _describe_faults(remotes)

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import itertools
+import json
 import os
 import signal
 
@@ -14,6 +15,7 @@ from srpnode.daemon.node.federation import Plan, Survey
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.clients import release
+from tests.support.servers.command import srpnode
 
 pytestmark = pytest.mark.full
 
@@ -113,6 +115,66 @@ def test_a_new_key_is_followed_unless_the_old_one_is_pinned(servers):
     eventually(lambda: peer_conditions(pinned) == {"peer_wrong_id"}, "wrong ID", nap_s=0.2)
     trusted = {row["peerId"] for row in pinned.query("peers") if row["indexed"]}
     assert changing.query("info")[0]["peerId"] not in trusted
+
+
+def linked(node):
+    return srpnode("info", "--linked", "--json", "-c", str(node.file))
+
+
+def test_a_server_that_lists_its_own_name_skips_the_other_addresses_of_its_machine(servers):
+    """systemd-resolved responds with the addresses of all interfaces."""
+    node = servers.nodes[0]
+    addresses = node.address, "127.0.0.1", "::1", "fe80::1"
+    servers.hosts.write_text("".join(f"{address} nodes.test\n" for address in addresses))
+    port, probe_port, *_ = node.ports
+    listen = (
+        f'address = "{node.address}"\naddress6 = "::1"\nport = {port}\nprobe_port = {probe_port}'
+    )
+    servers.start(node, f"{ALL}\nport = {port}\n[[listen]]\n{listen}")
+
+    done = linked(node)
+
+    assert json.loads(done.stdout) == node.query("info")
+    assert "no other server is linked" in done.stderr
+    assert not peer_conditions(node)
+
+
+def test_info_prints_the_entries_of_all_linked_servers_or_none(servers):
+    one, two, absent = servers.nodes
+    servers.name(one, two)
+    servers.start(two)
+    servers.start(one)
+    keys = "address", "port", "peerId", "natType", "indexed"
+    others = [{key: entry[key] for key in keys} for entry in two.query("info")]
+
+    complete = linked(one)
+    servers.write(one, f'peer = ["nodes.test", "{absent.address}", "typo.test"]')
+    edited = linked(one)
+    one.query("reload")
+    reloaded = linked(one)
+    two.end()
+    stopped = linked(two)
+
+    assert json.loads(complete.stdout) == one.query("info") + others
+    assert f"{two.address} cannot be reached from the Internet; list" in complete.stderr
+    assert [(done.returncode, done.stdout) for done in (edited, reloaded, stopped)] == [(1, "")] * 3
+    assert f"{absent.address} is not in effect; run `srpnode reload`" in edited.stderr
+    assert f"{absent.address}:3512 does not respond, typo.test does not resolve" in reloaded.stderr
+
+
+def test_info_warns_of_a_link_over_ipv6(servers):
+    one, two, _ = servers.nodes
+    two.write()
+    two.file.write_text(two.file.read_text().replace("[[listen]]", '[[listen]]\naddress6 = "::1"'))
+    two.start()
+    one.write(f'[[peer]]\naddress = "::1"\nport = {two.ports[0]}')
+    one.file.write_text(one.file.read_text().replace("[[listen]]", '[[listen]]\naddress6 = "::1"'))
+    one.start()
+
+    done = linked(one)
+
+    assert json.loads(done.stdout)[-1]["address"] == "::1"
+    assert "::1 is an IPv6 address" in done.stderr
 
 
 def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):

@@ -12,6 +12,7 @@ from srpnode.daemon.node.refill import Refill
 from tests.daemon.private import KEY, PRIVATE, connect, first
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually
+from tests.support.servers.command import srpnode
 
 pytestmark = pytest.mark.full
 
@@ -92,6 +93,11 @@ def test_a_one_sided_list_and_a_copied_key_are_conditions(make_node):
     start(clone, [a, clone])
     eventually(lambda: "peer_unlisted" in conditions(b), "conditions")
     eventually(lambda: conditions(clone) == {"peer_cloned"}, "conditions")
+
+    one_sided, cloned = (srpnode("info", "--linked", "-c", str(node.file)) for node in (b, clone))
+    assert (one_sided.returncode, cloned.returncode) == (0, 1)
+    assert "does not accept this server" in one_sided.stderr
+    assert "with the key of this one" in cloned.stderr
 
 
 @pytest.mark.parametrize(("per_second", "end_s"), [(0, 45), (5, 45), (400, 900)])

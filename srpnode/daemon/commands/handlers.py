@@ -79,6 +79,7 @@ class Commands:
         """The commands by name."""
         return {
             "info": lambda _request: self.identities.entries(),
+            "links": lambda _request: self.identities.links(),
             "status": lambda _request: self.status(),
             "peers": self.peers,
             "explain": self.explain,

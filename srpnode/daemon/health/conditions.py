@@ -45,6 +45,14 @@ PRIVATE_LINK_REMEDY = (
     "list the public addresses in [[peer]] on all servers, and reload; "
     "if all clients are in that network, advertise the private address and set private_network"
 )
+UNLISTED_REMEDY = (
+    "give all servers the same [[peer]] list and federation secret; "
+    "if this server has several addresses, set advertise or listen.address to the listed one"
+)
+SILENT_REMEDY = (
+    "check its [[peer]] entry, that it runs, and both firewalls; "
+    "a stateless firewall must also admit UDP from that server's source ports 3511 and 3512"
+)
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
@@ -73,9 +81,9 @@ KINDS = {
     "history_damaged": (WARNING, "check the disk; readers get #gap for that record"),
     "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
     "history_uncached": (WARNING, "give every client history, then set gossip = false"),
-    "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
+    "peer_silent": (WARNING, SILENT_REMEDY),
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
-    "peer_unlisted": (WARNING, "give all servers the same [[peer]] list and federation secret"),
+    "peer_unlisted": (WARNING, UNLISTED_REMEDY),
     "peer_wrong_secret": (WARNING, "copy federation_secret_file to all servers, and reload each"),
     "peer_wrong_address": (WARNING, "set advertise to the address in that server's [[peer]]"),
     "peer_access_differs": (WARNING, "use the same require_token, [[issuer]] and secrets on all"),
@@ -151,7 +159,11 @@ class Health:
 
     def conditions(self, status: Status, config: Config) -> list[Condition]:
         """The active conditions, critical ones first."""
-        found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
+        found = [
+            *_quota(status, config),
+            *find_link_faults(status["federation"]),
+            *_identities(status, config),
+        ]
         found += _addresses(status, config, self.client_addresses)
         found += memory(config, machine.memory_bytes())
         found += _private_links(status)
@@ -233,8 +245,9 @@ def _unserved_history(status: Status) -> Found:
         yield "history_unserved", f"no HTTP service stores the history of {', '.join(applications)}"
 
 
-def _peers(status: Status) -> Found:
-    for row in status["federation"]:
+def find_link_faults(remotes: list[dict[str, Any]]) -> Found:
+    """The conditions of the identities that [[peer]] stands for."""
+    for row in remotes:
         who = parse.format_endpoint(row["host"], row["port"])
         who += f" ({row['address']})" if row["address"] != row["host"] else ""
         if mistake := row.get("mistake"):

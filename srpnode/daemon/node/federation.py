@@ -21,6 +21,7 @@ from srpnode.core import codec
 from srpnode.net import dns
 from srpnode.net.clock import now_ns
 from srpnode.net.ping import encode_ping
+from srpnode.net.routes import source_towards
 
 Endpoint = tuple[str, int]
 
@@ -89,6 +90,11 @@ def _literal(host: str) -> list[str]:
     return []
 
 
+def _routable(addresses: list[str]) -> list[str]:
+    """Omits link-local IPv6 addresses, which systemd-resolved gives the machine's own name."""
+    return [at for at in addresses if ":" not in at or not ipaddress.ip_address(at).is_link_local]
+
+
 class Survey:
     """The results of DNS lookups and pings so far. They outlive a failure of either."""
 
@@ -96,6 +102,7 @@ class Survey:
         self.addresses: dict[str, list[str]] = {}  # by host
         self.ids: dict[Endpoint, str] = {}
         self.responding: set[Endpoint] = set()  # in the last round
+        self.local: set[str] = set()  # the addresses that belong to this machine
 
     def endpoints(self, peer: Peer) -> list[Endpoint]:
         """The endpoints of one [[peer]]."""
@@ -127,6 +134,13 @@ class Survey:
         }
         usable = [at for at in endpoints if not families or (":" in at[0]) in families]
         remotes = [self._classify(peer, at, plan) for at in usable]
+        if any(remote.state == "self" for remote in remotes):
+            # Our own name may stand for every interface, also those where we do not listen.
+            remotes = [
+                at
+                for at in remotes
+                if at.state == "self" or at.reported_id or at.address not in self.local
+            ]
         remotes.sort(key=lambda at: (at.state != "found", at.state != "silent", ":" in at.address))
         unresolved = Remote(peer.address, "", peer.port, "unresolved")
         return (remotes[:1] if peer.peer_id else remotes) or [unresolved]
@@ -154,7 +168,7 @@ class Federation:
         self._changed = threading.Event()
         self._stopped = False
         self.remotes = self._survey.remotes(self._plan)
-        self.has_surveyed = False
+        self.surveyed: list[Peer] | None = None  # the [[peer]] tables of the last round
         self.responders: dict[Endpoint, Responder] = {}  # of the last round
 
     def start(self) -> None:
@@ -191,14 +205,17 @@ class Federation:
         self.responders = responders
         survey.ids = {at: known for at, known in survey.ids.items() if at in endpoints} | reported
         survey.responding = set(reported)
+        survey.local = {address for address, _ in endpoints if source_towards(address) == address}
         self.remotes = survey.remotes(plan)
-        self.has_surveyed = True
+        self.surveyed = plan.peers
 
     def _resolve(self, hosts: set[str]) -> None:
         lookups = {host: self._lookups.get(host) or dns.look_up(host) for host in hosts}
         done = wait(lookups.values(), DNS_WAIT_S).done
         self._lookups = {host: lookup for host, lookup in lookups.items() if lookup not in done}
-        found = {lookup: sorted(lookup.result()) for lookup in done if not lookup.exception()}
+        found = {
+            lookup: sorted(_routable(lookup.result())) for lookup in done if not lookup.exception()
+        }
         self._survey.addresses = {
             host: found.get(lookup) or self._survey.addresses.get(host, [])
             for host, lookup in lookups.items()

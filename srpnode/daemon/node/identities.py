@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
 from srpnode.config.applications import find_reload_obstacle
@@ -97,7 +97,7 @@ class Identities:
         """The identities that [[peer]] stands for, each with its state."""
         assert self._federation
         for remote in self._federation.remotes:
-            state = remote.state if self._federation.has_surveyed else "connecting"
+            state = "connecting" if self._federation.surveyed is None else remote.state
             contact = {worker.contact(remote.peer_id) for worker in self.workers}
             if state in ("found", "silent") and "up" in contact:
                 state = "up"
@@ -106,6 +106,15 @@ class Identities:
             where = {"host": remote.host, "address": remote.address, "port": remote.port}
             row = {**where, "peerId": remote.reported_id or remote.peer_id, "state": state}
             yield {**row, "mistake": mistake} if (mistake := self._find_mistake(remote)) else row
+
+    def links(self) -> dict[str, Any]:
+        """The [[peer]] tables in use, and their identities, which lag behind a reload."""
+        assert self._federation
+        return {
+            "peers": [asdict(peer) for peer in self.config.peer],
+            "is_current": self._federation.surveyed == self.config.peer,
+            "remotes": list(self.each_remote()),
+        }
 
     def _find_mistake(self, remote: Remote) -> str:
         """A responder with our peer ID but another uptime has a copy of our key."""

@@ -38,6 +38,12 @@ def entry(
     }
 
 
+def remote_entry(remote: dict[str, Any]) -> dict[str, Any]:
+    """The entry of an identity of a linked server."""
+    where = {key: remote[key] for key in ("address", "port", "peerId")}
+    return {**where, "natType": NAT_UNRESTRICTED, "indexed": True}
+
+
 def state_of(peer: dict[str, Any]) -> str:
     """How far a peer has got at one identity. The rows of an older node lack some keys."""
     reached = {

@@ -5,7 +5,6 @@ import time
 from srpnode.daemon.node import info
 from srpnode.daemon.node.identities import Identities
 from srpnode.process import exchange
-from srpnode.process.exchange import Figures
 from srpnode.process.journal import Journal
 from srpnode.process.service import Listing, listing_path
 
@@ -28,14 +27,9 @@ class ListingFile:
             self.configured_s = time.time()
         listing = Listing(
             [worker.entry() for worker in identities.workers],
-            [_entry(remote) for remote in identities.each_remote() if remote["state"] == "up"],
+            [info.remote_entry(at) for at in identities.each_remote() if at["state"] == "up"],
             self.configured_s,
         )
         path = listing_path(self._config)
         if listing != self._written and exchange.report(path, listing._asdict(), self._log):
             self._written = listing
-
-
-def _entry(remote: Figures) -> Figures:
-    entry = {key: remote[key] for key in ("address", "port", "peerId")}
-    return {**entry, "natType": info.NAT_UNRESTRICTED, "indexed": True}
