@@ -248,9 +248,9 @@ cdef inline void take_of_cluster(State *s, Choice *choice, const Packet *packet,
             kept += 1
     choice.count = kept
 
-cdef inline void take_members(State *s, Choice *choice, const Packet *packet, uint32_t want,
+cdef inline void take_of_room(State *s, Choice *choice, const Packet *packet, uint32_t want,
                               const Choice *exclude) noexcept nogil:
-    """Adds members of the packet's room until there are `want`. Its cluster fills up to three.
+    """Adds members of the packet's room until there are `want`.
 
     If there are too few, it also adds members that have not answered the last ping yet. They may
     only be busy, and a join comes once.
@@ -258,6 +258,12 @@ cdef inline void take_members(State *s, Choice *choice, const Packet *packet, ui
     cdef int silent_too
     for silent_too in range(2):
         take_round_robin(s, choice, membership.room_of(packet), want, exclude, silent_too)
+    choice.members = choice.count
+
+cdef inline void take_members(State *s, Choice *choice, const Packet *packet, uint32_t want,
+                              const Choice *exclude) noexcept nogil:
+    """Adds members of the packet's room until there are `want`. Its cluster fills up to three."""
+    take_of_room(s, choice, packet, want, exclude)
     take_of_cluster(s, choice, packet, min(want, <uint32_t>FANOUT), exclude)
     choice.members = choice.count
 

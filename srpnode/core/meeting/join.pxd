@@ -4,8 +4,11 @@ direct join    it comes from the joiner (hops at most 1). The joiner is introduc
                the join is relayed with the endpoint that we observed.
 relayed join   it comes from another peer. It goes on to members of its cluster. They answer to the
                rendezvous peer, which validated the joiner and introduces them.
+
+The join of a metered peer reaches only members of its room and other nodes, because each receiver
+can learn the joiner's address. A mark in the relayed join asks those nodes to do the same.
 """
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, selection, srp, state
 from srpnode.core.access cimport applications, rate, verdicts
@@ -26,6 +29,7 @@ cdef enum:
     TO_MEMBERS = 3              # receivers of a join from its rendezvous peer
     TO_MEMBERS_AT_SECOND_HAND = 1  # receivers of a join that was relayed again
     POINTING_DATAGRAMS = 64     # datagrams that receivers may send because of one relayed join
+    ROOM_ONLY = 1               # in usr1 of a relayed join: the joiner is metered
 
 # --- direct joins ---
 
@@ -144,10 +148,13 @@ cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
         for _ in range(LOOKUP_RELAYS):
             selection.take_indexed(s, choice, met)
         return
-    selection.take_members(s, choice, packet, 1, met)
     quiet = publish.count_packet(s, packet.source)
-    if selection.allow_crossing(s, &s.selection.relayed_joins, quiet):
-        selection.take_others(s, choice, 1, met)
+    if packet.sender.flags & srp.PEER_METERED:
+        selection.take_of_room(s, choice, packet, 1, met)
+    else:
+        selection.take_members(s, choice, packet, 1, met)
+        if selection.allow_crossing(s, &s.selection.relayed_joins, quiet):
+            selection.take_others(s, choice, 1, met)
     if not renewal.is_renewal(packet):
         nodes = max(nodes, min(s.peers.indexed_count // 4, <uint32_t>LOOKUP_RELAYS))
     for _ in range(nodes):
@@ -162,6 +169,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     cdef output.Writer w
     cdef Choice choice
     cdef uint32_t i, share, named = packet.source.addr
+    cdef uint8_t mark = ROOM_ONLY if packet.sender.flags & srp.PEER_METERED else 0
     cdef srp.Peer *p
     if packet.frame.hops >= srp.HOPS_MAX or s.me.address == 0 or srp.is_ipv6(s.me.address) \
             or s.me.nat_type != srp.NAT_UNRESTRICTED:
@@ -172,7 +180,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     output.copy_packet(&w, packet)
     w.message = packet.message
     output.set_field(&w, srp.SIG, NULL, 0)  # the filter of a renewal is for us alone
-    output.set_field(&w, srp.USR1, NULL, 0)  # and so is the tag
+    output.set_field(&w, srp.USR1, &mark, 1)  # and so is the tag, which the mark replaces
     # With fewer hops it would count as a direct join of ours.
     w.draft.hops = max(packet.frame.hops + 1, <uint32_t>2)
     stamp(s, &w, packet)
@@ -275,6 +283,10 @@ cdef inline bint skip_known_joiner(State *s, const Packet *packet) noexcept nogi
     s.counter[counters.JOINS_KNOWN] += 1
     return True
 
+cdef inline bint is_room_only(const Packet *packet) noexcept nogil:
+    cdef srp.Span mark = packet.frame.field[srp.USR1]
+    return mark.len == 1 and packet.data[mark.at] == ROOM_ONLY
+
 cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     """Relays a relayed join to members of its cluster.
 
@@ -289,6 +301,7 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     cdef int outcome
     cdef bint first_hand = m.rendezvous_address == packet.source.addr \
         and m.rendezvous_port == packet.source.port
+    cdef uint32_t wanted = TO_MEMBERS if first_hand else TO_MEMBERS_AT_SECOND_HAND
     if s.me.address == 0 or srp.is_ipv6(s.me.address):
         return
     if not validation.may_be_told(s, m.address, m.port) \
@@ -301,9 +314,10 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     selection.add(&sender, packet.sender)
     if lookup.is_lookup(packet):
         lookup.take_wanted(s, &choice, packet)
+    elif is_room_only(packet):
+        selection.take_of_room(s, &choice, packet, wanted, &sender)
     else:
-        selection.take_members(s, &choice, packet,
-                               TO_MEMBERS if first_hand else TO_MEMBERS_AT_SECOND_HAND, &sender)
+        selection.take_members(s, &choice, packet, wanted, &sender)
     if choice.count == 0 or (not first_hand and not allow_rendezvous(s, packet)):
         return
     output.copy_packet(&w, packet)

@@ -11,6 +11,7 @@ postpone a meeting (introduce.pxd).
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, selection, srp
+from srpnode.core.contact cimport traits
 from srpnode.core.meeting cimport pairs
 from srpnode.core.meeting.faults cimport LEARNS_ROOM_ONLY_ONCE, has_fault
 from srpnode.core.state cimport State
@@ -31,6 +32,10 @@ cdef enum:
 
 cdef inline bint would_miss_later_rooms(const srp.Peer *p) noexcept nogil:
     return srp.nat_is_hard(p.nat_type) and has_fault(p, LEARNS_ROOM_ONLY_ONCE)
+
+cdef inline bint would_expose(const srp.Peer *p, uint64_t room) noexcept nogil:
+    """A join without a room asks for a whole cluster, but a metered client meets only its rooms."""
+    return not room & srp.ROOM_BIT and p.traits & traits.METERED != 0
 
 cdef inline int judge_strangers(const srp.Peer *a, const srp.Peer *b) noexcept nogil:
     """Guessing ports looks like a port scan and delays others, and two hard NATs need our relay."""
@@ -55,6 +60,8 @@ cdef inline int judge(State *s, const srp.Peer *joiner, const srp.Peer *other,
     cdef bint is_member = membership.is_member(s, other, room)
     if not other.flags & srp.PEER_NAMED:
         return UNNAMED
+    if would_expose(other, room):
+        return METERED
     if not pairs.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr):
         return BRIDGE if is_member and pairs.may_be_bridged(s, joiner, other) else SCOPE
     if is_member:
@@ -85,6 +92,8 @@ cdef inline int judge_rendezvous(State *s, const srp.Peer *joiner, const srp.Pee
                                  uint64_t room) noexcept nogil:
     """Whether a peer that has responded to a relayed join is introduced to the joiner."""
     cdef bint has_inner_peer
+    if would_expose(joiner, room):
+        return METERED
     if not pairs.are_in_one_scope(s, joiner.endpoint.addr, responder.endpoint.addr):
         has_inner_peer = pairs.is_in_inner_subnet(s, joiner) \
             or pairs.is_in_inner_subnet(s, responder)
