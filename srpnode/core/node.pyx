@@ -704,7 +704,7 @@ cdef dict unpack_traffic(const commands.TrafficView *v):
         peer_id = (<const char *>v.partner_id)[:32].hex()
         partner = {"peerId": peer_id, "address": address, "port": port}
     age_s = None if v.relayed_age_ms < 0 else v.relayed_age_ms / 1000
-    return {"bytes": v.bytes, "partner": partner, "relayedAge": age_s}
+    return {"bytes": v.bytes, "cacheBytes": v.cache_bytes, "partner": partner, "relayedAge": age_s}
 
 
 def unpack_peers(data, bint with_details=False, bint with_traffic=False):

@@ -578,6 +578,7 @@ ctypedef struct Access:
 # What we have relayed for one peer (control/traffic.pxd).
 ctypedef struct Traffic:
     uint64_t bytes              # of its streams, and of each copy of its publishes
+    uint64_t cache_bytes        # of the cached packets that we have sent to it
     const srp.Peer *partner     # the receiver of its last stream; NULL: it has sent none
     int64_t relayed_us          # the time of that stream
 

@@ -9,6 +9,8 @@ from srpnode.daemon.node.peer_table import PeerTable
 from tests.core import cost
 from tests.support.core.world import KEEP_ALIVE, NODE_PORT, SUB, Peer, World, named, only
 
+NOTHING = {"bytes": 0, "cacheBytes": 0, "partner": None, "relayedAge": None}
+
 
 def table_of(world, identity="a"):
     return PeerTable(identity, NODE_PORT, world.node.ask)
@@ -35,8 +37,9 @@ def test_a_stream_counts_for_its_sender_and_names_the_partner():
     world.pass_time(3)
 
     partner = {"peerId": c.peer_id.hex(), "address": c.address, "port": c.port}
-    assert traffic_of(world, a) == {"bytes": len(first + last), "partner": partner, "relayedAge": 3}
-    assert traffic_of(world, b) == {"bytes": 0, "partner": None, "relayedAge": None}
+    relayed = {"bytes": len(first + last), "partner": partner, "relayedAge": 3}
+    assert traffic_of(world, a) == NOTHING | relayed
+    assert traffic_of(world, b) == NOTHING
 
 
 def test_a_publish_counts_once_for_each_copy_and_a_duplicate_not_at_all():
@@ -74,7 +77,7 @@ def test_a_newcomer_inherits_neither_the_figures_nor_the_partners_of_its_slot():
 
     newcomer = world.connect(Peer("198.51.100.3"))
 
-    assert traffic_of(world, newcomer) == {"bytes": 0, "partner": None, "relayedAge": None}
+    assert traffic_of(world, newcomer) == NOTHING
     assert traffic_of(world, a)["partner"] is None
 
 
@@ -88,7 +91,7 @@ def test_a_new_peer_id_at_the_same_endpoint_inherits_no_figures_or_partners():
     restarted = world.prove(Peer(b.address, b.port, peer_id=named("restarted")))
     world.send(restarted, restarted.connection_ping(), follow=True)
 
-    assert traffic_of(world, restarted) == {"bytes": 0, "partner": None, "relayedAge": None}
+    assert traffic_of(world, restarted) == NOTHING
     assert traffic_of(world, a)["partner"] is None
 
 

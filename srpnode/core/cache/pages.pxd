@@ -15,6 +15,7 @@ from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from srpnode.core cimport counters, output, srp, state
 from srpnode.core.cache cimport labels, publish, summary
 from srpnode.core.contact cimport validation
+from srpnode.core.control cimport traffic
 from srpnode.core.state cimport Packet, State
 
 cdef enum:
@@ -66,6 +67,7 @@ cdef inline uint32_t send_page(State *s, srp.Peer *p, uint64_t room, uint64_t wa
         if wanted >> count & 1:
             if send_packet(s, p, entry):
                 listing[SENT_AT] += 1
+                traffic.count_cached(s, p, s.cache.entry[entry].size)
             else:
                 wanted = 0
         srp.memcpy(listing + TAGS_AT + count * srp.TAG_BYTES, s.cache.entry[entry].id,

@@ -5,7 +5,7 @@ from srpnode.core cimport counters, dedup, membership, output, selection, srp, s
 from srpnode.core.access cimport admission, permissions
 from srpnode.core.cache cimport publish
 from srpnode.core.contact cimport traits, validation
-from srpnode.core.control cimport events
+from srpnode.core.control cimport events, traffic
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -82,7 +82,9 @@ cdef inline bint answer(State *s, Packet *question) noexcept nogil:
             w.draft.type = srp.QUERY
             w.data = output.reserve(s)
             w.size = srp.encode(&w.draft, w.data, srp.DATAGRAM_MAX) if w.data != NULL else 0
-            sent += w.size != 0 and send_answer(s, question.sender, w.data, w.size)
+            if w.size != 0 and send_answer(s, question.sender, w.data, w.size):
+                traffic.count_cached(s, question.sender, w.size)
+                sent += 1
     s.counter[counters.QUERIES_ANSWERED] += sent != 0
     return sent != 0
 

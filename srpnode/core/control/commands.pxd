@@ -74,6 +74,7 @@ ctypedef struct Prefixes:
 
 ctypedef struct TrafficView:
     uint64_t bytes
+    uint64_t cache_bytes
     int64_t relayed_age_ms      # since its last stream; negative: it has sent none
     srp.Endpoint partner        # the receiver of that stream; port 0: it is gone
     uint8_t partner_id[32]

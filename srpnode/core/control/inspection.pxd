@@ -52,6 +52,7 @@ cdef inline void view_memberships(const State *s, const srp.Peer *p, PeerView *v
 
 cdef inline void view_traffic(const State *s, const Traffic *t, TrafficView *view) noexcept nogil:
     view.bytes = t.bytes
+    view.cache_bytes = t.cache_bytes
     view.relayed_age_ms = -1 if t.partner == NULL else (s.now.us - t.relayed_us) // 1000
     view.partner.port = 0
     if traffic.is_partner_known(t):
@@ -82,7 +83,7 @@ cdef inline void view_peer(State *s, const srp.Peer *p, PeerView *view) noexcept
 cdef inline bint is_wanted(const State *s, const PeersQuestion *q,
                            const srp.Peer *p) noexcept nogil:
     if q.wanted == commands.WITH_TRAFFIC:
-        return traffic.of_peer(s, p).bytes != 0
+        return traffic.of_peer(s, p).bytes != 0 or traffic.of_peer(s, p).cache_bytes != 0
     if q.wanted == commands.BY_ID:
         return srp.memcmp(p.id, q.id, q.id_bytes) == 0
     if q.wanted == commands.BY_ADDRESS:

@@ -1,4 +1,4 @@
-"""Counts the bytes that we relay for each peer, and remembers the receiver of its last stream.
+"""Counts what we relay for each peer or send it from the cache, and remembers its last partner.
 
 The figures lie beside the peer table, so a ping touches no further memory. They end with the peer's
 record or its peer ID, and only `srpnode peers` shows them.
@@ -24,6 +24,9 @@ cdef inline void count_stream(State *s, const srp.Peer *sender, const srp.Peer *
     t.bytes += size
     t.partner = receiver
     t.relayed_us = s.now.us
+
+cdef inline void count_cached(State *s, const srp.Peer *receiver, uint32_t size) noexcept nogil:
+    of_peer(s, receiver).cache_bytes += size
 
 cdef inline bint is_partner_known(const Traffic *t) noexcept nogil:
     """Whether the partner's slot still holds the same peer. A handle would slow down the relay."""
