@@ -543,9 +543,11 @@ def pack_address(text):
     return (<char *>&addr)[:sizeof(addr)]
 
 
-def pack_endpoint(text, uint16_t port):
-    """The data of a GREET command."""
+def pack_endpoint(text, uint16_t port, str source=""):
+    """The data of a GREET command. source: our IPv4 address; without it, the kernel chooses"""
     cdef srp.Endpoint at = endpoint_of(text, port)
+    if source:
+        at.local = address_number(source)
     return (<char *>&at)[:sizeof(at)]
 
 

@@ -16,7 +16,7 @@ from srpnode.core.access cimport admission, applications, permissions, rate, tok
 from srpnode.core.access cimport volume
 from srpnode.core.cache cimport labels, pages, publish, query, sync
 from srpnode.core.client cimport catchup, custody, paths, routes
-from srpnode.core.contact cimport keepalive, ping, reflection, validation
+from srpnode.core.contact cimport keepalive, multihoming, ping, reflection, validation
 from srpnode.core.control cimport events
 from srpnode.core.meeting cimport join, presence
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
@@ -146,6 +146,7 @@ cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
     cdef uint8_t label = pages.label_of(packet)
     if label == labels.KEEP_ALIVE:
         keepalive.on_request(s, packet)
+        multihoming.follow(s, packet)
     elif label == labels.KEPT_ALIVE:
         keepalive.on_response(s, packet)
     elif label == labels.REQUEST:
@@ -162,6 +163,7 @@ cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
         volume.exempt_outsider(s, packet.sender, packet.size)
         ping.on_ping(s, packet)
     elif packet.frame.type == srp.JOIN:
+        multihoming.follow(s, packet)
         join.on_join(s, packet)
     elif packet.frame.type == srp.PUBLISH:
         if custody.may_be_echo(s, packet):
@@ -185,6 +187,8 @@ cdef inline void handle_unvalidated(State *s, Packet *packet) noexcept nogil:
         validation.park_and_ask(s, packet)
 
 cdef inline void handle(State *s, Packet *packet) noexcept nogil:
+    if multihoming.is_at_other_address(packet) and multihoming.is_stray(s, packet):
+        return
     if packet.frame.type == srp.PONG:
         ping.on_pong(s, packet)
         volume.exempt_outsider(s, packet.sender, packet.size)

@@ -12,6 +12,7 @@ To follow that, read ping.pxd, and then validation.pxd:
     traits.pxd       what a pong tells of its sender: its clock and its features
     keepalive.pxd    short keep-alives, which replace heartbeats between our own programs
     digests.pxd      the digests by which such a keep-alive also renews rooms and checks caches
+    multihoming.pxd  which of our addresses a peer gets its datagrams from
     mtu.pxd          measures the largest datagram of a path
     reflection.pxd   discovers our own NAT type
     bootstrap.pxd    tracks which bootstrap nodes respond
