@@ -58,6 +58,8 @@ def _peer(peer: Figures) -> Iterator[RenderableType]:
 
 def _traffic(traffic: Figures) -> dict[str, str]:
     about = {"relayed": f"{amount(traffic['bytes'], 'B')} of messages that it sent or passed on"}
+    if "cacheBytes" in traffic:
+        about["from cache"] = amount(traffic["cacheBytes"], "B")
     if traffic["relayedAge"] is not None:
         partner = traffic["partner"]
         who = f"{partner['peerId'][:16]} at {endpoints(partner)}" if partner else "a former peer"

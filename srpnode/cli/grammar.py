@@ -193,7 +193,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             *NODE,
             option("peer A", "explain this peer: its address, ADDRESS:PORT or peer ID", nargs="?"),
             option("other B", "also explain whether it meets this peer", nargs="?"),
-            option("--busiest", "list the 20 peers for which the node has relayed the most bytes"),
+            option("--busiest", "list the 20 heaviest users of the relay, and those of the cache"),
             option("--all", "with --json: include the history clients; with --busiest: list all"),
         ),
     ),

@@ -90,3 +90,5 @@ def test_pages_are_unknown_by_their_addresses_and_marked_by_their_ids(internet):
     assert [peer["gateway"] for peer in answer["peers"]] == [True, True]
     assert names(answer["pair"]) == ["meet"]
     assert " gateway " in read(internet)
+    homes = [each.address for each in internet.homes.values()]
+    assert "cannot tell whether they meet" in read(internet, *homes)

@@ -21,6 +21,10 @@ GATEWAY = (
     "name it by its peer ID"
 )
 OTHER_ID = "this is not its peer ID; `room.client.id` of join() is another ID"
+FORGOTTEN = (
+    f"The node also forgets a peer that is stuck in NAT discovery: see {NOTES}, "
+    "restart the application, and ask again a minute later"
+)
 SILENT = ("it has stopped or sleeps, or a packet was lost", "a firewall now drops its packets")
 QUOTA = "the monthly quota is used up, so the node"
 RAISE_QUOTA = "Raise limits.volume_bytes_per_month and reload, or wait for the next month."
@@ -125,8 +129,8 @@ def list_unknown(setup: Setup, address: str) -> list[str]:
     return _keep_possible(
         (TOKEN, needs_token),
         (GATEWAY, bool(address) and setup.has_gateway_clients),
-        ("it has stopped, or this is not its address", bool(address)),
-        (f"it has stopped, or {OTHER_ID}", not address),
+        (f"it has stopped, or this is not its address. {FORGOTTEN}", bool(address)),
+        (f"it has stopped, or {OTHER_ID}. {FORGOTTEN}", not address),
         ("it uses a linked server: ask there too", setup.is_linked),
         ("it uses only the events and values of join(), which need no peer", has_history),
         ("it lacks this node's entries, or one of them: compare with `srpnode info`", True),

@@ -87,7 +87,7 @@ def _add_up_traffic(figures: list[dict[str, Any]]) -> dict[str, Any]:
     streams = [each for each in figures if each["relayedAge"] is not None]
     never = {"partner": None, "relayedAge": None}
     latest = min(streams, key=lambda each: each["relayedAge"]) if streams else never
-    return latest | {"bytes": sum(each["bytes"] for each in figures)}
+    return latest | {key: sum(each[key] for each in figures) for key in ("bytes", "cacheBytes")}
 
 
 def _state_refusal(refusal: Refusal) -> Finding:
@@ -277,7 +277,10 @@ def _examine_strangers(
     if _is_refused(a) or _is_refused(b):
         return _finding("not_served", "They cannot meet in a cluster that the node refuses.")
     if roomless := [peer for peer in (a, b) if not any(at.rooms for at in peer.sightings.values())]:
-        text = f"They cannot meet here, because {roomless[0].query} is in no room at this node."
+        if known := [peer for peer in roomless if peer.sightings]:
+            text = f"They cannot meet here, because {known[0].query} is in no room at this node."
+        else:  # it may work under another address or ID, as a page does
+            text = f"The node cannot tell whether they meet: it knows no peer {roomless[0].query}."
         is_stuck = any(at.row["stuck"] for peer in roomless for at in peer.sightings.values())
         if setup.is_linked and not is_stuck:
             text += " If it uses a linked server, they may still meet: ask there too."

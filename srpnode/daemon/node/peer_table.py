@@ -44,7 +44,7 @@ class PeerTable:
         return self._read(node.pack_peers_question(peer_id, address, port), with_traffic)
 
     def find_busy(self) -> Iterator[Row]:
-        """The peers for which the node has relayed something, with their traffic."""
+        """The peers that have used the relay or the cache, with their traffic."""
         return self._read(node.pack_peers_question(only_busy=True), with_traffic=True)
 
     def count_stuck(self) -> int:
