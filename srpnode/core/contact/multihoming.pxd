@@ -39,10 +39,14 @@ cdef inline bint is_stray(State *s, const Packet *packet) noexcept nogil:
     return is_so
 
 cdef inline void follow(State *s, Packet *packet) noexcept nogil:
-    """Pings the sender of a join or keep-alive from our other address, if it has sent there.
+    """Changes to the address of a join or keep-alive, which a peer sends only to the one it knows.
 
-    A peer sends these only to the address by which it knows us.
+    A packet without our cookie may be forged, so then only the peer's pong changes the address.
     """
-    if is_at_other_address(packet) and packet.frame.hops <= 1 \
-            and validation.check_sender(s, packet):
+    if not is_at_other_address(packet) or packet.frame.hops > 1:
+        return
+    if validation.check_cookie(s, packet):
+        packet.sender.endpoint.local = packet.source.local
+        validation.ask_peer(s, packet.sender, True)  # it has another cookie for this address
+    elif validation.check_sender(s, packet):
         validation.ask_source(s, packet)
