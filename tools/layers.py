@@ -85,7 +85,7 @@ PYTHON_BASE = {
     *("budget", "clock", "listening"),
 }
 # The layers of srpnode/daemon, each of which imports only those before it.
-DAEMON = ("state", "node", "health", "commands", "main_loop")
+DAEMON = ("status", "state", "node", "health", "commands", "main_loop")
 # The layers of tests/support, each of which imports only those before it.
 SUPPORT = ("base", "wire", "core", "servers", "lab", "clients")
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)

@@ -20,9 +20,12 @@ from srpnode.config.applications import OTHER
 from srpnode.config.schema import Config
 from srpnode.daemon.commands import control
 from srpnode.daemon.health.conditions import CRITICAL
-from srpnode.daemon.health.history import figures_of
 from srpnode.daemon.node.info import NAT_NAMES, endpoints, state_of
+from srpnode.daemon.status import IdentityStatus, Status, drops_of
 from srpnode.errors import OperatorError
+from srpnode.process.gateway import GatewayFigures
+from srpnode.process.service import HttpFigures, history_of
+from srpnode.process.status_files import HistoryStatus
 from srpnode.process.units import amount, duration
 from srpnode.terminal import printable
 
@@ -38,11 +41,11 @@ CLIENT_RANKS = (
     *("stored in a day", "token left", "cluster"),
 )
 
-Figures = dict[str, Any]
+Figures = dict[str, Any]  # an answer other than the status, or one of its rows
 Counters = Mapping[str, float]
 
 
-def headline(figures: Figures) -> Text:
+def headline(figures: Status) -> Text:
     """Version, uptime and process of the node."""
     about = f"  up {duration(figures['uptime'])}, process {figures['pid']}"
     return Text.assemble((f"srpnode {figures['version']}", "bold"), about)
@@ -66,27 +69,21 @@ def largest(head: str, counters: Counters) -> Rows:
     return table(head, ">", rows=[(name, amount(count)) for count, name in found] or [("none", "")])
 
 
-def drops(counters: Counters) -> dict[str, float]:
-    """Dropped packets by reason."""
-    return {name[5:]: count for name, count in counters.items() if name.startswith("drop_")}
-
-
-def conditions(figures: Figures) -> Iterator[RenderableType]:
-    """The active conditions, advice and notes, each with its remedy. An older node lacks them."""
-    for item in (
-        item for key in ("conditions", "advice", "notes") for item in figures.get(key, ())
-    ):
-        severity = item.get("severity", "note")
+def conditions(figures: Status) -> Iterator[RenderableType]:
+    """The active conditions, advice and notes, each with its remedy."""
+    problems = [(item["severity"], item) for item in figures["conditions"] + figures["advice"]]
+    notes = [("note", item) for item in figures["notes"]]
+    for severity, item in problems + notes:
         style = "bad" if severity == CRITICAL else severity
         row = Table.grid("", Column(overflow="fold"), padding=(0, 2))
         row.add_row(Text(severity, style), Text(f"{item['text']}; {item['remedy']}"))
         yield row
 
 
-def _health(figures: Figures) -> Iterator[RenderableType]:
+def _health(figures: Status) -> Iterator[RenderableType]:
     """The active conditions, and the identities of other servers."""
     yield from conditions(figures)
-    if remotes := figures.get("federation"):
+    if remotes := figures["federation"]:
         rows = [
             (at["host"], at["address"] and endpoints(at), at["peerId"][:16], at["state"])
             for at in remotes
@@ -95,7 +92,7 @@ def _health(figures: Figures) -> Iterator[RenderableType]:
         yield table("server", "address", "peer", "state", rows=rows)
 
 
-def applications(figures: Figures) -> Iterator[RenderableType]:
+def applications(figures: Status) -> Iterator[RenderableType]:
     """For `top`: the usage of each application at history and at each identity.
 
     A client of join() may use history alone. An identity that it never reaches then has no row.
@@ -112,8 +109,8 @@ def _usage(who: str, what: str, rows: list[tuple[str, ...]]) -> Iterator[Rendera
         yield table("application", "at", who, what, ">in", ">out", ">dropped", rows=rows)
 
 
-def _at_history(figures: Figures) -> list[tuple[str, ...]]:
-    history = figures_of(figures)
+def _at_history(figures: Status) -> list[tuple[str, ...]]:
+    history = history_of(figures["http"])
     stored = history["applications"] if history else {}
     return [
         (
@@ -126,11 +123,13 @@ def _at_history(figures: Figures) -> list[tuple[str, ...]]:
             "-",
         )
         for name, usage in stored.items()
-        if "clients" in usage  # an older service does not tell
+        if usage["clients"] is not None  # an older service does not tell
+        and usage["in_bytes"] is not None
+        and usage["out_bytes"] is not None
     ]
 
 
-def _at_identities(figures: Figures, omit_unused: Container[str] = ()) -> list[tuple[str, ...]]:
+def _at_identities(figures: Status, omit_unused: Container[str] = ()) -> list[tuple[str, ...]]:
     return [
         (
             name,
@@ -142,7 +141,7 @@ def _at_identities(figures: Figures, omit_unused: Container[str] = ()) -> list[t
             amount(usage["dropped"]),
         )
         for identity in figures["identities"]
-        for name, usage in identity.get("applications", {}).items()
+        for name, usage in identity["applications"].items()
         if name not in omit_unused or any(usage.values())
     ]
 
@@ -151,7 +150,7 @@ def _used(value: int, limit: int, unit: str = "") -> str:
     return amount(value, unit) + (f" of {amount(limit, unit)}" if limit else "")
 
 
-def _identity(identity: Figures) -> Iterator[RenderableType]:
+def _identity(identity: IdentityStatus) -> Iterator[RenderableType]:
     gauges, udp, counters = identity["gauges"], identity["udp"], identity["counters"]
     nat = NAT_NAMES.get(identity["natType"], "unknown")
     names = {"peers": "known", "connected": "connected", "indexed": "of them servers"}
@@ -174,18 +173,19 @@ def _identity(identity: Figures) -> Iterator[RenderableType]:
     yield ""
     packet_counters = ("in_", "out_", "drop_")
     events = {name: n for name, n in counters.items() if not name.startswith(packet_counters)}
-    tables = packets(counters), largest("dropped", drops(counters)), largest("events", events)
+    tables = packets(counters), largest("dropped", drops_of(counters)), largest("events", events)
     yield Columns(tables, padding=(1, 4))
 
 
-def _gateway(web: Figures) -> Iterator[RenderableType]:
+def _gateway(web: GatewayFigures) -> Iterator[RenderableType]:
     """The status of the gateway for browsers."""
     counters: Counter[str] = Counter(web["counters"])
     traffic = (
         f"{way} {amount(counters[name])} datagrams, {amount(counters[name + '_bytes'], 'B')}"
         for way, name in (("in", "from_pages"), ("out", "to_pages"))
     )
-    tcp = f", TCP port {port}" if (port := web["entry"].get("tcpPort")) else ""
+    port: int | None = web["entry"].get("tcpPort")
+    tcp = f", TCP port {port}" if port else ""
     yield Text.assemble((f"\nbrowsers  UDP port {web['entry']['port']}{tcp}", "bold"))
     yield fields(
         {
@@ -195,22 +195,22 @@ def _gateway(web: Figures) -> Iterator[RenderableType]:
         }
     )
     yield ""
-    yield largest("dropped", drops(counters))
+    yield largest("dropped", drops_of(counters))
 
 
-def _http(http: Figures) -> Iterator[RenderableType]:
+def _http(http: HttpFigures) -> Iterator[RenderableType]:
     """The status of the HTTP service."""
     counters: Counter[str] = Counter(http["counters"])
     traffic = (f"{way} {amount(counters[way + '_bytes'], 'B')}" for way in ("in", "out"))
     yield Text.assemble((f"\nHTTP  {printable(http['url'])}", "bold"))
     yield fields({"connected": str(http["connections"]), "traffic": "; ".join(traffic)})
     yield ""
-    yield largest("dropped", drops(counters))
+    yield largest("dropped", drops_of(counters))
     if http["history"]:
         yield from _history(http["history"])
 
 
-def _history(history: Figures) -> Iterator[RenderableType]:
+def _history(history: HistoryStatus) -> Iterator[RenderableType]:
     """The status of the room log."""
     events: Counter[str] = Counter(history["events"])
     yield Text.assemble((f"\nhistory  {history['engine']}", "bold"))
@@ -234,7 +234,7 @@ def _history(history: Figures) -> Iterator[RenderableType]:
     yield Columns((stored, largest("refused", history["refusals"])), padding=(1, 4))
 
 
-def status(figures: Figures) -> Group:
+def status(figures: Status) -> Group:
     """The text of `srpnode status --all`."""
     parts = [part for identity in figures["identities"] for part in _identity(identity)]
     parts += _usage(">peers", ">cache", _at_identities(figures))
@@ -244,7 +244,7 @@ def status(figures: Figures) -> Group:
         *_health(figures),
         *parts,
         *_gateway(figures["web"]) if figures["web"] else (),
-        *_http(figures["http"]) if figures.get("http") else (),
+        *_http(figures["http"]) if figures["http"] else (),
     )
 
 

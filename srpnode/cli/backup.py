@@ -12,8 +12,9 @@ from srpnode.cli.formatting import show
 from srpnode.config import load as configuration
 from srpnode.config import locations
 from srpnode.config.schema import Config
-from srpnode.daemon.health.backup import Note, write_note
+from srpnode.daemon.health.backup import write_note
 from srpnode.daemon.state.owners import acting_as_owner
+from srpnode.daemon.status import BackupNote
 from srpnode.history.backup.tarball import Backup
 from srpnode.process import state_dir
 from srpnode.process.units import amount, count
@@ -37,7 +38,7 @@ def backup(options: argparse.Namespace) -> int:
     if not loaded.files:
         print(NO_CONFIGURATION, file=sys.stderr)
     _tell_node(
-        loaded.config, Note(time=time.time(), file=str(path), has_history=bool(made.history))
+        loaded.config, BackupNote(time=time.time(), file=str(path), has_history=bool(made.history))
     )
     lines = [f"wrote and checked {path}: {amount(size, 'B')}, {describe_content(made)}"]
     lines += (f"removed {each}" for each in removed)
@@ -61,7 +62,7 @@ def to_figures(made: Backup) -> dict[str, Any]:
     return {**made.about._asdict(), "files": list(made.files), "records": records}
 
 
-def _tell_node(config: Config, note: Note) -> None:
+def _tell_node(config: Config, note: BackupNote) -> None:
     try:
         with acting_as_owner(config.state_dir):
             write_note(config.state_dir, note)

@@ -27,6 +27,7 @@ from srpnode.config.schema import Application, Config, Listen
 from srpnode.daemon.commands import control
 from srpnode.daemon.health import assessment, backup, conditions, conntrack, preflight
 from srpnode.daemon.health.conditions import CRITICAL
+from srpnode.daemon.status import IdentityStatus, Status
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import NetworkError, UnreachableError
@@ -117,7 +118,7 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
         yield from _memory(config)
         return
     yield from _report(status)
-    if not any(item["name"] == "memory_short" for item in status.get("conditions", ())):
+    if not any(item["name"] == "memory_short" for item in status["conditions"]):
         yield from _memory(config)
     try:
         yield from _test_as_client(config, status, via)
@@ -131,45 +132,43 @@ def _memory(config: Config) -> Iterator[Finding]:
         yield Finding(name, WARNING, text, conditions.MEMORY_REMEDY)
 
 
-def _report(status: dict[str, Any]) -> Iterator[Finding]:
+def _report(status: Status) -> Iterator[Finding]:
     """What the node says of itself."""
     yield Finding("node", FINE, f"runs as process {status['pid']}")
     yield Finding("health", assessment.judge(status).state, assessment.summary(status))
-    for item in status.get("conditions", ()):  # an older node may still be running
+    for item in status["conditions"]:
         state = BAD if item["severity"] == CRITICAL else WARNING
         yield Finding(item["name"], state, item["text"], item["remedy"])
-    for item in status.get("notes", ()):  # anybody can cause them, so they are no warnings
-        yield Finding(item["name"], FINE, item["text"], item["remedy"])
-    if status.get("blocks"):
+    for note in status["notes"]:  # anybody can cause them, so they are no warnings
+        yield Finding(note["name"], FINE, note["text"], note["remedy"])
+    if status["blocks"]:
         yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
     yield from _backups(status)
     for identity in status["identities"]:
         yield from _counters(identity)
 
 
-def _backups(status: dict[str, Any]) -> Iterator[Finding]:
+def _backups(status: Status) -> Iterator[Finding]:
     """An operator may have other means, so a server without the timer is fine."""
     parts = [backup.summarize(status)]
-    if status.get("backup", {}).get("timer") == "off":
+    if status["backup"] and status["backup"]["timer"] == "off":
         parts.append(backup.TURN_ON)
     if any(parts) and not any(backup.conditions(status)):
         yield Finding("backup", FINE, "; ".join(filter(None, parts)))
 
 
-def _test_as_client(
-    config: Config, status: dict[str, Any], via: list[parse.Via]
-) -> Iterator[Finding]:
+def _test_as_client(config: Config, status: Status, via: list[parse.Via]) -> Iterator[Finding]:
     """Raises OperatorError."""
     services = [Service(url) for url in via if isinstance(url, str)]
     for service in services:
         finding = asyncio.run(_test_url(service))
         clone = asyncio.run(_find_clone(service, status)) if finding.state != BAD else None
         yield clone or finding
-    if status.get("http") and not services:
-        yield from asyncio.run(_test_shown_urls(status))
+    if status["http"] and not services:
+        yield from asyncio.run(_test_shown_urls(parse.url(status["http"]["url"]), status))
     yield from _test_tokens(config)
     # Reading an empty room may succeed although the stored history is gone.
-    is_history_down = any(at["name"] in NO_HISTORY for at in status.get("conditions", ()))
+    is_history_down = any(at["name"] in NO_HISTORY for at in status["conditions"])
     for finding in _test_history(config, status, services):
         if finding.state != FINE or not is_history_down:
             yield finding
@@ -182,7 +181,7 @@ def _test_as_client(
         yield Finding("reachable", SKIPPED, text, f"or run this on another machine:\n{pings}")
 
 
-def _format_ping(config: Config, identity: dict[str, Any]) -> str:
+def _format_ping(config: Config, identity: IdentityStatus) -> str:
     """Behind a NAT, the node may not know the address under which others reach it."""
     is_unknown = interfaces.is_private(identity["address"]) and not config.private_network
     host = "PUBLIC_ADDRESS" if is_unknown else identity["address"]
@@ -190,14 +189,14 @@ def _format_ping(config: Config, identity: dict[str, Any]) -> str:
 
 
 def _choose_observers(
-    status: dict[str, Any], via: list[parse.Via], services: list[Service]
+    status: Status, via: list[parse.Via], services: list[Service]
 ) -> list[Endpoint]:
     own_ids = {identity["peerId"] for identity in status["identities"]}
     listed = [at for service in services for at in service.entries if at.pinned not in own_ids]
     given = [at for at in via if not isinstance(at, str)] + [
         (at.hosts[0], at.port) for at in listed
     ]
-    remotes = [at for at in status.get("federation", ()) if at["state"] != "self"]
+    remotes = [at for at in status["federation"] if at["state"] != "self"]
     return given or [(at["address"], at["port"]) for at in remotes if "." in at["address"]]
 
 
@@ -212,13 +211,13 @@ async def _test_url(service: Service) -> Finding:
     return Finding("URL", FINE, f"{service.url} {URL_WORKS}")
 
 
-async def _find_clone(service: Service, status: dict[str, Any]) -> Finding | None:
+async def _find_clone(service: Service, status: Status) -> Finding | None:
     """After a move, the name may still lead to the old server, which has the same keys.
 
     A listing starts with the entries of the server that sent it.
     """
     own_ids = {identity["peerId"] for identity in status["identities"]}
-    if not (service.listing and status.get("http") and service.entries[0].pinned in own_ids):
+    if not (service.listing and status["http"] and service.entries[0].pinned in own_ids):
         return None
     own = Service(parse.url(status["http"]["url"]))
     await own.fetch()
@@ -229,13 +228,12 @@ async def _find_clone(service: Service, status: dict[str, Any]) -> Finding | Non
     return Finding("URL", WARNING, text, remedy)
 
 
-async def _test_shown_urls(status: dict[str, Any]) -> list[Finding]:
-    """Tests the HTTP service, then each other URL that `srpnode status` shows.
+async def _test_shown_urls(own: str, status: Status) -> list[Finding]:
+    """Tests the HTTP service at `own`, then each other URL that `srpnode status` shows.
 
     A failure is only a warning: access rules may exclude this machine, and some servers cannot
     reach their own public address.
     """
-    own = parse.url(status["http"]["url"])
     finding = await _test_url(Service(own))
     if finding.state == BAD:
         return [Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode")]
@@ -245,17 +243,19 @@ async def _test_shown_urls(status: dict[str, Any]) -> list[Finding]:
     return [Finding("HTTP service", FINE, f"{own} works{hint}"), *findings]
 
 
-def _shown_urls(status: dict[str, Any]) -> list[str]:
+def _shown_urls(status: Status) -> list[str]:
+    if not status["access"]:
+        return []
     try:
-        listen = status["processes"]["http"]["settings"]["http.listen"]
+        listen = str(status["processes"]["http"]["settings"]["http.listen"])
         advertised = status["identities"][0]["address"]
         urls = assessment.client_urls(listen, status["access"]["hosts"], advertised)
         return list(dict.fromkeys(map(parse.url, urls)))
-    except (KeyError, ValueError):  # an older node, or one without http.listen
+    except (KeyError, ValueError):  # a node without http.listen
         return []
 
 
-async def _test_public_url(url: str, own: str, status: dict[str, Any]) -> Finding:
+async def _test_public_url(url: str, own: str, status: Status) -> Finding:
     service = Service(url)
     try:
         async with asyncio.timeout(URL_TIMEOUT_S):
@@ -288,13 +288,11 @@ def _test_tokens(config: Config) -> Iterator[Finding]:
             yield Finding(check, WARNING, f"the node refuses a new token: {result}")
 
 
-def _test_history(
-    config: Config, status: dict[str, Any], services: list[Service]
-) -> Iterator[Finding]:
+def _test_history(config: Config, status: Status, services: list[Service]) -> Iterator[Finding]:
     """Through each given URL, or else at the service itself under a name that it accepts."""
     applications = [each for each in config.application if each.history != "off"]
     hosts = {service.url: urlsplit(service.url).hostname or "" for service in services}
-    if not services and status.get("http"):
+    if not services and status["http"]:
         host = parse.endpoint([*config.history.hosts, "localhost"][0])[0]
         hosts[parse.url(status["http"]["url"])] = host.lower()
     if applications and not hosts:
@@ -378,7 +376,7 @@ def _read_sysctl(name: str) -> int | None:
         return None
 
 
-def _counters(identity: dict[str, Any]) -> Iterator[Finding]:
+def _counters(identity: IdentityStatus) -> Iterator[Finding]:
     """Problems that the counters of an identity show."""
     name, udp, counters = identity["name"], identity["udp"], identity["counters"]
     lost, forbidden = udp["in_kernel_drops"], udp["out_drop_forbidden"]
@@ -401,7 +399,7 @@ def _counters(identity: dict[str, Any]) -> Iterator[Finding]:
         yield Finding(f"{name}: kernel", FINE, f"works without {', '.join(refused)}")
 
 
-async def _outside(config: Config, status: dict[str, Any], others: list[Endpoint]) -> list[Finding]:
+async def _outside(config: Config, status: Status, others: list[Endpoint]) -> list[Finding]:
     """How other peers see and reach the node."""
     findings: list[Finding] = []
     own_ids = {identity["peerId"] for identity in status["identities"]}
@@ -453,7 +451,7 @@ def _compare_clock(host: str, skew_ms: int) -> Finding:
     return _judge("clock", text, harm if abs(skew_ms) >= SKEW_MS else "", remedy)
 
 
-async def _compare_address(identity: dict[str, Any], listen: Listen, views: list[str]) -> Finding:
+async def _compare_address(identity: IdentityStatus, listen: Listen, views: list[str]) -> Finding:
     check, advertised, seen = f"{identity['name']}: address", identity["address"], views[0]
     if len(views) > 1:
         text = f"peers see different addresses of this machine: {', '.join(views)}"
@@ -474,7 +472,7 @@ async def _compare_address(identity: dict[str, Any], listen: Listen, views: list
     return Finding(check, BAD, text, f"if clients cannot connect, {remedy}")
 
 
-async def _responds_at_advertised(identity: dict[str, Any], listen: Listen) -> bool:
+async def _responds_at_advertised(identity: IdentityStatus, listen: Listen) -> bool:
     pong = await _ping(identity["name"], (identity["address"], identity["port"]), listen.address)
     return isinstance(pong, probe.Pong) and pong.peer_id == identity["peerId"]
 
@@ -505,7 +503,7 @@ async def _knock(port: Port, way: tuple[str, int, str]) -> Finding:
 
 
 def _unasked_pongs(config: Config, name: str) -> int:
-    identities = control.ask(config, "status")["identities"]
+    identities = control.ask_status(config)["identities"]
     return sum(
         identity["counters"]["drop_pong_unasked"]
         for identity in identities
@@ -515,8 +513,8 @@ def _unasked_pongs(config: Config, name: str) -> int:
 
 def _knocks_at_gateway(config: Config) -> int:
     """The counter of the gateway, which the node reads from a file."""
-    web = control.ask(config, "status")["web"]
-    return int(web["counters"].get("knocks", 0)) if web else 0
+    web = control.ask_status(config)["web"]
+    return web["counters"].get("knocks", 0) if web else 0
 
 
 def text(findings: list[dict[str, str]]) -> Group:

@@ -15,6 +15,7 @@ from srpnode.daemon.commands import control
 from srpnode.daemon.health.conditions import KINDS, find_link_faults
 from srpnode.daemon.node.info import entry, remote_entry, text
 from srpnode.daemon.state import identity
+from srpnode.daemon.status import RemoteStatus
 from srpnode.errors import OperatorError
 from srpnode.process import interfaces, own_names, state_dir
 
@@ -59,7 +60,7 @@ def _collect(config: Config) -> list[dict[str, Any]]:
     keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
     snapshot = interfaces.snapshot_for(config)
     return [
-        entry(listen, snapshot.advertised(listen), key.peer_id)
+        dict(entry(listen, snapshot.advertised(listen), key.peer_id))
         for listen, key in zip(config.listen, keys, strict=True)
     ]
 
@@ -74,10 +75,10 @@ def _remarks(entries: list[dict[str, Any]]) -> list[str]:
     ]
 
 
-def _collect_remotes(config: Config) -> list[dict[str, Any]]:
+def _collect_remotes(config: Config) -> list[RemoteStatus]:
     """The identities of all other servers. Raises OperatorError unless the node reaches each."""
     remotes = [at for at in _await_links(config) if at["state"] != "self" or "mistake" in at]
-    missing = [
+    missing: list[RemoteStatus] = [
         {**at, "state": "silent"} if at["state"] == "connecting" else at
         for at in remotes
         if at["state"] != "up"
@@ -87,14 +88,14 @@ def _collect_remotes(config: Config) -> list[dict[str, Any]]:
     return remotes
 
 
-def _await_links(config: Config) -> list[dict[str, Any]]:
+def _await_links(config: Config) -> list[RemoteStatus]:
     """The identities of [[peer]], once the node has tried each. Raises OperatorError."""
     end_s = time.monotonic() + CONNECT_S
     while True:
         links = control.ask(config, "links")
         if new := [peer.address for peer in config.peer if asdict(peer) not in links["peers"]]:
             raise OperatorError(f"[[peer]] {new[0]} is not in effect; run `srpnode reload`")
-        remotes: list[dict[str, Any]] = links["remotes"]
+        remotes: list[RemoteStatus] = links["remotes"]
         is_connecting = any(at["state"] == "connecting" for at in remotes)
         is_late = time.monotonic() > end_s
         if links["is_current"] and (is_late or not is_connecting):
@@ -104,7 +105,7 @@ def _await_links(config: Config) -> list[dict[str, Any]]:
         time.sleep(control.POLL_S)
 
 
-def _describe_faults(remotes: list[dict[str, Any]]) -> list[str]:
+def _describe_faults(remotes: list[RemoteStatus]) -> list[str]:
     """One line for each kind of fault, with its remedy."""
     causes: dict[str, list[str]] = {}
     for name, cause, *_ in find_link_faults(remotes):
@@ -112,7 +113,7 @@ def _describe_faults(remotes: list[dict[str, Any]]) -> list[str]:
     return [f"{', '.join(found)}; {KINDS[name][1]}" for name, found in causes.items()]
 
 
-def _remarks_on_links(remotes: list[dict[str, Any]]) -> Iterator[str]:
+def _remarks_on_links(remotes: list[RemoteStatus]) -> Iterator[str]:
     if not remotes:
         yield "no other server is linked; name one in [[peer]]"
     remedy = "list that server's public IPv4 address in [[peer]]"

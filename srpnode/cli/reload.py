@@ -8,7 +8,7 @@ from srpnode.cli.answers import query
 from srpnode.cli.formatting import fields, show
 from srpnode.config.schema import Config
 from srpnode.daemon.commands import control
-from srpnode.daemon.health.processes import Part
+from srpnode.daemon.status import Part
 from srpnode.errors import OperatorError
 from srpnode.process.follower import TITLES
 from srpnode.terminal import printable
@@ -37,8 +37,7 @@ def await_parts(config: Config) -> list[str]:
     end_s = time.monotonic() + PATIENCE_S
     due: set[str] = set()
     while True:
-        # An older node may still be running.
-        parts: dict[str, Part] = control.ask(config, "status").get("processes", {})
+        parts = control.ask_status(config)["processes"]
         due |= {name for name, part in parts.items() if part["reloading"] or part["failure"]}
         due -= {name for name, part in parts.items() if _has_followed(part)}
         if not due or time.monotonic() > end_s:

@@ -2,7 +2,6 @@
 
 import argparse
 from pathlib import Path
-from typing import Any
 
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -11,32 +10,34 @@ from srpnode.cli import answers, traffic
 from srpnode.cli.formatting import fields, show
 from srpnode.daemon.health import assessment, backup
 from srpnode.daemon.node.info import endpoints
+from srpnode.daemon.status import AccessStatus, RemoteStatus, Status, with_defaults
+from srpnode.process.service import history_of
 from srpnode.process.units import amount, count
 
 HTTP_SERVICE = Path(__file__).parents[1] / "service/process.py"  # the package srpnode-web has it
 
-Figures = dict[str, Any]
-
 
 def status(options: argparse.Namespace) -> int:
     """Raises OperatorError."""
-    _, figures = answers.query(options.config, "status", {})
-    is_older = "processes" not in figures  # the node was not restarted after an upgrade
-    show(options, figures, answers.status(figures) if options.all or is_older else text(figures))
+    _, answer = answers.query(options.config, "status", {})
+    figures = with_defaults(answer)
+    access = figures["access"]  # a node before 0.4.0 tells too little for the summary
+    shown = text(figures, access) if access and not options.all else answers.status(figures)
+    show(options, answer, shown)
     return 0
 
 
-def text(figures: Figures) -> Group:
+def text(figures: Status, access: AccessStatus) -> Group:
     """The summary, then each condition with its remedy."""
     health = assessment.judge(figures)
     rows: dict[str, RenderableType] = {
         "health": Text(health.text, health.state),
-        "URL": _url(figures),
+        "URL": _url(figures, access["hosts"]),
         "UDP": ", ".join(map(endpoints, figures["identities"])),
         "servers": _servers(figures["federation"]),
-        "access": _access(figures["access"], figures["blocks"]),
+        "access": _access(access, figures["blocks"]),
         "clients": assessment.clients(figures),
-        "history": _history(figures),
+        "history": _history(figures, access["history"]),
         "backup": backup.summarize(figures),
         "traffic": _traffic(figures),
     }
@@ -44,23 +45,23 @@ def text(figures: Figures) -> Group:
     return Group(answers.headline(figures), summary, *answers.conditions(figures))
 
 
-def _url(figures: Figures) -> str:
+def _url(figures: Status, hosts: list[str]) -> str:
     if not figures["http"]:
         return "none: the HTTP service is not running" if HTTP_SERVICE.exists() else ""
     advertised = figures["identities"][0]["address"]
     listen = figures["processes"]["http"]["settings"].get("http.listen")
     try:
-        return assessment.client_url(str(listen), figures["access"]["hosts"], advertised)
+        return assessment.client_url(str(listen), hosts, advertised)
     except ValueError:  # it follows another node, and ours has no http.listen
-        return str(figures["http"]["url"])
+        return figures["http"]["url"]
 
 
-def _servers(remotes: list[Figures]) -> str:
+def _servers(remotes: list[RemoteStatus]) -> str:
     states = [at["state"] for at in remotes if at["state"] != "self"]
     return f"{states.count('up')} of {len(states)} remote identities are up" if states else ""
 
 
-def _access(access: Figures, blocks: int) -> str:
+def _access(access: AccessStatus, blocks: int) -> str:
     limits = [f"only listed {name}" for name in access["only"]]
     if access["tokens"] == "required":
         limits.insert(0, "tokens required")
@@ -69,9 +70,8 @@ def _access(access: Figures, blocks: int) -> str:
     return ", ".join((limits or ["open to everybody"]) + [count(blocks, "block")] * bool(blocks))
 
 
-def _history(figures: Figures) -> str:
-    wanted = figures["access"]["history"]
-    if not (history := (figures["http"] or {}).get("history")):
+def _history(figures: Status, wanted: list[str]) -> str:
+    if not (history := history_of(figures["http"])):
         return f"unavailable for {', '.join(wanted)}" if wanted else "off"
     if history["error"] or not history["ready"]:
         return f"{history['engine']}, unavailable"
@@ -81,7 +81,7 @@ def _history(figures: Figures) -> str:
     return f"{history['engine']}, {stored} in {applications}, {appended} since the start"
 
 
-def _traffic(figures: Figures) -> str:
+def _traffic(figures: Status) -> str:
     carried = traffic.by_process(figures).values()
     received = amount(sum(each.in_bytes for each in carried), "B")
     sent = amount(sum(each.out_bytes for each in carried), "B")

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import Config
-from srpnode.process import exchange, gateway, journal, service
+from srpnode.process import gateway, journal, service
 from srpnode.process.journal import Journal
 
 START_S = 10.0
@@ -25,7 +25,10 @@ class Child:
     """One `srpnode` command, which a thread restarts whenever it ends."""
 
     def __init__(
-        self, name: str, words: list[str], read_status: Callable[[], exchange.Figures | None]
+        self,
+        name: str,
+        words: list[str],
+        read_status: Callable[[], gateway.GatewayFigures | service.HttpFigures | None],
     ) -> None:
         self._name = name
         # Without -P, Python would import a folder srpnode/ from the working directory.

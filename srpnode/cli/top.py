@@ -25,6 +25,7 @@ from srpnode.config import load as configuration
 from srpnode.daemon.commands import control
 from srpnode.daemon.health.assessment import history_clients
 from srpnode.daemon.node.info import NAT_NAMES
+from srpnode.daemon.status import Status, drops_of, with_defaults
 from srpnode.process.units import amount
 
 INTERVAL_S = 1.0
@@ -35,7 +36,7 @@ ROWS = 8  # of each list
 History = deque[tuple[float, Counter[str]]]
 
 
-def add_totals(history: History, figures: Figures) -> None:
+def add_totals(history: History, figures: Status) -> None:
     """Adds one status. After a restart of the node, which has a smaller uptime, it starts again."""
     total: Counter[str] = Counter()
     for identity in figures["identities"]:
@@ -46,7 +47,7 @@ def add_totals(history: History, figures: Figures) -> None:
         total.update({f"{process}.{name}": n for name, n in carried._asdict().items()})
     # Listed but not charted: gossip delivers each packet several times, and events are log entries.
     harmless = total["drop_duplicate"] + total["drop_events_full"]
-    total["dropped"] = int(sum(answers.drops(total).values())) - harmless
+    total["dropped"] = sum(drops_of(total).values()) - harmless
     if not history or figures["uptime"] <= history[-1][0]:
         history.clear()
         history.append((0.0, Counter()))
@@ -77,7 +78,7 @@ def _rate_of(process: str, name: str, old: Counter[str], new: Counter[str]) -> f
     return max(new[key] - old[key], 0) / elapsed_s if elapsed_s else 0.0
 
 
-def frame(figures: Figures, overview: Figures, history: History) -> Group:
+def frame(figures: Status, overview: Figures, history: History) -> Group:
     """One screen."""
     volume = figures["volume"]
     quota = f" of {amount(volume['quota'], 'B')}" if volume["quota"] else ""
@@ -115,7 +116,7 @@ def frame(figures: Figures, overview: Figures, history: History) -> Group:
     )
 
 
-def _browsers(figures: Figures, now: answers.Counters) -> str:
+def _browsers(figures: Status, now: answers.Counters) -> str:
     """The number of connected browsers, and the rate of their packets."""
     if not figures["web"]:
         return ""
@@ -141,7 +142,7 @@ def _charts(history: History) -> Table:
 
 
 def _drops(now: answers.Counters, ever: answers.Counters) -> Rows:
-    counts = answers.drops(ever)
+    counts = drops_of(ever)
     found = sorted(((now["drop_" + name], count, name) for name, count in counts.items() if count))
     rows = [(name, amount(rate), amount(count)) for rate, count, name in found[: -ROWS - 1 : -1]]
     return table("dropped", ">/s", ">ever", rows=rows or [("nothing", "", "")])
@@ -169,12 +170,13 @@ def top(options: argparse.Namespace) -> int:
             stack.enter_context(_single_keys())
             screen = stack.enter_context(Live(console=console, screen=True, auto_refresh=False))
         for number in count(1):
-            figures, overview = ask("status"), ask("overview")
+            answer, overview = ask("status"), ask("overview")
+            figures = with_defaults(answer)
             add_totals(history, figures)
             if is_live:
                 screen.update(frame(figures, overview, history), refresh=True)
             elif options.json:
-                print(json.dumps({**figures, **overview}), flush=True)
+                print(json.dumps({**answer, **overview}), flush=True)
             else:
                 write(Group(frame(figures, overview, history), ""))
             if number == frames:

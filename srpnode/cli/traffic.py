@@ -6,7 +6,9 @@ No process corrects another's counters, because each restarts and reports at its
 """
 
 from collections import Counter
-from typing import Any, NamedTuple
+from typing import NamedTuple
+
+from srpnode.daemon.status import Status
 
 PROCESSES = ("node", "web", "http")
 
@@ -19,7 +21,7 @@ class Traffic(NamedTuple):
     out_bytes: int = 0
 
 
-def by_process(status: dict[str, Any]) -> dict[str, Traffic]:
+def by_process(status: Status) -> dict[str, Traffic]:
     """A process of an earlier release lacks some counters, which then count as 0."""
     node: Counter[str] = Counter()
     for identity in status["identities"]:
@@ -30,11 +32,11 @@ def by_process(status: dict[str, Any]) -> dict[str, Traffic]:
     if web := status["web"]:
         counts = Counter(web["counters"])
         own = counts["bypass_in_bytes"], counts["bypass_out_bytes"]
-        found["web"] = Traffic(web.get("uptime", 0), *own)
-    if http := status.get("http"):
+        found["web"] = Traffic(web["uptime"] or 0, *own)
+    if http := status["http"]:
         counts = Counter(http["counters"])
         tunnel_in = counts["tunnel_in_bytes"]
         tunnel_out = counts["tunnel_bytes"] - tunnel_in
         own = counts["in_bytes"] - tunnel_in, max(counts["out_bytes"] - tunnel_out, 0)
-        found["http"] = Traffic(http.get("uptime", 0), *own)
+        found["http"] = Traffic(http["uptime"] or 0, *own)
     return found

@@ -11,28 +11,36 @@ import time
 from collections.abc import Iterator
 
 from srpnode import __version__
-from srpnode.config.load import Loaded
+from srpnode.config.load import Loaded, source
 from srpnode.config.schema import Config
 from srpnode.daemon.commands import control, http_server
 from srpnode.daemon.commands.handlers import Commands
+from srpnode.daemon.commands.reload import Reloader
 from srpnode.daemon.commands.stream_server import StreamServer
 from srpnode.daemon.health import assessment
-from srpnode.daemon.health.conditions import Status
+from srpnode.daemon.health.collector import Collector
+from srpnode.daemon.health.conditions import Health, Signs, advise
+from srpnode.daemon.health.processes import Parts
 from srpnode.daemon.node import info
 from srpnode.daemon.node.addresses import Addresses
 from srpnode.daemon.node.identities import Identities
+from srpnode.daemon.node.listing_file import ListingFile
 from srpnode.daemon.node.monitor import Monitor
+from srpnode.daemon.node.notes import StuckPeers
 from srpnode.daemon.node.policy import Policy
+from srpnode.daemon.node.purges import Purges
 from srpnode.daemon.node.watchdog import Watchdog
 from srpnode.daemon.state import accepted, identity, issuers
+from srpnode.daemon.state.histories import KnownHistories
 from srpnode.daemon.state.known_peers import KnownPeers
+from srpnode.daemon.status import Status
 from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
 from srpnode.process import gateway, journal, signals, state_dir, systemd, tcp_ports
 from srpnode.process.failure import fail
 from srpnode.process.interfaces import bound_ipv6
 from srpnode.process.journal import Journal, Level
-from srpnode.process.service import read_status
+from srpnode.process.service import history_of, read_status
 
 TURN_S = 1.0  # longest sleep
 UPKEEP_S = 1.0
@@ -80,6 +88,8 @@ class Daemon:
         self._stack = stack
         self._announced: list[str] = []
         self._stopping = ""
+        self._stalled = ""  # why a loop does not serve
+        self._metrics_problem = ""  # why metrics.listen is not bound
         self._started_s = time.monotonic()
         self._selector = stack.enter_context(selectors.DefaultSelector())
         signals.register(self._selector, stack, self._on_signal)
@@ -87,13 +97,9 @@ class Daemon:
         stack.enter_context(state_dir.lock(config.state_dir, config.control.socket))
         state_dir.sweep(config.state_dir)
         keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
-        self._policy = Policy(config.state_dir, log)
-        stack.callback(self._policy.volume.save)
-        self._identities = Identities(config, self._policy, log)
-        self._addresses = Addresses(config, log)
         if loaded.files:  # once the default file is deleted, None would mean "open to everybody"
             path = loaded.files[0]
-        self._commands = Commands(path, self._identities, self._addresses, self._policy, log)
+        self._build_parts(config, path, log)
         self._servers: list[StreamServer] = []
         for server in self._open_servers(config):
             self._add_server(server)
@@ -116,11 +122,48 @@ class Daemon:
             systemd.forget(address, port)
         self._identities.start(keys, self._addresses.snapshot, kept)
         self._addresses.follow(self._identities)
-        self._commands.listing.update()
+        self._listing.update()
         self._monitor = Monitor(log)
         self._watchdog = Watchdog(self._identities.workers)
         stack.callback(self._watchdog.stop)
         self._watchdog.start()
+
+    def _build_parts(self, config: Config, path: str | None, log: Journal) -> None:
+        self._policy = policy = Policy(config.state_dir, log)
+        self._stack.callback(policy.volume.save)
+        self._identities = identities = Identities(config, policy, log)
+        self._addresses = Addresses(config, log)
+        self._listing = ListingFile(identities, log)
+        self._purges = Purges(identities, log)
+        self._stuck = StuckPeers(log)
+        self._histories = KnownHistories(config.state_dir, log)
+        self._parts = Parts(config, source(path), log)
+        self._health = Health(log)
+        self._collector = Collector(identities, policy, self._parts, self._listing)
+        self._reloader = Reloader(
+            path, identities, self._addresses, policy, self._listing, self._collector, log
+        )
+        self._commands = Commands(
+            identities, policy, self._purges, self._reloader, self._make_status, log
+        )
+
+    def _make_status(self) -> Status:
+        """Collects the facts, then judges them."""
+        config = self._identities.config
+        facts = self._collector.collect()
+        state_files = self._policy.volume, self._policy.blocks, self._histories
+        signs = Signs(
+            stalled=self._stalled,
+            pending=list(self._reloader.conditions(facts["processes"])),
+            metrics_problem=self._metrics_problem,
+            missing_history=self._histories.judge(history_of(facts["http"])),
+            is_unsaved=any(each.is_unsaved for each in state_files),
+            is_refilling=self._identities.refill.is_running,
+            client_addresses=self._collector.sample_clients(bool(self._stalled)),
+        )
+        conditions = self._health.conditions(facts, config, signs)
+        advice = advise(facts, config)
+        return {**facts, "advice": advice, "notes": self._stuck.notes, "conditions": conditions}
 
     def _open_servers(self, config: Config) -> Iterator[StreamServer]:
         commands = self._commands.table()
@@ -137,14 +180,13 @@ class Daemon:
 
     def _open_metrics(self, address: str) -> None:
         """The node serves without them. Their address may appear later, as that of a VPN does."""
-        health = self._commands.health
         try:
             listener = tcp_ports.listen(address, "metrics.listen")
         except OperatorError as error:
-            health.metrics_problem = str(error)
+            self._metrics_problem = str(error)
             return
-        health.metrics_problem = ""
-        handler = http_server.handler(self._commands.table(), lambda: health.stalled)
+        self._metrics_problem = ""
+        handler = http_server.handler(self._commands, lambda: self._stalled)
         self._add_server(StreamServer(self._selector, listener, handler, self._report))
 
     def _add_server(self, server: StreamServer) -> None:
@@ -157,7 +199,7 @@ class Daemon:
     def _on_signal(self, number: signal.Signals) -> None:
         if number == signal.SIGHUP:
             with contextlib.suppress(OperatorError):  # reload() logs it
-                self._commands.reload({})
+                self._reloader.reload()
         else:
             self._stopping = number.name
 
@@ -178,7 +220,7 @@ class Daemon:
         origin = ", ".join(files) or "embedded defaults"
         text = f"srpnode {__version__} listens at UDP {where} with {what} after {took_s:.2f} s"
         self._log.write(journal.READY, f"{text}, configuration: {origin}")
-        status = self._commands.status()
+        status = self._make_status()
         if self._log.structured:
             self._log_parts(status)
             for entry in entries:
@@ -239,8 +281,8 @@ class Daemon:
     def _supervise(self) -> None:
         """Reports problems, and adapts limits, filter and addresses."""
         problem = self._watchdog.problem
-        if problem != self._commands.health.stalled:
-            self._commands.health.stalled = problem
+        if problem != self._stalled:
+            self._stalled = problem
             level = Level.ERROR if problem else Level.NOTICE
             self._log.write(journal.STUCK, problem or "all loops serve again", level=level)
         for worker in self._identities.workers:
@@ -250,32 +292,32 @@ class Daemon:
                 self._stopping = "an I/O loop failed"
                 self.status = 1
         self._monitor.look(self._identities.workers)
-        self._commands.parts.log_failures()
-        self._commands.watch_history()
-        if self._commands.health.metrics_problem:
+        self._parts.log_failures()
+        self._histories.observe(history_of(read_status(self._identities.config.http)))
+        if self._metrics_problem:
             self._open_metrics(self._identities.config.metrics.listen)
         self._greet()
         self._identities.adapt_filter()
         try:
             self._identities.federate()
             self._addresses.follow(self._identities)
-            self._commands.purges.expire()
-            self._commands.listing.update()
+            self._purges.expire()
+            self._listing.update()
             if self._policy.update(self._identities.config, self._identities.traffic()):
                 self._identities.apply_policy(self._identities.config)
         except OperatorError as error:
             self._log.write(journal.STUCK, str(error))
 
     def _show_verdict(self) -> None:
-        status = self._commands.status()
+        status = self._make_status()
         systemd.status(assessment.summary(status))
         if self._log.structured:
             self._log_parts(status)
 
     def _tidy(self) -> None:
         with contextlib.suppress(OperatorError):  # the watchdog reports it
-            self._commands.stuck.look(self._identities.peer_tables(), time.monotonic())
-        self._commands.health.log_changes(self._commands.status()["conditions"])
+            self._stuck.look(self._identities.peer_tables(), time.monotonic())
+        self._health.log_changes(self._make_status()["conditions"])
         for server in self._servers:
             server.sweep()
 

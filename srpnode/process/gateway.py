@@ -6,7 +6,7 @@ from typing import TypedDict
 from srpnode.config.schema import Access, Config, Web
 from srpnode.process import exchange
 from srpnode.process.exchange import Figures
-from srpnode.process.status_files import GatewayStatus, uptime_s
+from srpnode.process.status_files import GatewayEntry, GatewayStatus, uptime_s
 
 ACCESS_VERSION = 1
 IPV4_MAPPED = bytes(10) + b"\xff\xff"  # the gateway takes every address as 16 bytes
@@ -16,6 +16,17 @@ class _PrefixRules(TypedDict):
     version: int
     allow: list[str]
     deny: list[str]
+
+
+class GatewayFigures(TypedDict):
+    """As under "web" in `srpnode status --json`."""
+
+    entry: GatewayEntry
+    pid: int
+    uptime: float | None
+    problems: list[str]
+    sessions: int
+    counters: dict[str, int]
 
 
 def socket_path(web: Web) -> str:
@@ -51,8 +62,8 @@ def read_access(config: Config) -> Access:
     return Access(allow_prefixes=content["allow"], deny_prefixes=content["deny"])
 
 
-def read_status(web: Web) -> Figures | None:
-    """The status of the gateway, as in `srpnode status --json`. None if it does not run."""
+def read_status(web: Web) -> GatewayFigures | None:
+    """The status of the gateway. None if it does not run."""
     status = exchange.read(web.status_file, GatewayStatus)
     if not (status and exchange.is_current(status["time"])):
         return None

@@ -5,7 +5,7 @@ from typing import NamedTuple, TypedDict
 from srpnode.config.schema import Config, Http
 from srpnode.process import exchange
 from srpnode.process.exchange import Figures
-from srpnode.process.status_files import HttpStatus, uptime_s
+from srpnode.process.status_files import HistoryStatus, HttpStatus, uptime_s
 
 
 class Listing(NamedTuple):
@@ -22,6 +22,17 @@ class _ListingFile(TypedDict):
     configured_s: float
 
 
+class HttpFigures(TypedDict):
+    """As under "http" in `srpnode status --json`."""
+
+    pid: int
+    uptime: float | None
+    url: str
+    connections: int
+    counters: dict[str, int]
+    history: HistoryStatus | None
+
+
 def listing_path(config: Config) -> str:
     """The file with the node's Listing."""
     return config.control.socket + ".peers"
@@ -33,8 +44,8 @@ def read_listing(config: Config) -> Listing | None:
     return Listing(**content) if content else None
 
 
-def read_status(http: Http) -> Figures | None:
-    """The status of the service, as in `srpnode status --json`. None if it does not run."""
+def read_status(http: Http) -> HttpFigures | None:
+    """The status of the service. None if it does not run."""
     status = exchange.read(http.status_file, HttpStatus)
     if not (status and exchange.is_current(status["time"])):
         return None
@@ -46,3 +57,27 @@ def read_status(http: Http) -> Figures | None:
         "counters": status["counters"],
         "history": status["history"],
     }
+
+
+def history_of(http: HttpFigures | None) -> HistoryStatus | None:
+    """The figures of history, with defaults for those that the service does not report.
+
+    None unless the service runs and an application has history.
+    """
+    if not (http and (history := http["history"])):
+        return None
+    applications = history["applications"].copy()
+    for name, usage in applications.items():
+        applications[name] = {
+            "clients": None,
+            "in_bytes": None,
+            "out_bytes": None,
+            "bypassed_room": "",
+            "uncached_room": "",
+            "damaged_room": "",
+            "crowded": [],
+            "held": None,
+            "clock_lag_s": None,
+            **usage,
+        }
+    return {"defect": "", "loss": "", "crowded": [], **history, "applications": applications}

@@ -74,15 +74,15 @@ class ApplicationHistory(TypedDict):
     bytes: int
     max_bytes: int
     retention_s: int
-    clients: NotRequired[int]
-    in_bytes: NotRequired[int]
-    out_bytes: NotRequired[int]
+    clients: NotRequired[int | None]
+    in_bytes: NotRequired[int | None]
+    out_bytes: NotRequired[int | None]
     bypassed_room: NotRequired[Text]
     uncached_room: NotRequired[Text]
     damaged_room: NotRequired[Text]
     crowded: NotRequired[Annotated[list[tuple[Text, Text, bool]], first(32)]]
     held: NotRequired[HeldRecords | None]
-    clock_lag_s: NotRequired[int]
+    clock_lag_s: NotRequired[int | None]
 
 
 class HistoryStatus(TypedDict):

@@ -5,13 +5,14 @@ from ipaddress import ip_address
 
 from srpnode.process.exchange import Figures
 from srpnode.process.service import Listing
+from srpnode.process.status_files import GatewayEntry
 from srpnode.service.clients import Address, networks_of
 
 VERSION = 1
 IDENTITIES_PER_SERVER = 2  # of another server: enough for NAT type discovery
 
 
-def document(listing: Listing, web: Figures | None, client: Address, servers: int) -> Figures:
+def document(listing: Listing, web: GatewayEntry | None, client: Address, servers: int) -> Figures:
     """This server comes first, because its gateway serves the client's WebRTC and WebSocket.
 
     `web` is the entry of the gateway, if it runs.

@@ -9,8 +9,9 @@ from aiohttp import web
 
 from srpnode.config.schema import Config
 from srpnode.history.serving.service import History
-from srpnode.process import exchange, gateway, journal, machine, service
+from srpnode.process import gateway, journal, machine, service
 from srpnode.process.journal import Journal
+from srpnode.process.status_files import GatewayEntry
 from srpnode.service import peers
 from srpnode.service.admission import NodeAdmission
 from srpnode.service.clients import Clients
@@ -42,7 +43,7 @@ class Server:
         self.history = History(config, self._admission, history_bytes, keeper)
         self.files = Files()
         self.listing: service.Listing | None = None
-        self._web: exchange.Figures | None = None
+        self._web: GatewayEntry | None = None
         self._instance = secrets.token_hex(8)  # tells this server from one with the same keys
         self._access = config.access
         self._clients = Clients(config.http, config.access, self.counts)

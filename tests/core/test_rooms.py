@@ -89,7 +89,12 @@ def test_a_large_room_loses_its_oldest_packets_and_a_small_one_none(address):
 def test_the_operator_is_told_of_evictions():
     world = World(cache_max_bytes=4096)
     fill(world, 5)
-    status = {"uptime": 1, "identities": [{"counters": world.counters()}]}
+    status = {
+        "uptime": 1,
+        "web": None,
+        "http": None,
+        "identities": [{"counters": world.counters()}],
+    }
     ((name, text),) = Ceilings().observe(status)
     assert name == "cache_full"
     assert text.startswith("cache.max_bytes")

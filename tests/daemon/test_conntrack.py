@@ -27,7 +27,7 @@ def report(tmp_path, monkeypatch):
 
 
 def observe(ceilings, uptime=1):
-    return dict(ceilings.observe({"identities": [], "uptime": uptime}))
+    return dict(ceilings.observe({"identities": [], "uptime": uptime, "web": None, "http": None}))
 
 
 def probe(ceilings, times):

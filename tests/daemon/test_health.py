@@ -9,7 +9,7 @@ import pytest
 from srpnode.cli import status
 from srpnode.cli.main import main
 from srpnode.config.load import load
-from srpnode.daemon.health.conditions import KINDS, Health, fails_readiness
+from srpnode.daemon.health.conditions import KINDS, Health, Signs, fails_readiness
 from tests.daemon.surroundings import active
 from tests.support.base.waiting import eventually
 from tests.support.servers.command import srpnode
@@ -94,7 +94,7 @@ def test_a_private_link_is_reported_once_if_it_carries_no_joins(own, other, stat
     row = {"host": "node2.test", "address": other, "state": state}
     figures["federation"] = [row | {"port": port} for port in (3511, 3512)]
 
-    found = Health(None).conditions(figures, load(str(node.file)).config)
+    found = Health(None).conditions(figures, load(str(node.file)).config, Signs())
 
     assert [each["name"] for each in found].count("peer_private") == reports
 

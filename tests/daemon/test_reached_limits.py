@@ -5,6 +5,8 @@ import pytest
 from srpnode.daemon.health.reached_limits import Ceilings
 from tests.support.core.world import Peer, World
 
+RELAY = {"identities": [], "uptime": 1, "web": None, "http": None}
+
 
 @pytest.mark.parametrize(
     ("part", "counter", "setting"),
@@ -17,13 +19,13 @@ from tests.support.core.world import Peer, World
     ],
 )
 def test_a_connection_limit_raises_limit_reached(part, counter, setting):
-    status = {"identities": [], "uptime": 1, part: {"counters": {counter: 1}}}
+    status = RELAY | {part: {"counters": {counter: 1}}}
     found = [each[:2] for each in Ceilings().observe(status)]
     assert found == [("limit_reached", f"{setting} was reached ({counter})")]
 
 
 def advise(counters):
-    ((_, text, remedy),) = Ceilings().observe({"identities": [{"counters": counters}], "uptime": 1})
+    ((_, text, remedy),) = Ceilings().observe(RELAY | {"identities": [{"counters": counters}]})
     return f"{text}: {remedy}"
 
 

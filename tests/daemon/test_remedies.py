@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.cli.main import parse_words
 from srpnode.config.schema import Config
-from srpnode.daemon.health.conditions import Health
+from srpnode.daemon.health.conditions import Health, Signs
 from srpnode.process.journal import Journal
 
 PART = {"state": "running", "refusal": "", "reloading": False}
@@ -22,10 +22,11 @@ def remedy_of(**usage):
         "volume": {"used": 0, "quota": 0},
         "access": {"history": []},
         "processes": {"web": PART, "http": PART},
+        "backup": None,
         "web": None,
         "http": {"counters": {}, "history": history},
     }
-    found = Health(Journal()).conditions(status, Config())
+    found = Health(Journal()).conditions(status, Config(), Signs())
     (remedy,) = (each["remedy"] for each in found if each["name"].startswith("history"))
     return remedy
 

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.config.load import load
 from srpnode.config.schema import Listen
-from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health
+from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health, Signs
 from srpnode.process import interfaces, machine, own_names
 from tests.daemon.surroundings import active, with_mounts
 from tests.support.base import needs
@@ -148,18 +148,18 @@ def test_a_server_without_ipv4_and_a_small_container_are_reported(node, monkeypa
     status["identities"][0]["address6"] = "2001:db8::1"
     monkeypatch.setattr(machine, "CGROUPS", tmp_path)
     (tmp_path / "memory.max").write_text("60000000\n")
-    found = Health(None).conditions(status, load(str(node.file)).config)
+    found = Health(None).conditions(status, load(str(node.file)).config, Signs())
     assert [each["name"] for each in found] == ["no_ipv4", "memory_short"]
 
 
 def test_a_limit_is_reported_for_five_minutes_after_it_was_reached(node):
     status, config, watch = node.ask("status"), load(str(node.file)).config, Health(None)
     status["identities"][0]["counters"]["member_table_full"] = 1
-    assert "limits.peers was reached" in str(watch.conditions(status, config))
+    assert "limits.peers was reached" in str(watch.conditions(status, config, Signs()))
     status["uptime"] += 299
-    assert "limit_reached" in str(watch.conditions(status, config))
+    assert "limit_reached" in str(watch.conditions(status, config, Signs()))
     status["uptime"] += 2
-    assert "limit_reached" not in str(watch.conditions(status, config))
+    assert "limit_reached" not in str(watch.conditions(status, config, Signs()))
 
 
 def test_a_cache_ttl_that_no_event_reaches_gets_a_warning(tmp_path):

@@ -13,7 +13,7 @@ from srpnode.config import secret_files
 from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
-from srpnode.daemon.commands.handlers import SECRET_DIFFERS
+from srpnode.daemon.commands.reload import SECRET_DIFFERS
 from srpnode.daemon.state import blocks
 from srpnode.errors import OperatorError
 from tests.daemon.private import PRIVATE, connect, refusal, secret_of, start

@@ -77,7 +77,10 @@ class Machine(Stage):
         figures = self.service.status()
         found = history.conditions({"http": {"history": figures}})
         conditions = {name: text for name, text, *_ in found if "NATS" not in text}
-        if problem := KnownHistories(self.config.state_dir, Journal()).observe(figures):
+        known = KnownHistories(self.config.state_dir, Journal())
+        problem = known.judge(figures)
+        known.observe(figures)
+        if problem:
             conditions["history_missing"] = problem
         return conditions
 

@@ -17,6 +17,7 @@ from typing import Any
 
 from srpnode.config.schema import Config
 from srpnode.daemon.commands.stream_server import Handler
+from srpnode.daemon.status import Status, with_defaults
 from srpnode.errors import OperatorError
 from srpnode.process import state_dir
 
@@ -139,7 +140,12 @@ def ask(config: Config, command: str, timeout_s: float = TIMEOUT_S, **arguments:
     return answer["result"]
 
 
-def await_start(config: Config, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
+def ask_status(config: Config, timeout_s: float = TIMEOUT_S) -> Status:
+    """The status of a node of any release. Raises OperatorError."""
+    return with_defaults(ask(config, "status", timeout_s))
+
+
+def await_start(config: Config, timeout_s: float = TIMEOUT_S) -> Status:
     """The status, once gateway and HTTP service have started or failed. Raises OperatorError.
 
     `systemctl start srpnode` returns as soon as the node serves, which is before they do.
@@ -147,8 +153,8 @@ def await_start(config: Config, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
     """
     end_s = time.monotonic() + TIMEOUT_S  # for a node that keeps restarting
     while True:
-        status: dict[str, Any] = ask(config, "status", timeout_s)
-        parts = status.get("processes", {}).values()  # an older node may still be running
+        status = ask_status(config, timeout_s)
+        parts = status["processes"].values()
         if all(part["state"] != "starting" for part in parts) or time.monotonic() > end_s:
             return status
         time.sleep(POLL_S)

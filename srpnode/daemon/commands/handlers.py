@@ -1,49 +1,28 @@
-"""What the running node answers to `srpnode status`, `peers`, `top`, `reload` and `block`."""
+"""The table of the running node's commands, and its answers to `peers`, `top` and `block`."""
 
 import collections
-import contextlib
-import copy
 import itertools
-import os
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from typing import Any
 
-from srpnode import __version__
 from srpnode.compat import OLD_PEER_KEYS, add_aliases
-from srpnode.config import load as configuration
-from srpnode.config.applications import effective_access
-from srpnode.config.schema import Config
 from srpnode.daemon.commands.causes import Setup
 from srpnode.daemon.commands.control import Command
 from srpnode.daemon.commands.explain import explain
-from srpnode.daemon.health import backup
-from srpnode.daemon.health.compat import add_old_status
-from srpnode.daemon.health.conditions import Health, advise
-from srpnode.daemon.health.history import figures_of
-from srpnode.daemon.health.pending_config import Edits
-from srpnode.daemon.health.processes import Parts
-from srpnode.daemon.node.addresses import Addresses
+from srpnode.daemon.commands.reload import Reloader
 from srpnode.daemon.node.identities import Identities
-from srpnode.daemon.node.listing_file import ListingFile
-from srpnode.daemon.node.notes import StuckPeers
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.purges import Purges
-from srpnode.daemon.node.web_traffic import GatewayUsage
-from srpnode.daemon.state import accepted, issuers
 from srpnode.daemon.state.blocks import ID_KEYS, find_target, is_short_id, is_subject
-from srpnode.daemon.state.histories import KnownHistories
+from srpnode.daemon.status import Status
 from srpnode.errors import OperatorError
-from srpnode.process import gateway, history_clients, journal, systemd
-from srpnode.process.access_rules import configured_terms
+from srpnode.process import gateway, history_clients, journal
 from srpnode.process.journal import Journal
-from srpnode.process.service import read_status as read_http_status
 
 OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
 OVERVIEW_CLUSTERS = 10
-SAMPLED_CLIENTS = 32
-SECRET_DIFFERS = "is not the secret in use: restore it first, unless you want to change it"
 ONLY_PREFIX = (
     "is only the start of an ID, so this blocks every cluster and room whose ID begins with it; "
     "give all 64 digits to block one cluster"
@@ -55,25 +34,14 @@ UNSAVED = "this cannot be saved, so a restart would undo it; check space and own
 class Commands:
     """The commands of the control socket. Each takes the request, and may raise OperatorError."""
 
-    path: str | None  # of the configuration that reload() reads again
     identities: Identities
-    addresses: Addresses
     policy: Policy
+    purges: Purges
+    reloader: Reloader
+    status: Callable[[], Status]
     log: Journal
-    _started_s: float = field(default_factory=time.monotonic)
     _overview: dict[str, Any] = field(default_factory=dict)
     _overview_until_s: float = 0.0
-
-    def __post_init__(self) -> None:
-        self.health = Health(self.log)
-        self.stuck = StuckPeers(self.log)
-        self.listing = ListingFile(self.identities, self.log)
-        self.parts = Parts(self.identities.config, configuration.source(self.path), self.log)
-        self._edits = Edits(self.path, self.identities.config)
-        self._was_refused = False  # the last reload
-        self.purges = Purges(self.identities, self.log)
-        self._gateway_usage = GatewayUsage()
-        self._histories = KnownHistories(self.identities.config.state_dir, self.log)
 
     def table(self) -> dict[str, Command]:
         """The commands by name."""
@@ -85,66 +53,12 @@ class Commands:
             "explain": self.explain,
             "traffic": self.traffic,
             "overview": self.overview,
-            "reload": self.reload,
+            "reload": lambda _request: self.reloader.reload(),
             "block": self.block,
             "unblock": self.unblock,
             "purge": self.purges.purge,
             "blocks": lambda _request: self.policy.blocks.rows(),
         }
-
-    def status(self) -> dict[str, Any]:
-        """Everything counted so far."""
-        volume = self.policy.volume
-        status: dict[str, Any] = {
-            "version": __version__,
-            "pid": os.getpid(),
-            "uptime": round(time.monotonic() - self._started_s, 3),
-            "identities": [add_old_status(worker.status()) for worker in self.identities.workers],
-            "views": {
-                peer_id: seen
-                for worker in self.identities.workers
-                for peer_id, seen in worker.views().items()
-            },
-            "volume": {
-                "month": volume.month,
-                "used": volume.used,
-                "quota": self.identities.config.limits.volume_bytes_per_month,
-            },
-            "blocks": len(self.policy.blocks.rows()),
-            "web": gateway.read_status(self.identities.config.web),
-            "http": read_http_status(self.identities.config.http),
-            "federation": list(self.identities.each_remote()),
-            "access": _describe_access(self.identities.config),
-            "backup": backup.describe(self.identities.config.state_dir, self.parts.is_service),
-        }
-        status["processes"] = self.parts.describe(status, self.listing.configured_s)
-        self._edits.look(self.identities.config)
-        changed = issuers.find_changed(self.identities.config, self.identities.access_settings)
-        self.health.pending = [
-            *self._edits.conditions(status["processes"], self._was_refused),
-            *(("reload_pending", f"{path} {SECRET_DIFFERS}") for path in changed),
-        ]
-        self._gateway_usage.add_to(status["identities"][0]["applications"], self.identities.config)
-        self.health.missing_history = self._histories.observe(figures_of(status))
-        state_files = volume, self.policy.blocks, self._histories
-        self.health.is_unsaved = any(each.is_unsaved for each in state_files)
-        self.health.is_refilling = self.identities.refill.is_running
-        if not self.health.stalled:
-            with contextlib.suppress(OperatorError):  # the watchdog reports it
-                self.health.client_addresses = self._sample_clients()
-        status["advice"] = advise(status, self.identities.config)
-        status["notes"] = self.stuck.notes
-        return {**status, "conditions": self.health.conditions(status, self.identities.config)}
-
-    def watch_history(self) -> None:
-        """Remembers a history soon after its first event, also if nobody asks for the status."""
-        http = read_http_status(self.identities.config.http)
-        self._histories.observe(figures_of({"http": http}))
-
-    def _sample_clients(self) -> list[str]:
-        """The addresses of a few clients that reach the first identity over UDP."""
-        rows = itertools.islice(self.identities.workers[0].each_peer(), SAMPLED_CLIENTS)
-        return [row["address"] for row in rows if not row["indexed"] and not row["browser"]]
 
     def peers(self, request: dict[str, Any]) -> Iterator[dict[str, Any]]:
         """All known peers, and on request the clients of history."""
@@ -235,68 +149,3 @@ class Commands:
         if self.policy.blocks.is_unsaved:
             warnings += (UNSAVED,)
         return row | {"warnings": [*warnings]} if warnings else row
-
-    def reload(self, _request: dict[str, Any]) -> dict[str, list[str]]:
-        """Reads the configuration again, and applies all of it or, with an error, nothing.
-
-        Returns {"applied": keys, "restart": keys that need a restart}, and any "warnings".
-        """
-        systemd.reloading()
-        try:
-            loaded = configuration.load(self.path)
-            unsynced = accepted.sync(loaded, issuers.all_files(loaded.config))
-            loaded = replace(loaded, warnings=(*loaded.warnings, *unsynced))
-            applied = self._take_over(loaded)
-        except OperatorError as error:
-            self._was_refused = True
-            problems = "; ".join(str(error).split("\n"))
-            self.log.write(journal.REFUSED, f"keeping the previous configuration: {problems}")
-            raise
-        finally:
-            systemd.reloaded()
-        self._was_refused = False
-        self.listing.update()  # the parts follow it
-        restart = self._edits.awaiting_restart(self.status()["processes"])
-        text = f"applied: {', '.join(applied) or 'nothing'}"
-        if restart:
-            text += f"; needs a restart: {', '.join(restart)}"
-        self.log.write(journal.RELOADED, text)
-        warnings = {"warnings": [*loaded.warnings]} if loaded.warnings else {}
-        return {"applied": applied, "restart": restart, **warnings}
-
-    def _take_over(self, loaded: configuration.Loaded) -> list[str]:
-        """Applies the new configuration. Returns the keys that it changed."""
-        config = copy.deepcopy(self.identities.config)
-        for warning in loaded.warnings:
-            self.log.write(journal.CONFIGURATION, warning)
-        changed = configuration.take_over(config, loaded.config)
-        settings = issuers.load_access_settings(config)
-        before = self.identities.access_settings
-        self.identities.apply_policy(config, settings)
-        has_new_issuers = settings.issuers != before.issuers and not changed
-        if has_new_issuers or settings.secrets != before.secrets:
-            changed.append("secrets")
-        self.identities.config = config
-        if self.policy.update(config, self.identities.traffic()):  # the quota may have changed
-            self.identities.apply_policy(config)
-        for worker, listen in zip(self.identities.workers, config.listen, strict=True):
-            worker.listen = listen
-        if "limits.kernel_filter" in changed:
-            self.identities.use_filter()
-        self.log.level = journal.LEVELS[config.log.level]
-        if "log.addresses" in changed:
-            self.log.addresses = journal.AddressFormat(config.log.addresses)
-        self.addresses.follow(self.identities)
-        return changed
-
-
-def _describe_access(config: Config) -> dict[str, Any]:
-    """Who may use the server, and which applications have history."""
-    access = effective_access(config)
-    lists = {"clusters": access.allow_clusters, "addresses": access.allow_prefixes}
-    return {
-        "tokens": configured_terms(config).tokens,
-        "only": [name for name, allowed in lists.items() if allowed],
-        "hosts": config.history.hosts,
-        "history": [each.name for each in config.application if each.history != "off"],
-    }

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable
 
-from srpnode.daemon.commands.control import Command
+from srpnode.daemon.commands.handlers import Commands
 from srpnode.daemon.commands.stream_server import Handler
 from srpnode.daemon.health import metrics, welcome
 from srpnode.daemon.health.conditions import describe, fails_readiness
@@ -15,7 +15,7 @@ METRICS = "text/plain; version=0.0.4"
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
 
-def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Handler:
+def handler(commands: Commands, find_problem: Callable[[], str]) -> Handler:
     """Answers requests with the answers of `commands`.
 
     `find_problem` returns why the node does not serve, "" if it serves.
@@ -24,15 +24,15 @@ def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Ha
     def answer(target: str) -> tuple[str, str, str]:
         path, _, query = target.partition("?")
         if path == "/":
-            return "200 OK", HTML, welcome.page(commands["status"]({}), commands["info"]({}))
+            return "200 OK", HTML, welcome.page(commands.status(), commands.identities.entries())
         if path == "/metrics":
-            return "200 OK", METRICS, metrics.page(commands["status"]({}))
+            return "200 OK", METRICS, metrics.page(commands.status())
         if path == "/healthz":
             problem = find_problem()
             state = "503 Service Unavailable" if problem else "200 OK"
             return state, TEXT, f"{problem or 'fine'}\n"
         if path == "/readyz":
-            conditions = commands["status"]({})["conditions"]
+            conditions = commands.status()["conditions"]
             is_strict = "strict" in re.split("[&=]", query)
             fails = any(fails_readiness(item, is_strict) for item in conditions)
             lines = ["not ready" if fails else "ready", *map(describe, conditions), ""]

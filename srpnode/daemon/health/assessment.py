@@ -4,8 +4,10 @@ import ipaddress
 from typing import Literal, NamedTuple
 
 from srpnode import parse
-from srpnode.daemon.health.conditions import CRITICAL, Status
+from srpnode.daemon.health.conditions import CRITICAL
+from srpnode.daemon.status import Status
 from srpnode.process.follower import TITLES
+from srpnode.process.service import history_of
 from srpnode.process.units import count
 
 
@@ -18,8 +20,8 @@ class Assessment(NamedTuple):
 
 def judge(status: Status) -> Assessment:
     """The assessment that follows from the conditions."""
-    found = status.get("conditions", ())  # an older node may still be running
-    processes = status.get("processes", {})
+    found = status["conditions"]
+    processes = status["processes"]
     if critical := sum(item["severity"] == CRITICAL for item in found):
         return Assessment("bad", f"failing: {count(critical, 'critical condition')}")
     if starting := [TITLES[at] for at, part in processes.items() if part["state"] == "starting"]:
@@ -40,14 +42,14 @@ def clients(status: Status) -> str:
 
 def history_clients(status: Status) -> str:
     """The end of a line about clients. One that uses only events counts nowhere else."""
-    history = (status.get("http") or {}).get("history")
+    history = history_of(status["http"])
     connections = history["connections"] if history else 0
     return f", {count(connections, 'history client')}" if connections else ""
 
 
 def summary(status: Status) -> str:
     """The assessment, the names of its conditions, and the clients, on one line."""
-    names = ", ".join(dict.fromkeys(item["name"] for item in status.get("conditions", ())))
+    names = ", ".join(dict.fromkeys(item["name"] for item in status["conditions"]))
     causes = f" ({names})" if names else ""
     return f"{judge(status).text}{causes}; {clients(status)}"
 

@@ -2,10 +2,11 @@
 
 import functools
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from srpnode.compat import OLD_COUNTERS, Aliases, add_aliases, read_aliases
+from srpnode.daemon.status import IdentityStatus, drops_of
 
 UDP_GRO = 104
 PACKET_TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
@@ -61,7 +62,19 @@ OLD_METRICS = {
 Sample = tuple[str, float]
 
 
-def add_old_status(identity: dict[str, Any]) -> dict[str, Any]:
+class WithOldKeys(IdentityStatus):
+    """Only the deprecated metrics read these keys, so the declared status omits them."""
+
+    received: dict[str, int]
+    sent: dict[str, int]
+    drops: dict[str, int]
+    events: dict[str, int]
+    peers: dict[str, int]
+    cache: dict[str, int]
+    strangersPerSecond: int  # noqa: N815
+
+
+def add_old_status(identity: IdentityStatus) -> WithOldKeys:
     """Returns the status of an identity with the deprecated keys added."""
     counters = identity["counters"]
     gauges = identity["gauges"]
@@ -75,7 +88,7 @@ def add_old_status(identity: dict[str, Any]) -> dict[str, Any]:
         "features": {**add_aliases(identity["features"], FEATURES), "gro": _has_gro()},
         "received": read_aliases(counters, RECEIVED),
         "sent": read_aliases(counters, SENT),
-        "drops": {name[5:]: count for name, count in old.items() if name.startswith("drop_")},
+        "drops": drops_of(old),
         "events": {name: count for name, count in old.items() if not name.startswith("drop_")},
         "peers": read_aliases(gauges, PEERS),
         "cache": read_aliases(gauges, CACHE),
@@ -83,20 +96,20 @@ def add_old_status(identity: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def old_events(status: dict[str, Any]) -> Iterator[Sample]:
+def old_events(status: Mapping[str, Any]) -> Iterator[Sample]:
     """Yields the deprecated samples of srpnode_events_total."""
     for identity in status["identities"]:
         for name in OLD_EVENTS:
             yield f'{{identity="{identity["name"]}",event="{name}"}}', identity["events"][name]
 
 
-def old_metrics(status: dict[str, Any]) -> Iterator[tuple[str, Iterator[Sample]]]:
+def old_metrics(status: Mapping[str, Any]) -> Iterator[tuple[str, Iterator[Sample]]]:
     """Yields name and samples of each deprecated metric."""
     for name, (key, label, _) in OLD_METRICS.items():
         yield name, _samples(status, key, label)
 
 
-def _samples(status: dict[str, Any], key: str, label: str) -> Iterator[Sample]:
+def _samples(status: Mapping[str, Any], key: str, label: str) -> Iterator[Sample]:
     if key == "version":
         yield f'{{version="{status[key]}"}}', 1
     elif key == "uptime":

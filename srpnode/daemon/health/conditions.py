@@ -6,7 +6,6 @@ assessment.py sums it up.
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypedDict
 
 from srpnode import parse
 from srpnode.config.schema import Config
@@ -15,8 +14,10 @@ from srpnode.daemon.health.history import Cause, Found
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.state import identity
 from srpnode.daemon.state.histories import MISSING_REMEDY
+from srpnode.daemon.status import Condition, Facts, RemoteStatus
 from srpnode.process import interfaces, journal, machine, own_names
 from srpnode.process.journal import Journal, Level
+from srpnode.process.service import history_of
 from srpnode.process.units import amount
 
 CRITICAL = "critical"  # clients are not being served
@@ -130,60 +131,55 @@ MISTAKES = {
     "cloned": "is another server with the key of this one",
 }
 
-Status = dict[str, Any]
 
-
-class Condition(TypedDict):
-    """One active condition, as in `srpnode status --json`."""
-
-    name: str
-    severity: str
-    text: str
-    remedy: str
-
-
-@dataclass
-class Health:
+@dataclass(frozen=True)
+class Signs:
     """What the conditions depend on besides the status and the configuration."""
 
-    log: Journal
     stalled: str = ""  # why a loop does not serve
-    pending: Sequence[Cause] = ()  # the conditions of pending_config.py
+    pending: Sequence[Cause] = ()  # the conditions of commands/reload.py
     metrics_problem: str = ""  # why metrics.listen is not bound
     missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed
     is_refilling: bool = False
     client_addresses: Sequence[str] = ()  # a sample
+
+
+@dataclass
+class Health:
+    """Judges a status. It remembers only which limits were reached, and what it has logged."""
+
+    log: Journal
     _ceilings: Ceilings = field(default_factory=Ceilings)
     _logged: frozenset[str] = frozenset()
 
-    def conditions(self, status: Status, config: Config) -> list[Condition]:
+    def conditions(self, status: Facts, config: Config, signs: Signs) -> list[Condition]:
         """The active conditions, critical ones first."""
         found = [
             *_quota(status, config),
             *find_link_faults(status["federation"]),
             *_identities(status, config),
         ]
-        found += _addresses(status, config, self.client_addresses)
+        found += _addresses(status, config, signs.client_addresses)
         found += memory(config, machine.memory_bytes())
         found += _private_links(status)
         found += self._ceilings.observe(status)
-        if self.is_unsaved or machine.is_full(config.state_dir):
+        if signs.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
         found += _unserved_history(status)
         found += backup.conditions(status)
-        if self.missing_history:
-            found.append(("history_missing", self.missing_history))
-        if self.is_refilling:
+        if signs.missing_history:
+            found.append(("history_missing", signs.missing_history))
+        if signs.is_refilling:
             found.append(("cache_syncing", "the cache of another server is still being received"))
-        if self.metrics_problem:
-            found.append(("metrics_down", self.metrics_problem))
-        if self.stalled:
-            found.append(("loop_stalled", self.stalled))
+        if signs.metrics_problem:
+            found.append(("metrics_down", signs.metrics_problem))
+        if signs.stalled:
+            found.append(("loop_stalled", signs.stalled))
         if status["web"]:
             found += (("fallback_down", problem) for problem in status["web"]["problems"])
-        found += [*processes.conditions(status["processes"]), *self.pending]
+        found += [*processes.conditions(status["processes"]), *signs.pending]
         return [
             Condition(name=name, severity=severity, text=text, remedy=own[0] if own else remedy)
             for name, (severity, remedy) in KINDS.items()
@@ -211,10 +207,10 @@ def fails_readiness(condition: Condition, is_strict: bool) -> bool:
 
 def describe(condition: Condition) -> str:
     """A condition and its remedy on one line."""
-    return "{name}: {text}; {remedy}".format_map(condition)
+    return f"{condition['name']}: {condition['text']}; {condition['remedy']}"
 
 
-def _quota(status: Status, config: Config) -> Found:
+def _quota(status: Facts, config: Config) -> Found:
     used = status["volume"]["used"]
     quota = status["volume"]["quota"]
     limits = config.limits
@@ -227,25 +223,25 @@ def _quota(status: Status, config: Config) -> Found:
         yield "quota_low", f"more than {limits.volume_warn_percent} % of {subject} is used"
 
 
-def advise(status: Status, config: Config) -> list[dict[str, str]]:
+def advise(status: Facts, config: Config) -> list[Condition]:
     """Warns of a set-up that may be correct. As a condition, it would raise an endless alert."""
-    if not (history.figures_of(status) and config.peer and config.history.engine == "sqlite"):
+    if not (history_of(status["http"]) and config.peer and config.history.engine == "sqlite"):
         return []
     text = "the other servers do not share this SQLite history"
     remedy = "use NATS, or give clients the URL of only one server"
     return [{"name": "history_unshared", "severity": WARNING, "text": text, "remedy": remedy}]
 
 
-def _unserved_history(status: Status) -> Found:
+def _unserved_history(status: Facts) -> Found:
     """An HTTP service that should run, but does not, has a condition of its own."""
-    applications = status["access"]["history"]
+    applications = status["access"]["history"] if status["access"] else []
     part = status["processes"]["http"]
     is_ignoring = status["http"] and not status["http"]["history"] and not part["reloading"]
     if applications and (part["state"] == "off" or is_ignoring):
         yield "history_unserved", f"no HTTP service stores the history of {', '.join(applications)}"
 
 
-def find_link_faults(remotes: list[dict[str, Any]]) -> Found:
+def find_link_faults(remotes: list[RemoteStatus]) -> Found:
     """The conditions of the identities that [[peer]] stands for."""
     for row in remotes:
         who = parse.format_endpoint(row["host"], row["port"])
@@ -264,7 +260,7 @@ def find_link_faults(remotes: list[dict[str, Any]]) -> Found:
                 yield "too_many_peers", f"{who} is not used, because the table is full"
 
 
-def _private_links(status: Status) -> Found:
+def _private_links(status: Facts) -> Found:
     """A node with a public address exchanges no joins over private IPv4 addresses.
 
     The node sends the join of a public peer only to public addresses, and refuses a relayed join
@@ -278,12 +274,13 @@ def _private_links(status: Status) -> Found:
         yield "peer_private", text
 
 
-def _addresses(status: Status, config: Config, clients: Sequence[str]) -> Found:
+def _addresses(status: Facts, config: Config, clients: Sequence[str]) -> Found:
     for problem in own_names.find_problems(config.listen):
         yield "advertise_unresolved", problem
     identities = status["identities"]
     private = {item["address"] for item in identities if interfaces.is_private(item["address"])}
-    if private == {interfaces.LOOPBACK} and identities[0].get("address6", "::1") != "::1":
+    address6: str = identities[0].get("address6", "::1") if identities else "::1"
+    if private == {interfaces.LOOPBACK} and address6 != "::1":
         yield "no_ipv4", "only clients with IPv6 can reach this server"
         return
     if not config.private_network:
@@ -304,7 +301,7 @@ def memory(config: Config, limit_bytes: int) -> Found:
         yield "memory_short", f"{text}, but the memory limit is {amount(limit_bytes, 'B')}"
 
 
-def _identities(status: Status, config: Config) -> Found:
+def _identities(status: Facts, config: Config) -> Found:
     identities = status["identities"]
     if len(identities) == 1 and not any(row["state"] == "up" for row in status["federation"]):
         yield "single_identity", "clients need two identities to discover their NAT type"

@@ -2,9 +2,11 @@
 
 import shlex
 import time
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterator, Mapping
 
+from srpnode.daemon.status import Facts
+from srpnode.process.service import history_of
+from srpnode.process.status_files import ApplicationHistory
 from srpnode.process.units import amount, duration
 
 LOW_PERCENT = 80
@@ -38,41 +40,35 @@ QUOTA_REMEDIES = {
 }
 WRONG_CLOCK_REMEDY = "if the clock is wrong, correct it before then; otherwise wait"
 
-Figures = dict[str, Any]
 Cause = tuple[str, str] | tuple[str, str, str]  # name, text, and any remedy of its own
 Found = Iterator[Cause]
 
 
-def figures_of(status: Figures) -> Figures | None:
-    """None unless the HTTP service runs and an application has history."""
-    return (status.get("http") or {}).get("history")
-
-
-def conditions(status: Figures) -> Found:
+def conditions(status: Facts) -> Found:
     """The active conditions."""
-    if not (figures := figures_of(status)):
+    if not (figures := history_of(status["http"])):
         return
     if figures["error"]:
         yield "history_down", f"history is unavailable: {figures['error']}"
     elif figures["warning"]:
         yield "history_at_risk", figures["warning"]
-    if loss := figures.get("loss"):
+    if loss := figures["loss"]:
         yield "history_lost", loss
-    if defect := figures.get("defect"):
+    if defect := figures["defect"]:
         yield "history_unsound", defect
     for name, usage in figures["applications"].items():
         yield from _limits(name, usage)
-        if room := usage.get("bypassed_room"):
+        if room := usage["bypassed_room"]:
             yield "history_bypassed", f"members of {name} got events that room {room} did not store"
-        if room := usage.get("uncached_room"):
+        if room := usage["uncached_room"]:
             text = f"clients without history cannot load the large document {room} of {name}"
             yield "history_uncached", text
         yield from _losses(name, usage)
-    for problem in figures.get("crowded", ()):
+    for problem in figures["crowded"]:
         yield "history_busy", problem
 
 
-def _limits(name: str, usage: Figures) -> Found:
+def _limits(name: str, usage: ApplicationHistory) -> Found:
     used = usage["bytes"]
     limit = usage["max_bytes"]
     remedy = _quota_remedy("history_bytes", name)
@@ -80,7 +76,7 @@ def _limits(name: str, usage: Figures) -> Found:
         yield "history_full", f"the history of {name} is full: it has reached history_bytes", remedy
     elif limit and 100 * used >= LOW_PERCENT * limit:
         yield "history_low", f"{name} uses more than {LOW_PERCENT} % of history_bytes", remedy
-    for setting, who, is_full in usage.get("crowded", ()):
+    for setting, who, is_full in usage["crowded"]:
         remedy = _quota_remedy(setting, name)
         if is_full:
             yield "history_full", f"{who} of {name} has reached {setting}", remedy
@@ -94,8 +90,8 @@ def _quota_remedy(setting: str, application: str) -> str:
     return remedy.format(application=shlex.quote(application))
 
 
-def _losses(name: str, usage: Figures) -> Found:
-    if held := usage.get("held"):
+def _losses(name: str, usage: ApplicationHistory) -> Found:
+    if held := usage["held"]:
         until = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(held["until"]))
         effect = f"about {amount(held['bytes'], 'B')} of {name} will be removed at once on {until}"
         if lead_s := held["clock_lead_s"]:
@@ -103,32 +99,30 @@ def _losses(name: str, usage: Figures) -> Found:
             yield "history_expiring", f"{cause}, so {effect}", WRONG_CLOCK_REMEDY
         else:
             yield "history_expiring", f"history is now {duration(held['retention_s'])}, so {effect}"
-    if lag_s := usage.get("clock_lag_s"):
+    if lag_s := usage["clock_lag_s"]:
         yield "history_clock", f"the clock went back by {duration(lag_s)}; {name} expires late"
-    if room := usage.get("damaged_room"):
+    if room := usage["damaged_room"]:
         yield "history_damaged", f"room {room} of {name} has a damaged record"
 
 
-def metrics(status: Figures) -> Iterator[tuple[str, list[tuple[str, float]]]]:
+def metrics(status: Facts) -> Iterator[tuple[str, list[tuple[str, float]]]]:
     """Each metric with its labels and values."""
-    if not (figures := figures_of(status)):
+    if not (figures := history_of(status["http"])):
         return
-
-    def by_application(key: str) -> dict[str, int]:
-        return {name: usage[key] for name, usage in figures["applications"].items() if key in usage}
-
-    values = {
+    usages = figures["applications"].items()
+    values: dict[str, Mapping[str, int | None]] = {
         "up": {"": int(figures["ready"] and not figures["error"])},
         "connections": {"": figures["connections"]},
         "open_rooms": {"": figures["open_rooms"]},
-        "clients": by_application("clients"),
-        "received_bytes_total": by_application("in_bytes"),
-        "sent_bytes_total": by_application("out_bytes"),
-        "bytes": by_application("bytes"),
-        "max_bytes": by_application("max_bytes"),
+        "clients": {name: usage["clients"] for name, usage in usages},
+        "received_bytes_total": {name: usage["in_bytes"] for name, usage in usages},
+        "sent_bytes_total": {name: usage["out_bytes"] for name, usage in usages},
+        "bytes": {name: usage["bytes"] for name, usage in usages},
+        "max_bytes": {name: usage["max_bytes"] for name, usage in usages},
         "events_total": figures["events"],
         "refused_total": figures["refusals"],
     }
     for metric, (label, _) in METRICS.items():
         samples = values[metric.removeprefix("srpnode_history_")].items()
-        yield metric, [(label and f'{{{label}="{name}"}}', value) for name, value in samples]
+        known = [(name, value) for name, value in samples if value is not None]
+        yield metric, [(label and f'{{{label}="{name}"}}', value) for name, value in known]

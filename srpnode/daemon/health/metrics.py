@@ -6,10 +6,10 @@ import os
 import resource
 import time
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 from srpnode.daemon.health import backup, compat, history
 from srpnode.daemon.health.conditions import KINDS
+from srpnode.daemon.status import IdentityStatus, Status, Usage, drops_of
 
 STARTED_S = round(time.time(), 2)  # constant, because restart alerts count its changes
 # Beginning of a figure's place in the status, its metric, the label for the rest of the name, help.
@@ -47,17 +47,17 @@ RULES = (
         "Current response limit for unvalidated sources; 0 is unlimited.",
     ),
 )
-# Key in an application's usage, its metric, help.
-APPLICATION_RULES = (
-    ("peers", "peers", "Peers that have joined the application's cluster."),
-    ("max_peers", "max_peers", "Peer limit of the application; 0 is unlimited."),
-    ("cache_packets", "cache_packets", "Cached packets of the application."),
-    ("cache_bytes", "cache_bytes", "Size of the application's cached packets."),
-    ("cache_max_bytes", "cache_max_bytes", "Cache reserved for the application; 0 if none."),
-    ("in_bytes", "received_bytes_total", "UDP payload received for the application."),
-    ("out_bytes", "sent_bytes_total", "UDP payload sent for the application."),
-    ("dropped", "dropped_total", "Packets dropped at the application's peer or bandwidth limit."),
-)
+# The metrics of an application's usage, and their help.
+APPLICATION_METRICS = {
+    "peers": "Peers that have joined the application's cluster.",
+    "max_peers": "Peer limit of the application; 0 is unlimited.",
+    "cache_packets": "Cached packets of the application.",
+    "cache_bytes": "Size of the application's cached packets.",
+    "cache_max_bytes": "Cache reserved for the application; 0 if none.",
+    "received_bytes_total": "UDP payload received for the application.",
+    "sent_bytes_total": "UDP payload sent for the application.",
+    "dropped_total": "Packets dropped at the application's peer or bandwidth limit.",
+}
 # Labels and help of every metric. The manual is generated from this table.
 METRICS = {
     "srpnode_build_info": ("version", "Always 1; the label has the node's version."),
@@ -70,7 +70,7 @@ METRICS = {
     "srpnode_handling_seconds": ("identity, le", "Time from a batch's arrival to its last send."),
     **{
         f"srpnode_application_{name}": ("identity, application", text)
-        for _, name, text in APPLICATION_RULES
+        for name, text in APPLICATION_METRICS.items()
     },
     "srpnode_browsers": ("", "Open gateway sessions."),
     "srpnode_browser_events_total": ("event", "Events and traffic in the gateway."),
@@ -95,12 +95,12 @@ METRICS = {
 Sample = tuple[str, float]  # labels and value
 
 
-def page(status: dict[str, Any]) -> str:
+def page(status: Status) -> str:
     """One status in the text format of Prometheus."""
     return "\n".join(_lines(status)) + "\n"
 
 
-def _lines(status: dict[str, Any]) -> Iterator[str]:
+def _lines(status: Status) -> Iterator[str]:
     build = [(f'{{version="{status["version"]}"}}', 1.0)]
     yield from _metric("srpnode_build_info", build)
     for name, value in _process():
@@ -122,18 +122,18 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
     yield from _handling_times(status["identities"])
     yield from _conditions({item["name"] for item in status["conditions"]})
     yield from of_other_processes(status)
-    age_s = status.get("backup", {}).get("age_s")
+    age_s = status["backup"]["age_s"] if status["backup"] else None
     yield from _metric("srpnode_backup_age_seconds", [("", math.inf if age_s is None else age_s)])
     for old in compat.old_metrics(status):
         yield from _metric(*old)
 
 
-def of_other_processes(status: dict[str, Any]) -> Iterator[str]:
+def of_other_processes(status: Status) -> Iterator[str]:
     """The lines for what the gateway and the HTTP service report."""
     if status["web"]:
         yield from _metric("srpnode_browsers", [("", status["web"]["sessions"])])
         yield from _counters("srpnode_browser", status["web"]["counters"])
-    if status.get("http"):
+    if status["http"]:
         yield from _metric("srpnode_http_connections", [("", status["http"]["connections"])])
         yield from _counters("srpnode_http", status["http"]["counters"])
     for name, samples in history.metrics(status):
@@ -148,26 +148,38 @@ def _conditions(active: set[str]) -> Iterator[str]:
     yield from _metric("srpnode_condition", samples)
 
 
-def _applications(identities: list[dict[str, Any]]) -> Iterator[str]:
-    for key, name, _ in APPLICATION_RULES:
-        samples = [
-            (f'{{identity="{identity["name"]}",application="{application}"}}', usage[key])
-            for identity in identities
-            for application, usage in identity["applications"].items()
-        ]
-        if samples:
+def _applications(identities: list[IdentityStatus]) -> Iterator[str]:
+    rows = [
+        (f'{{identity="{identity["name"]}",application="{application}"}}', _by_metric(usage))
+        for identity in identities
+        for application, usage in identity["applications"].items()
+    ]
+    for name in APPLICATION_METRICS:
+        if samples := [(labels, values[name]) for labels, values in rows]:
             yield from _metric(f"srpnode_application_{name}", samples)
+
+
+def _by_metric(usage: Usage) -> dict[str, int]:
+    return {
+        "peers": usage["peers"],
+        "max_peers": usage["max_peers"],
+        "cache_packets": usage["cache_packets"],
+        "cache_bytes": usage["cache_bytes"],
+        "cache_max_bytes": usage["cache_max_bytes"],
+        "received_bytes_total": usage["in_bytes"],
+        "sent_bytes_total": usage["out_bytes"],
+        "dropped_total": usage["dropped"],
+    }
 
 
 def _counters(prefix: str, counters: dict[str, int]) -> Iterator[str]:
     """The counters of the gateway or of the HTTP service."""
-    events: list[Sample] = []
-    drops: list[Sample] = []
-    for name, value in counters.items():
-        if name.startswith("drop_"):
-            drops.append((f'{{reason="{name[5:]}"}}', value))
-        else:
-            events.append((f'{{event="{name}"}}', value))
+    events = [
+        (f'{{event="{name}"}}', value)
+        for name, value in counters.items()
+        if not name.startswith("drop_")
+    ]
+    drops = [(f'{{reason="{reason}"}}', value) for reason, value in drops_of(counters).items()]
     yield from _metric(f"{prefix}_events_total", events)
     yield from _metric(f"{prefix}_dropped_total", drops)
 
@@ -199,7 +211,7 @@ def _process() -> Iterator[tuple[str, float]]:
     yield "max_fds", resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
-def _handling_times(identities: list[dict[str, Any]]) -> Iterator[str]:
+def _handling_times(identities: list[IdentityStatus]) -> Iterator[str]:
     name = "srpnode_handling_seconds"
     yield f"# HELP {name} {METRICS[name][1]}"
     yield f"# TYPE {name} histogram"

@@ -10,7 +10,7 @@ from srpnode.config.applications import find_reload_obstacle
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.config.settings import Settings, differences, fixed_at_start
 from srpnode.daemon.health.history import Found
-from srpnode.daemon.health.processes import Part
+from srpnode.daemon.status import Part
 from srpnode.errors import OperatorError
 
 RESTART_REMEDY = "run `srpnode check`, then systemctl restart srpnode"

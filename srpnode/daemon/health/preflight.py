@@ -49,7 +49,7 @@ def find_warnings(loaded: Loaded) -> list[str]:
 
 def find_outages(config: Config) -> list[str]:
     """What the running service has found, such as a damaged file."""
-    figures = (service.read_status(config.http) or {}).get("history")
+    figures = service.history_of(service.read_status(config.http))
     return [f"history is unavailable: {figures['error']}"] if figures and figures["error"] else []
 
 
@@ -76,8 +76,8 @@ def _taken_ports(loaded: Loaded) -> Iterator[str]:
         yield f"web.tcp_port: TCP port {port} is taken; {remedy}"
     if config.http.listen and not loaded.is_http_optional:
         port = parse.endpoint(config.http.listen)[1] or 0
-        status = service.read_status(config.http)
-        if not (status and status["url"].endswith(f":{port}")) and has_tcp_listener(port):
+        http = service.read_status(config.http)
+        if not (http and http["url"].endswith(f":{port}")) and has_tcp_listener(port):
             yield f"http.listen: TCP port {port} is taken; `ss -tlpn` names the process"
 
 

@@ -1,18 +1,17 @@
 """The node's view of the gateway and the HTTP service: whether they run, and with which settings.
 
-shared/follower.py is their side.
+process/follower.py is their side.
 """
 
 import os
 import time
 from collections.abc import Iterator
-from typing import Literal, NotRequired, TypedDict
 
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import Config
-from srpnode.config.settings import Settings, fixed_at_start
+from srpnode.config.settings import fixed_at_start
+from srpnode.daemon.status import Part, PartState
 from srpnode.process import exchange, journal
-from srpnode.process.exchange import Figures
 from srpnode.process.follower import TITLES
 from srpnode.process.journal import Journal
 from srpnode.process.status_files import Configuration, Status
@@ -21,19 +20,6 @@ ENABLED = "/etc/systemd/system/srpnode.service.wants/srpnode-{}.service"
 FAILURE = "/run/srpnode-retry/srpnode-{}"  # written by systemd/retry
 FAILURE_S = 15.0  # a part that cannot start fails again sooner
 START_S = 15.0  # the parts take longer than the node
-
-State = Literal["running", "starting", "down", "not_started", "off"]
-
-
-class Part(TypedDict):
-    """One process, as under "processes" in `srpnode status --json`."""
-
-    state: State
-    failure: str  # why it is down, if that is known
-    settings: Settings  # the keys that need a restart, with the values in use
-    reloading: bool  # it has not yet followed the node's last reload
-    refusal: str  # why it could not
-    pending: NotRequired[list[str]]  # keys awaiting a restart, if it has its own file or options
 
 
 class Parts:
@@ -48,16 +34,18 @@ class Parts:
         self.is_service = os.environ.get("RUNTIME_DIRECTORY") == "/run/srpnode"
         self._logged_s = dict.fromkeys(TITLES, time.time() - FAILURE_S)
 
-    def describe(self, status: Figures, configured_s: float) -> dict[str, Part]:
+    def describe(
+        self, is_reporting: dict[str, bool], uptime_s: float, configured_s: float
+    ) -> dict[str, Part]:
         """All three processes. `configured_s` is the time of the node's last reload."""
         processes = {}
         for name, settings in self._settings.items():
             part = Part(state="running", failure="", settings=settings, reloading=False, refusal="")
-            if name != "node" and not status[name]:
+            if name != "node" and not is_reporting[name]:
                 failed_s, failure = self._read_failure(name)
                 if time.time() - failed_s < FAILURE_S and self._is_enabled(name):
                     part["failure"] = failure
-                part["state"] = "down" if part["failure"] else self._judge(name, status["uptime"])
+                part["state"] = "down" if part["failure"] else self._judge(name, uptime_s)
             elif name != "node" and (report := _read_report(self._files[name])):
                 self._add_report(part, report, configured_s)
             processes[name] = part
@@ -84,7 +72,7 @@ class Parts:
     def _is_enabled(self, name: str) -> bool:
         return self.is_service and os.path.exists(ENABLED.format(name))
 
-    def _judge(self, name: str, uptime_s: float) -> State:
+    def _judge(self, name: str, uptime_s: float) -> PartState:
         """The state of a part that reports nothing."""
         if name == "http" and not self._has_http:
             return "off"

@@ -1,9 +1,8 @@
 """Notices when the node refuses work at a limit that an honest application can reach."""
 
-from typing import Any
-
 from srpnode.daemon.health import conntrack
 from srpnode.daemon.health.history import Found
+from srpnode.daemon.status import Facts
 
 HOLD_S = 300  # a limit stays reported so long after it was last reached
 
@@ -71,16 +70,16 @@ class Ceilings:
         self._last: dict[str, tuple[int, float]] = {}
         self._overflows = conntrack.Overflows()
 
-    def observe(self, status: dict[str, Any]) -> Found:
+    def observe(self, status: Facts) -> Found:
         """A condition for each limit that was reached lately.
 
         A busy node evicts all the time. Under the same name, that would hide the other limits.
         """
         for counter, setting in SETTINGS.items():
             total = sum(item["counters"].get(counter, 0) for item in status["identities"])
-            if web := status.get("web"):
-                total += web["counters"].get(IN_GATEWAY.get(counter), 0)
-            if http := status.get("http"):
+            if web := status["web"]:
+                total += web["counters"].get(IN_GATEWAY.get(counter, ""), 0)
+            if http := status["http"]:
                 total += http["counters"].get(counter, 0)
             if self._note(counter, total, status["uptime"]):
                 name = "cache_full" if counter == "cache_ejected" else "limit_reached"

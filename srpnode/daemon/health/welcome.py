@@ -8,10 +8,11 @@ from typing import Any
 from srpnode.daemon.health.assessment import clients
 from srpnode.daemon.health.conditions import describe
 from srpnode.daemon.node import info
+from srpnode.daemon.status import Status
 from srpnode.process.units import amount, duration
 
 
-def page(status: dict[str, Any], entries: list[dict[str, Any]]) -> str:
+def page(status: Status, entries: list[dict[str, Any]]) -> str:
     """Fills in welcome.html."""
     rows = (
         (

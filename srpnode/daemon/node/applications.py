@@ -1,15 +1,14 @@
 """Passes [[application]] to a core, and reads back the usage of each."""
 
 import struct
-from typing import Any
 
 from srpnode.config.applications import OTHER, cache_retention_s, cluster_id
 from srpnode.config.schema import Application
+from srpnode.daemon.status import Usage
 
 # Setting and Usage of core/access/applications.pxd.
 SETTING = struct.Struct("32s4Q")
-USAGE_KEYS = ("peers", "cache_packets", "cache_bytes", "in_bytes", "out_bytes", "dropped")
-USAGE = struct.Struct(f"{len(USAGE_KEYS)}Q")
+USAGE = struct.Struct("6Q")
 
 
 def pack_settings(applications: list[Application]) -> bytes:
@@ -31,14 +30,20 @@ def usage_bytes(applications: list[Application]) -> int:
     return USAGE.size * (len(applications) + 1)
 
 
-def unpack_usage(applications: list[Application], data: bytes) -> dict[str, dict[str, Any]]:
+def unpack_usage(applications: list[Application], data: bytes) -> dict[str, Usage]:
     """Returns usage and limits by name, with "other" last. A limit of 0 means none."""
     other, *named = USAGE.iter_unpack(data)
+    rows = zip([*applications, Application(OTHER)], [*named, other], strict=True)
     return {
-        a.name: {
-            **dict(zip(USAGE_KEYS, row, strict=True)),
-            "max_peers": a.peers,
-            "cache_max_bytes": a.cache_bytes,
-        }
-        for a, row in zip([*applications, Application(OTHER)], [*named, other], strict=True)
+        application.name: Usage(
+            peers=peers,
+            cache_packets=cache_packets,
+            cache_bytes=cache_bytes,
+            in_bytes=in_bytes,
+            out_bytes=out_bytes,
+            dropped=dropped,
+            max_peers=application.peers,
+            cache_max_bytes=application.cache_bytes,
+        )
+        for application, (peers, cache_packets, cache_bytes, in_bytes, out_bytes, dropped) in rows
     }

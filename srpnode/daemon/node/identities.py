@@ -19,6 +19,7 @@ from srpnode.daemon.state import issuers
 from srpnode.daemon.state.handover import Handover
 from srpnode.daemon.state.identity import Identity
 from srpnode.daemon.state.volume import volume_of
+from srpnode.daemon.status import RemoteStatus
 from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
 from srpnode.process import gateway, journal
@@ -93,7 +94,7 @@ class Identities:
                 synced=set.intersection(*(worker.synced for worker in self.workers)),
             )
 
-    def each_remote(self) -> Iterator[dict[str, Any]]:
+    def each_remote(self) -> Iterator[RemoteStatus]:
         """The identities that [[peer]] stands for, each with its state."""
         assert self._federation
         for remote in self._federation.remotes:
@@ -103,8 +104,13 @@ class Identities:
                 state = "up"
             elif state == "found":
                 state = "silent" if "silent" in contact else "connecting"
-            where = {"host": remote.host, "address": remote.address, "port": remote.port}
-            row = {**where, "peerId": remote.reported_id or remote.peer_id, "state": state}
+            row = RemoteStatus(
+                host=remote.host,
+                address=remote.address,
+                port=remote.port,
+                peerId=remote.reported_id or remote.peer_id,
+                state=state,
+            )
             yield {**row, "mistake": mistake} if (mistake := self._find_mistake(remote)) else row
 
     def links(self) -> dict[str, Any]:
@@ -199,7 +205,7 @@ class Identities:
 
     def entries(self) -> list[dict[str, Any]]:
         """The identities, as an application lists them."""
-        return gateway.add_to(self.config.web, [worker.entry() for worker in self.workers])
+        return gateway.add_to(self.config.web, [dict(worker.entry()) for worker in self.workers])
 
     def each_peer(self) -> Iterator[dict[str, Any]]:
         """All peers that the identities know. Raises OperatorError."""

@@ -1,9 +1,11 @@
 """The entries that applications list for this node: address, port and peerId of each identity."""
 
 import json
+from collections.abc import Mapping
 from typing import Any
 
 from srpnode.config.schema import Listen, advertised_port
+from srpnode.daemon.status import Entry, RemoteStatus
 from srpnode.parse import format_endpoint
 from srpnode.process import interfaces
 
@@ -23,22 +25,24 @@ def entry(
     peer_id: bytes,
     nat_type: int = NAT_UNRESTRICTED,
     has_ipv6: bool = True,
-) -> dict[str, Any]:
+) -> Entry:
     """The entry of one identity."""
-    address6 = interfaces.advertised_ipv6(listen) if has_ipv6 else ""
-    return {
+    found: Entry = {
         "name": listen.name,
         "address": address,
-        **({"address6": address6} if address6 else {}),
+        "address6": interfaces.advertised_ipv6(listen) if has_ipv6 else "",
         "port": advertised_port(listen),
         "probePort": listen.probe_port,
         "peerId": peer_id.hex(),
         "natType": nat_type,
         "indexed": True,
     }
+    if not found["address6"]:
+        del found["address6"]
+    return found
 
 
-def remote_entry(remote: dict[str, Any]) -> dict[str, Any]:
+def remote_entry(remote: RemoteStatus) -> dict[str, Any]:
     """The entry of an identity of a linked server."""
     where = {key: remote[key] for key in ("address", "port", "peerId")}
     return {**where, "natType": NAT_UNRESTRICTED, "indexed": True}
@@ -57,7 +61,7 @@ def state_of(peer: dict[str, Any]) -> str:
     return next((state for state, is_so in reached.items() if is_so), "unvalidated")
 
 
-def endpoints(item: dict[str, Any]) -> str:
+def endpoints(item: Mapping[str, Any]) -> str:
     """The IPv4 and IPv6 endpoints of an entry, as text."""
     keys = [key for key in ("address", "address6") if key in item]
     return " and ".join(format_endpoint(item[key], item["port"]) for key in keys)

@@ -26,7 +26,7 @@ class ListingFile:
             self._config = identities.config
             self.configured_s = time.time()
         listing = Listing(
-            [worker.entry() for worker in identities.workers],
+            [dict(worker.entry()) for worker in identities.workers],
             [info.remote_entry(at) for at in identities.each_remote() if at["state"] == "up"],
             self.configured_s,
         )

@@ -8,6 +8,7 @@ from srpnode.daemon.node import info
 from srpnode.daemon.node.notes import log_note
 from srpnode.daemon.node.refusals import MissingTokens, log_refusal
 from srpnode.daemon.node.worker import Worker
+from srpnode.daemon.status import drops_of
 from srpnode.errors import OperatorError
 from srpnode.net import filter as net_filter
 from srpnode.process import journal
@@ -127,8 +128,7 @@ class Monitor:
             self._log.write(journal.OVERRUN, text, source=worker.name)
 
     def _summarize_drops(self, worker: Worker) -> None:
-        counters = worker.node.counters().items()
-        now = Counter({name[5:]: number for name, number in counters if name.startswith("drop_")})
+        now = Counter(drops_of(worker.node.counters()))
         del now["duplicate"]  # copies from other servers and members are normal
         new = now - self._dropped.get(worker.name, Counter())
         self._dropped[worker.name] = now

@@ -9,6 +9,7 @@ from typing import Any
 
 from srpnode.core import codec
 from srpnode.daemon.node.peer_table import PeerTable
+from srpnode.daemon.status import Note
 from srpnode.process import journal
 from srpnode.process.journal import Journal
 from srpnode.process.units import plain_count
@@ -53,7 +54,7 @@ class StuckPeers:
     """Watches the share of peers that never finish NAT discovery."""
 
     def __init__(self, log: Journal) -> None:
-        self.notes: list[dict[str, str]] = []
+        self.notes: list[Note] = []
         self._log = log
         self._quiet_until_s = 0.0
 

@@ -21,6 +21,7 @@ from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import FORGETTING, CacheRecord
 from srpnode.daemon.state.identity import Identity
+from srpnode.daemon.status import Entry, IdentityStatus
 from srpnode.errors import OperatorError
 from srpnode.net.binding import open_twins
 from srpnode.net.clock import now_ns
@@ -348,14 +349,14 @@ class Worker:
         """Whether the gateway for browsers has a session at this address."""
         return address.startswith("127.") and ipaddress.IPv4Address(address) in self._browsers
 
-    def entry(self) -> dict[str, Any]:
+    def entry(self) -> Entry:
         """This identity as an application lists it."""
         nat_type = self.nat_type or info.NAT_UNRESTRICTED
         return info.entry(
             self.listen, self.advertised, self.key.peer_id, nat_type, bool(self._twins)
         )
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> IdentityStatus:
         """Everything counted so far. A loop that does not answer still shows its counters."""
         gauges: dict[str, Any] = {}
         usage = {}

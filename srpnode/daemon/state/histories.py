@@ -13,6 +13,7 @@ from srpnode.core import stamps
 from srpnode.core.stamps import Stamps
 from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
+from srpnode.process.status_files import HistoryStatus
 
 KNOWN_MAX = 16  # beyond these, the first and the newest stay
 MISSING_REMEDY = "bring it back, import its export, or give it up with `srpnode history accept`"
@@ -67,12 +68,19 @@ class KnownHistories:
         until = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(max(lacking.values()) / 1000))
         return f"{location} is an old copy: it lacks the history that this server had on {until}"
 
-    def observe(self, figures: dict[str, Any] | None) -> str:
-        """Takes the history's status from the HTTP service. Returns the problem, if any."""
-        if not figures or not figures["ready"] or not figures.get("location"):  # or a 0.4.0 service
+    def judge(self, figures: HistoryStatus | None) -> str:
+        """Like find_problem(), for the store that the HTTP service reports."""
+        if not figures or not _names_store(figures):
             return ""
         identities = figures.get("identities", [])
-        present = stamps.parse(figures["stamps"]) if "stamps" in figures else None  # up to 0.5.0
+        return self.find_problem(identities, _stamps_of(figures), figures["location"])
+
+    def observe(self, figures: HistoryStatus | None) -> None:
+        """Remembers and saves the store that the HTTP service reports."""
+        if not figures or not _names_store(figures):
+            return
+        identities = figures.get("identities", [])
+        present = _stamps_of(figures)
         missing = self.find_missing(identities)
         own = identities[0] if identities else None
         has_events = any(usage["bytes"] for usage in figures["applications"].values())
@@ -83,13 +91,20 @@ class KnownHistories:
             self._file.write(self.locations)
             if present is not None:
                 self._note_progress(own, present, stamps.parse(figures.get("synced_stamps")))
-        return self.find_problem(identities, present, figures["location"])
 
     def _note_progress(self, own: str, present: Stamps, synced: Stamps) -> None:
         seen = stamps.join(self._progress.get(own, NO_PROGRESS).seen, synced)
         progress = self._progress | {own: Progress(seen, self.find_lacking(own, present))}
         self._progress = {name: each for name, each in progress.items() if name in self.locations}
         self._stamps_file.write(self._progress)
+
+
+def _names_store(figures: HistoryStatus) -> bool:
+    return figures["ready"] and bool(figures.get("location"))  # a 0.4.0 service has no location
+
+
+def _stamps_of(figures: HistoryStatus) -> Stamps | None:
+    return stamps.parse(figures["stamps"]) if "stamps" in figures else None  # up to 0.5.0
 
 
 def _to_progress(saved: Any) -> dict[str, Progress]:

@@ -12,6 +12,7 @@ from rich.console import RenderableType
 
 from srpnode.cli import answers, doctor, nat, top, trace
 from srpnode.cli.formatting import console
+from srpnode.daemon.status import with_defaults
 from srpnode.process import history_clients
 
 FOLDER = Path(__file__).parent
@@ -173,13 +174,13 @@ def draw_top() -> RenderableType:
     for uptime, count in ((93_784.0, 1273), (93_785.0, 1323)):
         counters = {**COUNTERS, "in_publish": count}
         identities = [{**each, "counters": counters} for each in STATUS["identities"]]
-        figures = {**STATUS, "uptime": uptime, "identities": identities}
+        figures = with_defaults({**STATUS, "uptime": uptime, "identities": identities})
         top.add_totals(history, figures)
     return top.frame(figures, OVERVIEW, history)
 
 
 SCREENS: dict[str, Callable[[], RenderableType]] = {
-    "status": lambda: answers.status(STATUS),
+    "status": lambda: answers.status(with_defaults(STATUS)),
     "peers": lambda: answers.peers(
         [PEER, PEER | STRANGER, PEER | STUCK, PEER | BROWSER, HISTORY_CLIENT]
     ),

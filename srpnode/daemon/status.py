@@ -1,0 +1,180 @@
+"""The status of a running node, as `srpnode status --json` prints it.
+
+The node fills these types, and the conditions, the metrics and the commands read them.
+After an upgrade the commands may ask a node of an earlier release, so they pass its answer through
+with_defaults(). A figure that such a node lacks is None, and a list or a table is empty.
+history_of() in process/service.py does the same for history, whose service may be older still.
+"""
+
+import copy
+from collections.abc import Mapping
+from typing import Any, Literal, NotRequired, TypedDict, TypeVar
+
+from srpnode.config.settings import Settings
+from srpnode.process.exchange import Text
+from srpnode.process.gateway import GatewayFigures
+from srpnode.process.service import HttpFigures
+
+Number = TypeVar("Number", int, float)
+PartState = Literal["running", "starting", "down", "not_started", "off"]
+
+
+class Entry(TypedDict):
+    """One identity, as an application lists it; from node/info.py."""
+
+    name: str
+    address: str
+    address6: NotRequired[str]
+    port: int
+    probePort: int
+    peerId: str
+    natType: int
+    indexed: bool
+
+
+class Usage(TypedDict):
+    """One application at one identity; from node/applications.py. A limit of 0 means none."""
+
+    peers: int
+    cache_packets: int
+    cache_bytes: int
+    in_bytes: int
+    out_bytes: int
+    dropped: int
+    max_peers: int
+    cache_max_bytes: int
+
+
+class IdentityStatus(Entry):
+    """From node/worker.py. health/compat.py adds the deprecated keys."""
+
+    summary: str  # the hash of its cache
+    counters: dict[str, int]  # see cext/counters.h
+    gauges: dict[str, int]  # see core/control/commands.pxd; empty while the loop is stalled
+    applications: dict[str, Usage]
+    udp: dict[str, int]  # see cext/udp.h
+    handling_us: list[tuple[int | None, int]]  # a histogram: upper limit, and number of batches
+    features: dict[str, bool]
+    filter: str
+
+
+class RemoteStatus(TypedDict):
+    """One identity that a [[peer]] stands for; from node/identities.py."""
+
+    host: str
+    address: str
+    port: int
+    peerId: str
+    state: str
+    mistake: NotRequired[str]
+
+
+class VolumeStatus(TypedDict):
+    """The bytes of this month; from state/volume.py."""
+
+    month: str
+    used: int
+    quota: int
+
+
+class AccessStatus(TypedDict):
+    """Who may use the server, and which applications have history; from the configuration."""
+
+    tokens: str
+    only: list[str]
+    hosts: list[str]
+    history: list[str]
+
+
+class BackupNote(TypedDict):
+    """What `srpnode backup` leaves in state_dir after a success."""
+
+    time: float
+    file: Text
+    has_history: bool
+
+
+class Backup(TypedDict):
+    """From health/backup.py."""
+
+    last: BackupNote | None
+    age_s: int | None
+    timer: Literal["on", "failed", "overdue", "off", "absent"]
+
+
+class Part(TypedDict):
+    """One process of the server; from health/processes.py."""
+
+    state: PartState
+    failure: str  # why it is down, if that is known
+    settings: Settings  # the keys that need a restart, with the values in use
+    reloading: bool  # it has not yet followed the node's last reload
+    refusal: str  # why it could not
+    pending: NotRequired[list[str]]  # keys awaiting a restart, if it has its own file or options
+
+
+class Note(TypedDict):
+    """A sign that an application is set up wrongly; from node/notes.py."""
+
+    name: str
+    text: str
+    remedy: str
+
+
+class Condition(Note):
+    """A problem of the server; from health/conditions.py."""
+
+    severity: str
+
+
+class Facts(TypedDict):
+    """The status before it is judged; from health/collector.py."""
+
+    version: str
+    pid: int
+    uptime: float
+    identities: list[IdentityStatus]
+    views: dict[str, str]  # our address as other servers see it, by their peer ID
+    volume: VolumeStatus
+    blocks: int
+    web: GatewayFigures | None  # None unless that process runs
+    http: HttpFigures | None
+    federation: list[RemoteStatus]
+    access: AccessStatus | None
+    backup: Backup | None
+    processes: dict[str, Part]
+
+
+class Status(Facts):
+    """The whole answer; main_loop.py puts it together."""
+
+    advice: list[Condition]
+    notes: list[Note]
+    conditions: list[Condition]
+
+
+def with_defaults(answer: Any) -> Status:
+    """Completes the parsed answer of a node of any release. The answer itself stays unchanged."""
+    status: Status = copy.deepcopy(answer)
+    status.setdefault("http", None)
+    status.setdefault("federation", [])
+    status.setdefault("access", None)
+    status.setdefault("backup", None)
+    status.setdefault("processes", {})
+    status.setdefault("advice", [])
+    status.setdefault("notes", [])
+    status.setdefault("conditions", [])
+    for identity in status["identities"]:
+        identity.setdefault("applications", {})
+    if web := status["web"]:
+        web.setdefault("uptime", None)
+        web.setdefault("problems", [])
+    if http := status["http"]:
+        http.setdefault("uptime", None)
+    return status
+
+
+def drops_of(counters: Mapping[str, Number]) -> dict[str, Number]:
+    """The counters of dropped packets, by reason."""
+    drops = (name for name in counters if name.startswith("drop_"))
+    return {name.removeprefix("drop_"): counters[name] for name in drops}
