@@ -26,6 +26,9 @@ BASE_PYTHON  := $(if $(filter $(abspath $(VENV))/%,$(abspath $(FOUND_PYTHON))),$
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 # Container images often set this, and each command of each test would compile the package again.
 unexport PYTHONDONTWRITEBYTECODE
+# ssh can bring a locale that the server lacks, and Sphinx then fails.
+export LC_ALL := C.UTF-8
+unexport LANGUAGE
 
 # Debian packages by purpose. Only what is missing is installed.
 # `make deb` needs no compiler here, because it compiles in a Debian of its own.
@@ -119,7 +122,7 @@ endef
 # $(call unpack,FOLDER,PACKAGES) is for packages whose installation would start or enable a service.
 # Only the libraries that they need are installed.
 define unpack
-$(call install,$$(LC_ALL=C $(APT) apt-cache depends $(2) | sed -n 's/^ *Depends: lib/lib/p'))
+$(call install,$$($(APT) apt-cache depends $(2) | sed -n 's/^ *Depends: lib/lib/p'))
 @echo "Unpacking $(2)"
 @rm -rf $(1) && mkdir $(1)
 @cd $(1) && $(APT) apt-get -qq -o APT::Sandbox::User=root download $(2) \

@@ -95,6 +95,7 @@ def install(root, log):
     script = " && ".join(commands).replace("URL", "/srv/origin")
     settings = [name for name in os.environ if DOWNLOAD_SETTING.fullmatch(name)]
     settings += [f"{name}={CERTIFICATES}" for name in ("PIP_CERT", "NODE_EXTRA_CA_CERTS")]
+    settings.append("LC_TIME=de_DE.UTF-8")  # ssh brings a locale that the server lacks
     group = limit_memory(f"srpnode-build-{os.getpid()}", FREE_BYTES)
     command = [*enter_groups(group), *COVER_PROC, "systemd-nspawn", f"--directory={root}", ONE_CORE]
     command += ["--register=no", "--keep-unit", "--console=pipe", "--capability=all", "--as-pid2"]

@@ -24,6 +24,15 @@ def test_the_readme_starts_with_the_commands_that_a_small_server_runs():
     assert read_commands("README.md")[: len(commands)] == commands
 
 
+@pytest.mark.parametrize("variable", ["LANG", "LC_ALL", "LC_TIME"])
+def test_the_steps_do_not_get_a_locale_that_the_server_lacks(variable):
+    as_sphinx = "import locale; print(locale.setlocale(locale.LC_ALL, ''))"
+    command = ["make", f'--eval=step: ; @python3 -c "{as_sphinx}"', "step"]
+    from_ssh = {"PATH": os.environ["PATH"], variable: "xx_XX.UTF-8"}
+
+    assert subprocess.check_output(command, cwd=ROOT, env=from_ssh, text=True) == "C.UTF-8\n"
+
+
 def test_a_relay_is_built_without_nodejs(tmp_path):
     steps = plan(tmp_path, "deb-relay")
 
