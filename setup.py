@@ -301,6 +301,9 @@ write_if_new(CORE / "srp.pxd", declare_headers())
 write_if_new(CORE / "counters.pxd", declare_counters())
 declare_limits()
 setup(
+    # pyproject.toml has no syntax for these that suits both Debian 12's setuptools and the newest.
+    license="Apache-2.0",
+    license_files=["LICENSE", "packaging/debian/copyright"],  # the second covers ngtcp2
     ext_modules=[] if "sdist" in sys.argv else extensions(),
     cmdclass={"build_ext": WindowsBuild if WINDOWS else ParallelBuild, "build_py": BuildWithPages},
     options={"bdist_wheel": {"py_limited_api": "cp{}{}".format(*PYTHON_ABI)}},

@@ -27,7 +27,7 @@ def lock(name: str, requirements: list[str], ranges: set[str]) -> None:
 
 oldest = [pin_oldest(each) for each in GROUPS["node"] + GROUPS["systemd"]]
 tests = [f"--requirement={HERE / name}" for name in ("test.txt", "test-all.txt")]
-lock("lock.txt", [*GROUPS["build"], *oldest, *tests], {"wheel"})
+lock("lock.txt", [*GROUPS["build"], *oldest, *tests], {"setuptools", "wheel"})
 lock("docs-lock.txt", [f"--requirement={HERE / 'docs.txt'}"], set())
 
 # What `pip install` of the wheel gets in the booted machines.
