@@ -62,10 +62,6 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-# A package's stamp lists its sources, because make does not notice a removed or renamed file.
-# $(call lost-a-source,STAMP) is a prerequisite that outdates the stamp in that case.
-lost-a-source = $(if $(filter-out $(PACKAGE_SOURCES),$(file <$(STAMPS)/$(1))),always)
-
 .PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 

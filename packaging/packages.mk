@@ -8,7 +8,13 @@ deb-relay: $(STAMPS)/relay-$(ARCH)
 lint-deb: $(STAMPS)/lintian-$(ARCH)
 wheel: $(STAMPS)/wheel-$(ARCH)
 
-# The peak is about 330 MB, and a machine of 512 MB has about 390 MB free.
+# make does not notice a removed source, or a package that has left dist. So a package's stamp
+# lists such files, and is outdated when one of them is gone.
+missing = $(filter-out $(wildcard $(1)),$(1))
+PACKAGE_STAMPS := $(wildcard $(addprefix $(STAMPS)/,sdist deb-* relay-* wheel-* windows-wheel))
+$(foreach stamp,$(PACKAGE_STAMPS),$(if $(call missing,$(file <$(stamp))),$(stamp))): always
+
+# The build's peak, and a margin of about 20 MB.
 DEB_MEMORY_MB := 350
 ifneq ($(and $(filter deb deb-relay image wheel,$(MAKECMDGOALS)),$(shell [ $(FREE_MB) -ge $(DEB_MEMORY_MB) ] || echo yes)),)
 $(info Warning: the build needs $(DEB_MEMORY_MB) MB of memory, but only $(FREE_MB) MB are free, so the kernel may kill it or another program.)
@@ -21,10 +27,10 @@ ONE_CORE := taskset --cpu-list $$(awk -F '[\t,-]' '/^Cpus_allowed_list/ { print 
 sdist: $(STAMPS)/sdist
 	packaging/build-sdist python
 
-$(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(call lost-a-source,sdist) $(STAMPS)/docs-tools
+$(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(STAMPS)/docs-tools
 	$(PIP_INSTALL) $$(grep ^shtab requirements/release.txt)
 	packaging/build-sdist python
-	@echo $(PACKAGE_SOURCES) >$@
+	@echo $(PACKAGE_SOURCES) dist/srpnode-*.tar.gz >$@
 
 build-root: | $(STAMPS)/mmdebstrap
 	@packaging/build-root $(ARCH)
@@ -40,13 +46,13 @@ BUILD_DEB   = $(if $(IS_SMALL),$(ONE_CORE) )packaging/build-deb $* $(VENV)/lib/p
 # For the other architecture: make deb ARCH=arm64
 $(STAMPS)/deb-%: $(DEB_INPUTS) web/dist.built | build-root
 	$(BUILD_DEB)
-	@touch $@
+	@echo dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb >$@
 
 # Only the package srpnode, which needs neither Node.js nor npm. It replaces the results of `make deb`.
 $(STAMPS)/relay-%: $(DEB_INPUTS) | build-root
 	@rm -f $(STAMPS)/deb-$*
 	$(BUILD_DEB) pkg.srpnode.noweb
-	@touch $@
+	@echo dist/srpnode_*_$*.deb >$@
 
 $(STAMPS)/lintian-amd64 $(STAMPS)/lintian-arm64: $(STAMPS)/lintian-%: $(STAMPS)/deb-% | $(STAMPS)/lintian
 	lintian --pedantic --fail-on error,warning --allow-root dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
@@ -77,7 +83,7 @@ $(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64: $(STAMPS)/wheel-%: $(STAMPS)/deb-%
 	$(PIP_INSTALL) -r requirements/release.txt
 	packaging/fetch-libraries $* build/libraries/$*
 	packaging/build-wheel $* $(CPU_$*)
-	@touch $@
+	@echo dist/srpnode-*_$(CPU_$*).whl >$@
 
 # The wheel with pip and all that it needs, for both releases of Debian: the tests install it without network.
 wheelhouse: $(STAMPS)/wheelhouse
@@ -98,7 +104,7 @@ $(STAMPS)/windows-python: | $(STAMPS)
 	@touch $@
 
 # It waits for the extensions, because both builds use the same generated C.
-$(STAMPS)/windows-wheel: $(PACKAGE_SOURCES) $(call lost-a-source,windows-wheel) $(STAMPS)/windows-python | $(STAMPS)/extensions
+$(STAMPS)/windows-wheel: $(PACKAGE_SOURCES) $(STAMPS)/windows-python | $(STAMPS)/extensions
 	$(call install,gcc-mingw-w64-x86-64-win32)
 	packaging/build-windows-wheel build/windows/python
-	@echo $(PACKAGE_SOURCES) >$@
+	@echo $(PACKAGE_SOURCES) dist/windows/*.whl >$@

@@ -1,4 +1,4 @@
-"""make repeats a step when one of its sources is gone, or when Python is another version."""
+"""make repeats a step when a source or a result is gone, or when Python is another version."""
 
 import os
 import subprocess
@@ -22,6 +22,21 @@ def test_only_a_removed_source_outdates_a_new_package(tmp_path, package, sources
     stamp.write_text(sources)
     built_tools = [f"--assume-old={tmp_path / tool}" for tool in TOOLS]
     command = ["make", "--question", f"STAMPS={tmp_path}", *built_tools, stamp]
+
+    done = subprocess.run(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, check=False)
+
+    assert done.returncode == expected
+
+
+@pytest.mark.parametrize("package", ["deb-amd64", "relay-arm64", "wheel-arm64"])
+@pytest.mark.parametrize(("place", "expected"), [("dist", UP_TO_DATE), ("elsewhere", OUTDATED)])
+def test_a_package_that_was_moved_away_is_built_again(tmp_path, package, place, expected):
+    (tmp_path / place).touch()
+    stamp = tmp_path / package
+    stamp.write_text(f"{tmp_path}/dist\n")
+    steps = [tmp_path / name for name in ("sdist", "ngtcp2-source", "vendor", "deb-arm64")]
+    built = [f"--assume-old={step}" for step in (*steps, "build-root", "web/dist.built")]
+    command = ["make", "--question", f"STAMPS={tmp_path}", *built, stamp]
 
     done = subprocess.run(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, check=False)
 
