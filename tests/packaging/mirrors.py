@@ -22,11 +22,15 @@ KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 CONTROL = "Package: {}\nVersion: {}\nArchitecture: all\nMaintainer: nobody\nDescription: a mock\n"
 
 
-def build_package(folder, name, version, fields=""):
-    """Returns the file of a package that installs only /NAME."""
+def build_package(folder, name, version, fields="", keyring=b""):
+    """Returns the file of a package that installs /NAME, and the keyring if there is one."""
     tree = folder / f"{name}_{version}"
     (tree / "DEBIAN").mkdir(parents=True)
     (tree / name).touch()
+    if keyring:
+        installed = tree / KEYRING.lstrip("/")
+        installed.parent.mkdir(parents=True)
+        installed.write_bytes(keyring)
     (tree / "DEBIAN/control").write_text(CONTROL.format(name, version) + fields)
     file = folder / f"{name}_{version}_all.deb"
     subprocess.run(["dpkg-deb", "--build", tree, file], check=True, capture_output=True)
@@ -34,11 +38,11 @@ def build_package(folder, name, version, fields=""):
 
 
 class Keys:
-    """The signing keys "debian" and "stranger"."""
+    """The signing keys "debian", "trixie" and "stranger"."""
 
     def __init__(self, folder):
         self._folder = folder
-        for name in ("debian", "stranger"):
+        for name in ("debian", "trixie", "stranger"):
             self._gpg("--passphrase=", "--quick-gen-key", name, "ed25519", "sign", "never")
 
     def _gpg(self, *words, given=b""):

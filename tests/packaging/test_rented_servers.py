@@ -93,6 +93,29 @@ def test_ubuntu_gets_its_build_root_from_debian(server, mirror):
     assert (server.folder / "root/mock").exists()
 
 
+@pytest.mark.parametrize(
+    ("signer_of_12", "signer_of_13", "last_words"),
+    [
+        ("debian", "trixie", "Unable to find a source package for ngtcp2"),
+        ("debian", "stranger", "No mirror serves Debian's trixie "),
+        ("stranger", "trixie", "No mirror serves Debian's bookworm "),
+    ],
+)
+def test_ubuntu_verifies_debian_13_with_the_keys_from_debian_12(
+    server, keys, signer_of_12, signer_of_13, last_words
+):
+    """The mock has no ngtcp2, so the script ends there once it has verified both suites."""
+    mirror = server.folder / "web/deb.debian.org/debian"
+    mirrors.build_package(mirror, "debian-archive-keyring", "1", keyring=keys.export("trixie"))
+    server.publish(DEBIAN, "bookworm", signers=[signer_of_12])
+    server.publish(DEBIAN, "trixie", signers=[signer_of_13])
+    server.publish(f"{DEBIAN}-security", "trixie-security", signers=[signer_of_13])
+
+    done = server.run(f"packaging/fetch-ngtcp2 {server.folder}/target")
+
+    assert last_words in done.stdout
+
+
 def test_sources_come_from_debian_if_the_own_mirror_has_deleted_them(server):
     use_own_mirror(server)
     (server.publish(OWN, "trixie") / SOURCES).unlink()
@@ -134,6 +157,7 @@ def test_security_updates_come_from_the_own_mirror_for_them(server):
     ("script", "suite"), [("fetch-ngtcp2", "trixie"), (f"fetch-libraries {ARCH}", "bookworm")]
 )
 def test_nothing_is_fetched_without_the_security_updates(server, script, suite):
+    (server.folder / "keyrings/debian-archive-trixie-automatic.gpg").touch()
     server.publish(DEBIAN, suite)
 
     done = server.run(f"packaging/{script} {server.folder}/target")
