@@ -428,7 +428,8 @@ repeat: basic-tools
 
 # Earlier releases, from git history, for the tests of interoperation and upgrade.
 # The gates run the oldest and the newest; the stored data and the surface of all are in tests/compat.
-RELEASES        := bd12910 $(if $(SRPNODE_LONG),7aa20e3 b94926e d6ba1205 1b3b3803 39a8fc41 60119392 872731ae d1e1d25e f514efdb 09c71f11) 3398df19
+ALL_RELEASES    := $(shell cut -d ' ' -f 2 tests/compat/releases.txt)
+RELEASES        := $(if $(SRPNODE_LONG),$(ALL_RELEASES),$(firstword $(ALL_RELEASES)) $(lastword $(ALL_RELEASES)))
 ABSENT_RELEASES := $(shell for commit in $(RELEASES); do git cat-file -e $$commit 2>/dev/null || echo $$commit; done)
 RELEASE_STAMP   := $(if $(IS_PRIVILEGED),packaged,compiled)
 RELEASE_TOOLS   := $(if $(IS_PRIVILEGED),build-root $(STAMPS)/ngtcp2-source $(STAMPS)/vendor,$(STAMPS)/ngtcp2)

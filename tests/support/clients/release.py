@@ -64,32 +64,21 @@ class Release(Version):
 
 
 TODAY = Version(ROOT, [sys.executable, "-P"])
-BEST_EFFORT = Release("bd12910")  # it has no sessions, byte streams or client state
-WITHOUT_HISTORY = Release("7aa20e3")  # 0.2.0
-WITH_HISTORY = Release("b94926e")  # 0.3.0
-WITH_FEEDS = Release("d6ba1205")  # 0.4.0
-WITH_PUSH = Release("1b3b3803")  # 0.5.0
-WITH_JOIN = Release("39a8fc41")  # 0.6.0
-WITH_VALUES = Release("60119392")  # 0.7.0
-WITH_COPIES = Release("872731ae")  # 0.8.0
-WITH_RETENTION = Release("d1e1d25e")  # 0.9.0
-WITH_SHORT_IDS = Release("f514efdb")  # 0.10.0
-WITH_NOTES = Release("09c71f11")  # 0.11.0
-WITH_TRAFFIC = Release("3398df19")  # 0.12.0
-RELEASES = [
-    BEST_EFFORT,
-    WITHOUT_HISTORY,
-    WITH_HISTORY,
-    WITH_FEEDS,
-    WITH_PUSH,
-    WITH_JOIN,
-    WITH_VALUES,
-    WITH_COPIES,
-    WITH_RETENTION,
-    WITH_SHORT_IDS,
-    WITH_NOTES,
-    WITH_TRAFFIC,
-]
+_LINES = (ROOT / "tests/compat/releases.txt").read_text().splitlines()
+BY_VERSION = {version: Release(commit) for version, commit in map(str.split, _LINES)}
+BEST_EFFORT = BY_VERSION["0.1.0"]  # it has no sessions, byte streams or client state
+WITHOUT_HISTORY = BY_VERSION["0.2.0"]
+WITH_HISTORY = BY_VERSION["0.3.0"]
+WITH_FEEDS = BY_VERSION["0.4.0"]
+WITH_PUSH = BY_VERSION["0.5.0"]
+WITH_JOIN = BY_VERSION["0.6.0"]
+WITH_VALUES = BY_VERSION["0.7.0"]
+WITH_COPIES = BY_VERSION["0.8.0"]
+WITH_RETENTION = BY_VERSION["0.9.0"]
+WITH_SHORT_IDS = BY_VERSION["0.10.0"]
+WITH_NOTES = BY_VERSION["0.11.0"]
+WITH_TRAFFIC = BY_VERSION["0.12.0"]
+RELEASES = list(BY_VERSION.values())
 OLDEST = RELEASES[0]
 NEWEST = RELEASES[-1]
 
