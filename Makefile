@@ -62,7 +62,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 
 all: build
@@ -76,7 +76,7 @@ make docs       Build the manual, in build/docs.
 make quick      Run the unit tests.
 make test       Run the tests for everybody. They take about five minutes.
 make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
-make test-long  Also run all combinations, releases and platforms.
+make test-long  Also run all combinations, releases and platforms, in parts.
 make repeat     Run the tests in ARGS until one fails.
 make mutants    List the conditions of the core's guards that no test notices.
 make lint       Run the linters and the type checks.
@@ -381,20 +381,21 @@ test-all: test
 
 # Tests cannot install anything: with privileges, each process of theirs has a network of its own.
 # A user who may not install Debian packages gets the tests that work without them.
+# tests/long.mk sets LONG_PART. It runs lint and builds the manual only once for all parts.
 test-rest: basic-tools $(STAMPS)/test-tools
 ifneq ($(IS_PRIVILEGED)$(filter true,$(CI)),)
-	@$(MAKE) prepared lint
+	@$(MAKE) prepared $(if $(LONG_PART),,lint)
 else
 	@$(MAKE) --keep-going prepared || echo "Continuing without the parts that could not be prepared."
-	@[ ! -e $(STAMPS)/systemd ] || $(MAKE) lint
+	@$(if $(LONG_PART),,[ ! -e $(STAMPS)/systemd ] || $(MAKE) lint)
 endif
 	@$(MAKE) optimized
-	$(PYTEST) --numprocesses=auto --tier=rest $(or $(ARGS),tests)
+	$(PYTEST) --numprocesses=auto --tier=rest $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),tests)
 	@[ -e $(STAMPS)/systemd ] || echo "Left out without the Debian packages $(TEST_PACKAGES): make lint."
 	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: the lossy link, and the skipped tests above.")
 	@$(if $(ABSENT_RELEASES),echo "Left out without git history: the tests with $(ABSENT_RELEASES).")
 
-prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg) released test-tools nats proxies compiled-tests docs $(if $(SRPNODE_LONG),bench-tools platforms $(STAMPS)/uwsgi $(if $(IS_PRIVILEGED),minimal-systems small-server))
+prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg) released test-tools nats proxies compiled-tests $(if $(LONG_PART),,docs)
 
 compiled-tests: $(STAMPS)/pytest $(STAMPS)/ngtcp2
 	python -m tests.support.base.c_files
@@ -412,13 +413,9 @@ optimized:
 	@$(MAKE) build OPTIMIZE=full
 endif
 
-# The search for new faults: a new seed, all combinations and releases, and the newest dependencies.
-NEW_SEED := $$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')
-test-long:
-	SRPNODE_LONG=1 SRPNODE_SEED=$${SRPNODE_SEED:-$(NEW_SEED)} $(MAKE) test-all PACKAGES=newest
-
 # Runs the tests in ARGS with a new seed each time, until one fails. LOSS is that of the link.
 TIMES := 20
+NEW_SEED := $$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')
 repeat: basic-tools
 	$(if $(ARGS),,$(error name the tests, as in: make repeat ARGS=tests/peer/test_delivery.py))
 	@for run in $$(seq $(TIMES)); do \
@@ -452,7 +449,7 @@ small-server: $(STAMPS)/pytest $(STAMPS)/programs | $(STAMPS)/mmdebstrap
 	@packaging/debian-root build/machine/minimal.tar trixie $(ARCH) dbus,systemd,systemd-sysv --variant=minbase
 	python -m tests.packaging.small_server
 
-include packaging/packages.mk tests/platforms.mk bench/measuring.mk
+include packaging/packages.mk tests/long.mk tests/platforms.mk bench/measuring.mk
 
 # The build roots belong to root, also after another user's `make deb`.
 clean: clean-venv

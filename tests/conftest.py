@@ -11,6 +11,7 @@ import pytest
 
 from tests import tiers
 from tests.support.base import needs, parallel, replay
+from tests.support.base.waiting import IS_LONG
 from tests.support.lab import link as links
 from tests.support.servers.node import Node
 from tests.support.wire import used
@@ -57,7 +58,8 @@ def pytest_collection() -> Generator[None, object, object]:
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
     """With --numprocesses=auto: enough workers to keep the cores busy while some tests wait."""
-    return min(3 * len(os.sched_getaffinity(0)), parallel.WORKERS_MAX)
+    per_core = 2 if IS_LONG else 3  # with three, the long tier's tests starve and time out
+    return min(per_core * len(os.sched_getaffinity(0)), parallel.WORKERS_MAX)
 
 
 @pytest.hookimpl(wrapper=True)
