@@ -89,6 +89,7 @@ make deb-relay  Build only the package srpnode, which is all that a relay needs.
 make wheel      Build the Python wheel, in dist.
 make image      Build a container image.
 make bench      Run the benchmarks. This needs root.
+make version    Set the version to VERSION.
 make release    Test, build and tag the release VERSION.
 make clean      Remove what was built.
 

@@ -1,6 +1,6 @@
 # The part of the Makefile that builds the tarball, the Debian packages, the wheels and a release.
 
-.PHONY: build-root sdist deb deb-relay lint-deb emulate-arm64 repo image release release-files wheel wheelhouse windows-wheel
+.PHONY: build-root sdist deb deb-relay lint-deb emulate-arm64 repo image release release-files version wheel wheelhouse windows-wheel
 
 # Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
 deb: $(STAMPS)/deb-$(ARCH)
@@ -65,6 +65,9 @@ repo: | $(STAMPS)/gnupg
 # An image of the package for podman or docker.
 image: deb
 	podman build --format=docker --tag srpnode --file packaging/Containerfile $(ARGS) dist
+
+version:
+	packaging/set-version $(VERSION)
 
 release:
 	packaging/release $(VERSION)
