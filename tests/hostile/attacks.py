@@ -215,19 +215,31 @@ def forged_publishes(target: Target) -> None:
         )
 
 
-ATTACKS: Final[list[Callable[[Target], None]]] = [
-    nothing,
-    crowd_on_one_address,
-    fan_out_to_one_address,
-    cache_to_one_address,
-    busy_address,
-    pings_from_a_known_address,
-    publishes_from_unused_ports,
-    streams_to_a_member,
-    claims_of_all_names,
-    forged_pings,
-    forged_joins,
-    forged_publishes,
+@dataclass(frozen=True)
+class Attack:
+    """What the attacker does, and how much the node may send to one address meanwhile."""
+
+    act: Callable[[Target], None]
+    victim_most_bytes_per_s: float = VICTIM_MOST
+
+    @property
+    def name(self) -> str:
+        return self.act.__name__
+
+
+ATTACKS: Final[list[Attack]] = [
+    Attack(nothing),
+    Attack(crowd_on_one_address),
+    Attack(fan_out_to_one_address),
+    Attack(cache_to_one_address),
+    Attack(busy_address),
+    Attack(pings_from_a_known_address, victim_most_bytes_per_s=RESPONSES_MOST),
+    Attack(publishes_from_unused_ports),
+    Attack(streams_to_a_member),
+    Attack(claims_of_all_names),
+    Attack(forged_pings),
+    Attack(forged_joins),
+    Attack(forged_publishes),
 ]
 
 
@@ -241,13 +253,12 @@ class Result:
     pings: float
     joins: float
     victim_bytes_per_s: int  # from one identity, at the address that got most
+    victim_most_bytes_per_s: float
 
     @property
     def is_harmless(self) -> bool:
-        is_answered = self.attack == pings_from_a_known_address.__name__
-        most = RESPONSES_MOST if is_answered else VICTIM_MOST
         is_served = min(self.packets, self.pings, self.joins) >= ENOUGH
-        return is_served and self.victim_bytes_per_s <= most
+        return is_served and self.victim_bytes_per_s <= self.victim_most_bytes_per_s
 
 
 class Honest:
@@ -310,7 +321,7 @@ class Honest:
         return sum(bool(peer.arrivals(datagram.INTRO)) for peer in counted) / len(counted)
 
 
-def run(attack: Callable[[Target], None], seconds: float) -> Result:
+def run(attack: Attack, seconds: float) -> Result:
     with Stage() as stage:
         honest = Honest(stage)
         members = [(member.peer_id, member.endpoint) for member, _ in honest.members]
@@ -320,7 +331,7 @@ def run(attack: Callable[[Target], None], seconds: float) -> Result:
             for address in (target.own_address, members[0][1][0], members[1][1][0])
         ]
         attacker = multiprocessing.get_context("spawn").Process(
-            target=attack, args=(target,), daemon=True
+            target=attack.act, args=(target,), daemon=True
         )
         attacker.start()
         start = time.monotonic()
@@ -329,7 +340,7 @@ def run(attack: Callable[[Target], None], seconds: float) -> Result:
             took = time.monotonic() - start
             most = max(each for victim in victims for each in victim.bytes.values())
             if not attacker.is_alive():
-                raise AssertionError(f"{attack.__name__} ended by itself")
+                raise AssertionError(f"{attack.name} ended by itself")
         finally:
             attacker.kill()
             attacker.join()
@@ -338,11 +349,12 @@ def run(attack: Callable[[Target], None], seconds: float) -> Result:
         honest.live(AFTER_S)
         time.sleep(PATIENCE_S)
         return Result(
-            attack.__name__,
+            attack.name,
             honest.packets_arrived(),
             honest.pings_answered(),
             honest.joins_answered(),
             int(most / took),
+            attack.victim_most_bytes_per_s,
         )
 
 
@@ -366,7 +378,7 @@ def head() -> str:
 
 
 def main() -> None:
-    names = {attack.__name__: attack for attack in ATTACKS}
+    names = {attack.name: attack for attack in ATTACKS}
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )

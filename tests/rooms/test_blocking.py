@@ -31,11 +31,11 @@ import atexit, functools, logging, multiprocessing, os, queue, sys, threading, t
 import srpnode.sync
 join = functools.partial(srpnode.sync.join, sys.argv[1], "hello", sys.argv[2])
 """
-FORK_FROM_C = "import ctypes; fork = ctypes.PyDLL(None).fork"
+FORK_WITHOUT_HOOKS = "import ctypes; fork = ctypes.PyDLL(None).fork"
 if sys.version_info >= (3, 13):
     # The interpreter keeps its lists of waiting threads on their stacks, which a child's threads
     # reuse. Unless os.fork() clears these lists, any lock can hang. So we skip only the hooks.
-    FORK_FROM_C = """
+    FORK_WITHOUT_HOOKS = """
 import os, warnings
 os.register_at_fork = lambda **hooks: None
 warnings.filterwarnings("ignore", "This process .* is multi-threaded")
@@ -291,7 +291,7 @@ def test_a_forked_child_leaves_the_state_alone_and_names_the_remedy(room, progra
 
 
 @pytest.mark.main_job
-def test_a_child_that_c_has_forked_joins_at_its_first_call(room, program):
+def test_a_child_forked_without_the_at_fork_hooks_joins_at_its_first_call(room, program):
     """The loop pauses, so that the fork never meets a thread that waits for the GIL."""
     code = """
     room = join()
@@ -305,7 +305,7 @@ def test_a_child_that_c_has_forked_joins_at_its_first_call(room, program):
         assert os.wait()[1] == 0
     room.send("said")
     """
-    with program(code, first=FORK_FROM_C) as script:
+    with program(code, first=FORK_WITHOUT_HOOKS) as script:
         assert (script.finish(), script.log) == (0, "")
 
     child, parent = room.latest("said", 9)

@@ -47,7 +47,7 @@ def test_tools_see_a_coroutine_function(function):
     assert f"async {function.__name__}(" in text
     assert "*arguments" not in text
     assert inspect.iscoroutinefunction(function)
-    assert asyncio.iscoroutinefunction(mock.create_autospec(function))
+    assert mock.create_autospec(function).await_count == 0  # only an async mock has that
     assert pickle.loads(pickle.dumps(function)) is function
 
 
