@@ -202,6 +202,34 @@ def test_a_plain_node_names_no_cause_that_it_rules_out(world, word):
     assert word not in text_of(ask(world, Setup(), A, B))
 
 
+@pytest.mark.parametrize("query", [ABSENT, "ab" * 32])
+def test_a_forgotten_stuck_peer_leads_to_the_journal_and_a_restart_shows_it(world, query):
+    peer = world.prove(Peer(ABSENT, peer_id=b"\xab" * 32, alive=False))
+    world.advance(180)
+    (forgotten,) = ask(world, Setup(), query)["peers"]
+
+    world.prove(peer)
+    world.advance(60)
+    world.tick()
+
+    assert "SRPNODE_EVENT=note`, restart the application" in forgotten["likeliest"]
+    assert "stuck" in names(ask(world, Setup(), query)["peers"][0])
+
+
+@pytest.mark.parametrize(
+    ("other", "verdict"),
+    [
+        ("192.0.2.8", "cannot tell whether they meet"),
+        (A, "cannot tell whether they meet"),
+        ("198.51.100.3", "cannot meet here, because 198.51.100.3 is in no room"),
+    ],
+)
+def test_the_public_address_of_a_page_proves_no_failure(world, other, verdict):
+    world.connect(Peer("198.51.100.3", cluster=None))
+
+    assert verdict in text_of(ask(world, Setup(has_gateway_clients=True), ABSENT, other))
+
+
 def test_a_linked_server_may_help_an_unknown_peer_but_no_stuck_one(world):
     stuck = world.prove(Peer("198.51.100.3"))
     world.advance(45)

@@ -23,7 +23,8 @@ cdef inline bint is_stuck(State *s, const srp.Peer *p) noexcept nogil:
     if p.flags & (srp.PEER_NAMED | srp.PEER_LIVE | srp.PEER_INDEXED) != srp.PEER_NAMED \
             or not validation.is_validated(s, p):
         return False
-    if validation.is_silent(s, p):
+    # Each further heartbeat restarts the timeout of is_silent().
+    if validation.is_silent(s, p) or s.now.us - p.last_update_us > s.keep_alive_us * 3 // 2:
         return faults.is_reference(p) and s.now.us - p.added_us >= STUCK_US
     return p.last_update_us - p.added_us >= STUCK_US
 
