@@ -363,9 +363,10 @@ def ask(options: argparse.Namespace) -> int:
         arguments = {"peer": options.peer, "other": options.other}
     elif command == "peers":  # scripts expect a peer in each row of the JSON
         arguments["with_history"] = options.all or not options.json
-    _, answer = query(options.config, command, arguments)
+    config, answer = query(options.config, command, arguments)
     if command == "traffic":
         answer = busiest.rank(answer, options.all)
+        answer["totals"] = busiest.read_totals(control.ask_status(config))
     show(options, answer, "" if options.json else TEXTS[command](answer))
     for text in answer.get("warnings", ()) if isinstance(answer, dict) else ():
         print(printable(f"warning: {text}"), file=sys.stderr)

@@ -3,11 +3,22 @@
 import pytest
 
 from srpnode.cli import busiest
+from srpnode.cli.formatting import console
 from srpnode.core import codec, node
 from srpnode.daemon.commands.explain import explain
 from srpnode.daemon.node.peer_table import PeerTable
 from tests.core import cost
-from tests.support.core.world import KEEP_ALIVE, NODE_PORT, SUB, Peer, World, named, only
+from tests.support.core.world import (
+    CLUSTER,
+    KEEP_ALIVE,
+    NODE_PORT,
+    SUB,
+    Peer,
+    World,
+    named,
+    only,
+    with_cookie,
+)
 
 NOTHING = {"bytes": 0, "cacheBytes": 0, "partner": None, "relayedAge": None}
 
@@ -52,6 +63,36 @@ def test_a_publish_counts_once_for_each_copy_and_a_duplicate_not_at_all():
     assert len(copies) == 3
     assert traffic_of(world, a)["bytes"] == sum(len(copy.data) for copy in copies)
     assert [row["address"] for row in table_of(world).find_busy()] == [a.address]
+
+
+@pytest.mark.parametrize("way", ["page", "query"])
+def test_cached_packets_count_for_their_receiver(way):
+    world = World()
+    source = world.prove(Peer("192.0.2.1", subcluster=SUB))
+    for number in range(5):
+        world.send(source, source.publish(bytes([number]) * 900))
+    visitor = world.connect(Peer("198.51.100.1"))
+    visitor.subcluster = SUB
+    (pong,) = only(world.send(visitor, visitor.ping()), codec.PONG)
+    wanted = bytes(16) + b"\xff" * 8 + bytes(4)
+    page = codec.encode(
+        codec.SYNC, cluster_id=CLUSTER, subcluster_id=SUB, usr1=b"\1", message=wanted
+    )
+    requests = {
+        "join": visitor.join(),
+        "join with cookie": with_cookie(visitor.join(), pong),
+        "page": with_cookie(page, pong),
+        "query": visitor.query(codec.sha256(bytes(900)), named("question"), world.wall_ms),
+        "summary": visitor.summary([]),
+    }
+
+    world.send(visitor, requests[way])
+    world.advance(5)
+
+    fetched = sum(len(each.data) for each in only(visitor.received, codec.PUBLISH, codec.QUERY))
+    assert fetched > 900
+    assert traffic_of(world, visitor) == NOTHING | {"cacheBytes": fetched}
+    assert [row["address"] for row in table_of(world).find_busy()] == [visitor.address]
 
 
 def test_dropped_streams_do_not_count():
@@ -136,8 +177,34 @@ def test_the_busiest_are_summed_by_id_and_address_and_servers_stand_apart():
     ranked = busiest.rank(rows, shows_all=False)
 
     assert [each["bytes"] for each in ranked["peers"]] == [120, 100, 5] + [1] * 17
-    assert ranked["servers"] == [server]
+    assert ranked["servers"] == [server | {"cacheBytes": 0}]
     assert len(busiest.rank(rows, shows_all=True)["peers"]) == 33
+
+
+def test_readers_of_the_cache_have_their_own_ranking_and_the_totals_end_the_text():
+    def row(address, relayed, cached, **more):
+        about = {"peerId": "ab", "address": address, "gateway": False, "subject": None}
+        return about | {"bytes": relayed, "cacheBytes": cached} | more
+
+    rows = [row("192.0.2.1", 7, 0), row("192.0.2.2", 0, 30), *2 * [row("192.0.2.3", 0, 20)]]
+    rows += [row("192.0.2.4", 9, 0, server="this one"), row("192.0.2.5", 0, 8, server="far")]
+    totals = {"sentBytes": 900, "cachePackets": 4, "gatewayBytes": 500}
+
+    with console.capture() as captured:
+        console.print(busiest.text(busiest.rank(rows, shows_all=False) | {"totals": totals}))
+
+    lines = [" ".join(line.split()) for line in captured.get().splitlines()]
+    assert [line for line in lines if "192.0.2." in line] == [
+        "7 B 192.0.2.1 ab UDP -",
+        "40 B 192.0.2.3 ab UDP -",
+        "30 B 192.0.2.2 ab UDP -",
+        "0 B 192.0.2.5 ab far 8 B",
+    ]
+    assert lines[-3:] == [
+        "total 900 B",
+        "cache 4 packets to peers and other identities",
+        "gateway 500 B to pages and TCP clients",
+    ]
 
 
 def test_the_busy_ones_of_100_000_peers_are_read_in_bounded_steps():

@@ -220,3 +220,29 @@ def test_ping_and_nat_are_never_stuck(scene):
         return not rows
 
     eventually(are_forgotten, "the end of their records")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("scene", ["python"], indirect=True)
+def test_a_visitor_of_the_cache_is_listed_and_stays_in_the_totals_after_it_has_left(scene):
+    def ask():
+        return json.loads(scene.run("peers", "--busiest", "--json").stdout)
+
+    talker = Client(scene.process, "talker", "127.0.0.1", scene.entries, cluster="chat")
+    talker.join("secret")
+    for number in range(50):
+        talker.emit("secret", "news", bytes([number]) * 800)
+    talker.close()
+    visitor = Client(scene.process, "visitor", "127.0.0.1", scene.entries, cluster="chat")
+    visitor.listen("secret", "news")
+    eventually(lambda: len(visitor.events("message")) == 50, "the cached packets")
+
+    (reader,) = ask()["cacheReaders"]
+    visitor.close()
+    eventually(lambda: not ask()["cacheReaders"], "the visitor's departure")
+    totals = ask()["totals"]
+
+    assert reader["peerId"] == visitor.peer_id
+    assert totals["sentBytes"] > reader["cacheBytes"] > 50 * 800
+    assert totals["cachePackets"] >= 50
+    assert totals["gatewayBytes"] is None

@@ -92,3 +92,4 @@ def test_pages_are_unknown_by_their_addresses_and_marked_by_their_ids(internet):
     assert " gateway " in read(internet)
     homes = [each.address for each in internet.homes.values()]
     assert "cannot tell whether they meet" in read(internet, *homes)
+    eventually(lambda: ask(internet, "--busiest")["totals"]["gatewayBytes"], "the gateway's total")

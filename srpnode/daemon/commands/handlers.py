@@ -80,7 +80,7 @@ class Commands:
         return explain(self.identities.peer_tables(), queries, setup)
 
     def traffic(self, _request: dict[str, Any]) -> Iterator[dict[str, Any]]:
-        """The bytes that each identity has relayed for each of its peers."""
+        """The bytes that each identity has relayed for each peer, or sent it from the cache."""
         hosts = {at["peerId"]: at["host"] for at in self.identities.each_remote()}
         hosts |= {worker.key.peer_id.hex(): "this one" for worker in self.identities.workers}
         for table in self.identities.peer_tables():
@@ -89,6 +89,7 @@ class Commands:
                     "peerId": peer["peerId"],
                     "address": peer["address"],
                     "bytes": peer["traffic"]["bytes"],
+                    "cacheBytes": peer["traffic"]["cacheBytes"],
                     "gateway": peer["path"] == "gateway",
                     "subject": peer.get("subject"),
                 }
