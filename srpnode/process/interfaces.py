@@ -49,6 +49,13 @@ class Snapshot:
             return ""
         return others.pop() if others else LOOPBACK
 
+    def is_floating(self, address: str) -> bool:
+        """Whether this machine has an address, but sends to the Internet from another one."""
+        if self.outside in ("", address) or address.startswith("127."):
+            return False
+        is_assigned = any(item.address == address for item in self.addresses)
+        return is_assigned or source_towards(address) == address  # a `local` route
+
     def inner_subnets(self) -> list[tuple[int, str, int]]:
         """The private subnets whose hosts reach a public address of ours without a NAT.
 

@@ -70,6 +70,12 @@ class Worker:
         self.advertised_port = advertised_port(self.listen)
         self.nat_type = info.NAT_UNRESTRICTED if self.listen.nat == "static" else NAT_UNKNOWN
         self._only_address = ""
+        self._floating = ""  # the advertised address, if the kernel would send from another one
+        self._siblings = [
+            (start.addresses.for_siblings(listen), listen.port, key.peer_id)
+            for listen, key in zip(start.config.listen, start.keys, strict=True)
+            if key is not self.key and self.listen.nat == "static"
+        ]
         self._inner_subnets: list[tuple[int, str, int]] = []
         self._cache_max_bytes = start.config.cache.max_bytes
         self._browsers = ipaddress.IPv4Network(start.config.web.network)
@@ -117,13 +123,6 @@ class Worker:
     def _make_node(self, start: Start) -> Node:
         config = start.config
         (limits, access) = start.policy
-        known = []
-        if self.listen.nat == "static":
-            known = [
-                (_number(start.addresses.for_siblings(listen)), listen.port, key.peer_id.hex())
-                for listen, key in zip(config.listen, start.keys, strict=True)
-                if key is not self.key
-            ]
         self.started_s = now_ns() / 1e9  # the uptime in its pongs counts from here
         return Node(
             peer_id=self.key.peer_id,
@@ -135,7 +134,9 @@ class Worker:
             keep_alive=config.keep_alive,
             mono_us=int(1e6 * self.started_s),
             wall_ms=time.time_ns() // 1_000_000,
-            indexed_peers=[(address, port, bytes.fromhex(name)) for address, port, name in known],
+            indexed_peers=[
+                (_number(address), port, name) for address, port, name in self._siblings
+            ],
             cache_max_bytes=config.cache.max_bytes,
             spare_peers=federation.capacity(config),
             checks_access=1,
@@ -259,6 +260,8 @@ class Worker:
         self.set_access_settings(self._access_settings)
         seen = set(self.views().values())
         address = addresses.advertised(self.listen, min(seen) if len(seen) == 1 else "")
+        is_floating = self.listen.address == "0.0.0.0" and addresses.is_floating(address)
+        self._floating = address if is_floating else ""
         only = addresses.only(address)
         if only != self._only_address:
             try:
@@ -273,8 +276,7 @@ class Worker:
             is_settled = seen and all(name == "admitted" for name, _ in self._findings.values())
             pause_s = self._keep_alive_s if is_settled else RETRY_S
             self._next_question_s = time.monotonic() + pause_s
-            for endpoint in self._remotes.values():
-                self.greet(*endpoint)
+            self._greet_servers()
         if (port := advertised_port(self.listen)) != self.advertised_port:
             self._ask(node.ADDRESS, node.pack_endpoint(address, port))
             self.advertised_port = port
@@ -332,9 +334,27 @@ class Worker:
             if is_unproven and self._access_settings.requires_secret:
                 self._contact[peer_id] = "silent", time.monotonic()
 
-    def greet(self, address: str, port: int) -> None:
-        """Has the core ping an endpoint, which validates it. Raises OperatorError."""
-        self._ask(node.GREET, node.pack_endpoint(address, port))
+    def _greet_servers(self) -> None:
+        """A link tries both of our addresses until the other server lists the one in use."""
+        views = self.views()
+        for peer_id, endpoint in self._remotes.items():
+            verdict, _ = self._findings.get(peer_id, ("", 0.0))
+            self.greet(*endpoint, known_as="" if verdict == "unlisted" else views.get(peer_id, ""))
+        for address, port, _peer_id in self._siblings:
+            if address == self._floating:
+                self.greet(address, port, known_as=address)
+
+    def greet(self, address: str, port: int, known_as: str = "") -> None:
+        """Has the core ping an endpoint, which validates it. Raises OperatorError.
+
+        Unless `known_as` says by which address the peer knows us, a node with a floating address
+        pings from that and from the primary address. core/contact/multihoming.pxd then chooses.
+        """
+        floating = "" if ":" in address or address.startswith("127.") else self._floating
+        if floating and known_as in ("", floating):
+            self._ask(node.GREET, node.pack_endpoint(address, port, floating))
+        if not floating or known_as != floating:
+            self._ask(node.GREET, node.pack_endpoint(address, port))
 
     @property
     def peers(self) -> PeerTable:
