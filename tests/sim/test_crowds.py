@@ -41,7 +41,6 @@ def test_a_hundred_members_that_start_together_make_up_for_lost_introductions():
     [
         (node.JOIN, {}),
         (node.JOIN_WHOLE, {"room_members": 40}),
-        (node.JOIN_WHOLE, {"introductions_per_minute": 70}),
     ],
 )
 def test_other_rooms_and_those_beyond_a_limit_get_a_sample_and_know_it(join, limits):
@@ -54,6 +53,26 @@ def test_other_rooms_and_those_beyond_a_limit_get_a_sample_and_know_it(join, lim
 
     assert 5 <= count_known(newcomer) <= 16
     assert is_sampled(newcomer)
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_a_low_rate_of_introductions_gives_a_sample_and_renewals_bring_the_rest(seed):
+    """The next renewal of any member ends the sampling, so the test looks often."""
+    internet = Internet(seed=seed, introductions_per_minute=70)
+    gather(internet, 40)
+    internet.wait(45)
+
+    newcomer = enter(internet)
+    was_sampled = False
+    for _ in range(3000):
+        internet.wait(0.001)
+        was_sampled |= is_sampled(newcomer)
+    sample = count_known(newcomer)
+    internet.wait(120)
+
+    assert was_sampled
+    assert 5 <= sample <= 16
+    assert (count_known(newcomer), is_sampled(newcomer)) == (40, False)
 
 
 def test_a_member_that_joins_too_often_makes_nobody_think_that_the_room_is_too_large():
