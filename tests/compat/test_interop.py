@@ -113,6 +113,23 @@ def test_commands_of_both_versions_exchange_a_pipe(old_node, node):
         assert subprocess.check_output([*receiver, "listen", "--raw", "-n1", *where]) == data
 
 
+def test_the_commands_read_a_running_node_of_the_release(make_node, release):
+    node = make_node()
+    node.write()
+    node.command = lambda *words: [*release.srpnode, *words]
+    node.start()
+    answer = node.query("status")
+
+    def run(*words):
+        return srpnode(*words, "-c", str(node.file), check=True).stdout
+
+    assert json.loads(run("status", "--json")).keys() == answer.keys()
+    assert f"process {answer['pid']}" in run("status")
+    assert f"process {answer['pid']}" in run("top", "--frames", "1")
+    assert f"process {answer['pid']}" in run("doctor")
+    assert "applied" in run("reload")
+
+
 def test_the_state_of_the_release_opens_whole(make_node, release):
     node = make_node()
     with closing(Gateway(node)) as gateway, Outside(("127.0.0.1", node.ports[0])) as peer:
