@@ -74,7 +74,8 @@ The labels `event`, `reason` and `type` take their values from the counters belo
 ## I/O loop
 
 These are under `udp` of each identity. In addition, `in_kernel_drops` counts datagrams that the
-kernel dropped at a full receive buffer or in the socket filter.
+kernel dropped at a full receive buffer, for a bad checksum or in the socket filter.
+The identity's `overruns` counts only the first kind.
 
 {describe_header("cext/udp.h")}
 

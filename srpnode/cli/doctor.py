@@ -34,7 +34,7 @@ from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.transport import netcheck, probe
 from srpnode.peer.transport.service import Service
 from srpnode.process import interfaces, machine
-from srpnode.process.units import amount
+from srpnode.process.units import amount, duration
 
 FINE, WARNING, BAD = "fine", "warning", "bad"
 SKIPPED = "skipped"  # only for people: scripts know three states, so JSON has it as FINE
@@ -50,9 +50,11 @@ CONNTRACK_SHARE = 0.8
 CONNTRACK_ENTRIES = 65_536  # the kernel's default above 1 GB of memory; about 20 MB when full
 FLOWS_PER_CLIENT = 4.5  # its main and probe sockets talk to two identities
 LOSS_SHARE = 0.001  # counters run from the start, so a single burst must not warn for ever
+REFUSAL_KEEP_ALIVES = 2  # a refusal that goes on hits the response to each client's next ping
 SYSCTLS = {"net.core.rmem_max": 16_777_216, "net.core.wmem_max": 4_194_304}  # 60-srpnode.conf
 
 SYSCTL_REMEDY = "sysctl --system, then restart; if the count still grows, the machine is too slow"
+OUTPUT_REMEDY = "allow outgoing UDP in the firewall of this machine: nft list ruleset"
 URL_WORKS = "lists its nodes, and its WebSocket works"
 NO_HISTORY = ("history_down", "history_missing")
 PROXY_REMEDY = "compare the reverse proxy with the snippets in /usr/share/doc/srpnode-web/examples"
@@ -117,7 +119,7 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
         yield Finding("node", BAD, str(error), "journalctl -u srpnode shows why it does not run")
         yield from _memory(config)
         return
-    yield from _report(status)
+    yield from _report(status, config)
     if not any(item["name"] == "memory_short" for item in status["conditions"]):
         yield from _memory(config)
     try:
@@ -132,7 +134,7 @@ def _memory(config: Config) -> Iterator[Finding]:
         yield Finding(name, WARNING, text, conditions.MEMORY_REMEDY)
 
 
-def _report(status: Status) -> Iterator[Finding]:
+def _report(status: Status, config: Config) -> Iterator[Finding]:
     """What the node says of itself."""
     yield Finding("node", FINE, f"runs as process {status['pid']}")
     yield Finding("health", assessment.judge(status).state, assessment.summary(status))
@@ -145,6 +147,8 @@ def _report(status: Status) -> Iterator[Finding]:
         yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
     yield from _backups(status)
     for identity in status["identities"]:
+        yield _receiving(identity)
+        yield from _sending(identity, config.keep_alive)
         yield from _counters(identity)
 
 
@@ -334,7 +338,7 @@ def _judge(check: str, text: str, harm: str, remedy: str, state: str = WARNING) 
 
 
 def _system(config: Config) -> Iterator[Finding]:
-    for name, wanted in SYSCTLS.items():  # actual losses are the finding of _counters()
+    for name, wanted in SYSCTLS.items():  # actual losses are the finding of _receiving()
         value = _read_sysctl(name)
         text = f"{name} is {value or 'not visible here'}"
         if value is not None and value < wanted:
@@ -376,21 +380,39 @@ def _read_sysctl(name: str) -> int | None:
         return None
 
 
-def _counters(identity: IdentityStatus) -> Iterator[Finding]:
-    """Problems that the counters of an identity show."""
-    name, udp, counters = identity["name"], identity["udp"], identity["counters"]
-    lost, forbidden = udp["in_kernel_drops"], udp["out_drop_forbidden"]
-    # The filter's drops are garbage. The journal then reports a full buffer.
-    is_lossy = lost > LOSS_SHARE * udp["in_datagrams"] and identity["filter"] != "on"
+def _receiving(identity: IdentityStatus) -> Finding:
+    dropped = identity["udp"]["in_kernel_drops"]
+    lost = dropped if identity["overruns"] is None else identity["overruns"]
+    # With the filter on, the losses are garbage. The journal still reports a full buffer.
+    is_lossy = lost > LOSS_SHARE * identity["udp"]["in_datagrams"] and identity["filter"] != "on"
     harm = "they were lost before the node could read them" if is_lossy else ""
-    yield _judge(f"{name}: kernel drops", f"{lost} datagrams", harm, SYSCTL_REMEDY)
+    text = f"{dropped} datagrams"
+    if lost < dropped:
+        text += f", {lost} of them at a full receive buffer"
+    return _judge(f"{identity['name']}: kernel drops", text, harm, SYSCTL_REMEDY)
+
+
+def _sending(identity: IdentityStatus, keep_alive_s: float) -> Iterator[Finding]:
+    """A firewall may refuse datagrams while it reloads, so only a recent refusal is bad."""
+    check = f"{identity['name']}: sending"
+    udp = identity["udp"]
+    forbidden = udp["out_drop_forbidden"]
     failed = sum(count for key, count in udp.items() if key.startswith("out_drop_"))
     text = f"{failed} datagrams could not be sent, {forbidden} of them were forbidden"
-    if forbidden:
-        remedy = "allow outgoing UDP in the firewall of this machine: nft list ruleset"
-        yield Finding(f"{name}: sending", BAD, text, remedy)
-    elif failed > LOSS_SHARE * udp["out_datagrams"]:
-        yield Finding(f"{name}: sending", WARNING, text, "srpnode status --json: udp")
+    if (age_s := identity["forbidden_age_s"]) is not None:
+        text += f", the last one {duration(age_s)} ago"
+    has_ended = age_s is not None and age_s > REFUSAL_KEEP_ALIVES * keep_alive_s
+    if forbidden and not has_ended:
+        yield Finding(check, BAD, text, OUTPUT_REMEDY)
+    elif failed - forbidden > LOSS_SHARE * udp["out_datagrams"]:
+        yield Finding(check, WARNING, text, "srpnode status --json: udp")
+    elif forbidden:
+        yield Finding(check, FINE, text, f"if clients cannot connect, {OUTPUT_REMEDY}")
+
+
+def _counters(identity: IdentityStatus) -> Iterator[Finding]:
+    """The limits that an identity has reached, and the kernel features that it lacks."""
+    name, counters = identity["name"], identity["counters"]
     limits = [key for key in counters if key.startswith("drop_rate_") or key == "drop_bandwidth"]
     if limited := sum(counters[key] for key in limits):  # a recent one is a condition
         yield Finding(f"{name}: limits", FINE, f"{limited} packets were above a limit")

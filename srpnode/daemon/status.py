@@ -56,6 +56,8 @@ class IdentityStatus(Entry):
     handling_us: list[tuple[int | None, int]]  # a histogram: upper limit, and number of batches
     features: dict[str, bool]
     filter: str
+    overruns: int | None  # datagrams that found the receive buffer full
+    forbidden_age_s: float | None  # since a firewall last refused to send one; None if never
 
 
 class RemoteStatus(TypedDict):
@@ -156,6 +158,7 @@ class Status(Facts):
 def with_defaults(answer: Any) -> Status:
     """Completes the parsed answer of a node of any release. The answer itself stays unchanged."""
     status: Status = copy.deepcopy(answer)
+    status.setdefault("web", None)
     status.setdefault("http", None)
     status.setdefault("federation", [])
     status.setdefault("access", None)
@@ -166,6 +169,8 @@ def with_defaults(answer: Any) -> Status:
     status.setdefault("conditions", [])
     for identity in status["identities"]:
         identity.setdefault("applications", {})
+        identity.setdefault("overruns", None)
+        identity.setdefault("forbidden_age_s", None)
     if web := status["web"]:
         web.setdefault("uptime", None)
         web.setdefault("problems", [])

@@ -5,7 +5,8 @@ main and probe sockets. The pool sockets do without it: one-byte datagrams that 
 there, and the core counts them.
 
 For each socket, the kernel counts the filter's drops together with those of a full receive buffer
-(SO_MEMINFO). overruns() returns the drops of full buffers alone, for the whole machine.
+and those for a bad checksum (SO_MEMINFO). overruns() returns the drops of full buffers alone, for
+the whole machine.
 """
 
 import contextlib
@@ -54,6 +55,8 @@ cdef enum:
 
 SHORTEST_PACKET = SHORTEST
 SNMP = "/proc/self/net/snmp"
+SNMP6 = "/proc/self/net/snmp6"
+FULL = ("RcvbufErrors", "MemErrors")  # the socket's own limit, and net.ipv4.udp_mem
 
 
 def attach(int fd):
@@ -92,7 +95,16 @@ def overruns():
 
     None: the kernel does not tell.
     """
-    with contextlib.suppress(OSError, ValueError, IndexError), open(SNMP, encoding="ascii") as file:
+    with contextlib.suppress(OSError, ValueError), open(SNMP, encoding="ascii") as file:
         names, values = [line.split() for line in file if line.startswith("Udp:")]
-        return int(values[names.index("RcvbufErrors")])
+        ipv4 = [int(value) for name, value in zip(names, values) if name in FULL]
+        return sum(ipv4) + _ipv6_overruns() if ipv4 else None
     return None
+
+
+def _ipv6_overruns():
+    """A kernel without IPv6 lacks the file."""
+    with contextlib.suppress(FileNotFoundError), open(SNMP6, encoding="ascii") as file:
+        rows = [line.split() for line in file]
+        return sum([int(value) for name, value in rows if name.removeprefix("Udp6") in FULL])
+    return 0

@@ -44,7 +44,10 @@ FAULTS = {
     },
     "SrpnodeHistoryDown": {"srpnode_history_up{": ("1x39 0", "0x40")},
     "SrpnodeHistoryRefuses": {'event="room_full"': ("7x40", "0+1x40")},
-    "SrpnodeKernelDrops": {"srpnode_kernel_drops_total{": ("7x40", "0+1x40")},
+    "SrpnodeKernelDrops": {
+        "srpnode_receive_overruns_total{": ("7x40", "0+1x40"),
+        "srpnode_kernel_drops_total{": ("0+1x40", "0+1x40"),
+    },
     "SrpnodeRateLimited": {
         'reason="rate_endpoint"': ("0+60x40", "0+6000x40"),
         'reason="duplicate"': ("0+6000x40", "0x40"),

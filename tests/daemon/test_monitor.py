@@ -16,8 +16,7 @@ def make_worker(node, events=list):
         name="a",
         events=events,
         node=node,
-        loop=SimpleNamespace(counters=lambda: {"in_kernel_drops": 0}),
-        filter=SimpleNamespace(state="off"),
+        losses=SimpleNamespace(update=lambda: 0),
     )
 
 

@@ -55,11 +55,11 @@ groups:
           summary: history on {{ $labels.instance }} refuses events ({{ $labels.event }})
           description: "srpnode status names the limit and its remedy"
       - alert: SrpnodeKernelDrops
-        expr: increase(srpnode_kernel_drops_total[10m]) > 0
+        expr: increase(srpnode_receive_overruns_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: the kernel drops datagrams for identity {{ $labels.identity }} on {{ $labels.instance }}
-          description: "unless this is a flood of garbage, the receive buffer is full: raise net.core.rmem_max and restart srpnode"
+          description: "the receive buffer is full: unless this is a flood of garbage, raise net.core.rmem_max and restart srpnode"
       - alert: SrpnodeRateLimited
         expr: sum by (instance, identity, reason) (rate(srpnode_packets_dropped_total{reason=~"rate_.*|bandwidth|queue_full"}[10m])) > 10
         for: 10m

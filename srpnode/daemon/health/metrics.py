@@ -67,6 +67,7 @@ METRICS = {
         for _, name, label, text in RULES
         if name
     },
+    "srpnode_receive_overruns_total": ("identity", "Kernel drops at a full receive buffer."),
     "srpnode_handling_seconds": ("identity, le", "Time from a batch's arrival to its last send."),
     **{
         f"srpnode_application_{name}": ("identity, application", text)
@@ -118,6 +119,7 @@ def _lines(status: Status) -> Iterator[str]:
     for _, name, _, _ in RULES:
         if name and name in found:
             yield from _metric("srpnode_" + name, found[name])
+    yield from _metric("srpnode_receive_overruns_total", _overruns(status["identities"]))
     yield from _applications(status["identities"])
     yield from _handling_times(status["identities"])
     yield from _conditions({item["name"] for item in status["conditions"]})
@@ -146,6 +148,12 @@ def _conditions(active: set[str]) -> Iterator[str]:
         for name, (severity, _) in KINDS.items()
     ]
     yield from _metric("srpnode_condition", samples)
+
+
+def _overruns(identities: list[IdentityStatus]) -> Iterator[Sample]:
+    for identity in identities:
+        if identity["overruns"] is not None:
+            yield f'{{identity="{identity["name"]}"}}', identity["overruns"]
 
 
 def _applications(identities: list[IdentityStatus]) -> Iterator[str]:

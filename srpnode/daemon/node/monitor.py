@@ -10,7 +10,6 @@ from srpnode.daemon.node.refusals import MissingTokens, log_refusal
 from srpnode.daemon.node.worker import Worker
 from srpnode.daemon.status import drops_of
 from srpnode.errors import OperatorError
-from srpnode.net import filter as net_filter
 from srpnode.process import journal
 from srpnode.process.journal import Journal, Kind, Level
 from srpnode.process.units import plain_count
@@ -41,23 +40,17 @@ class Monitor:
         self._missing_tokens = MissingTokens(log)
         self._dropped: dict[str, Counter[str]] = {}  # by identity
         self._warned_s: dict[str, float] = {}  # by shared peer ID
-        self._lost: dict[str, int] = {}
-        self._lost_by_all = net_filter.overruns()
         self._next_summary_s = time.monotonic() + DROPS_S
 
     def look(self, workers: list[Worker]) -> None:
         """Writes events and losses since the last look."""
-        before = self._lost_by_all
-        now = net_filter.overruns()
-        by_all = None if before is None or now is None else now - before
-        self._lost_by_all = now
         for worker in workers:
             try:
                 for event in worker.events():
                     self._write_event(worker.name, event)
             except OperatorError:  # the watchdog reports it
                 continue
-            self._write_overrun(worker, by_all)
+            self._write_overrun(worker)
         self._missing_tokens.flush(time.monotonic())
         if time.monotonic() >= self._next_summary_s:
             self._next_summary_s = time.monotonic() + DROPS_S
@@ -109,18 +102,8 @@ class Monitor:
         self._warned_s[shared_id] = now_s
         return True
 
-    def _write_overrun(self, worker: Worker, by_all: int | None) -> None:
-        """Logs datagrams that the kernel dropped because the receive buffer was full.
-
-        The counter of a socket includes the drops of the kernel's filter. `by_all` does not: it is
-        the number of datagrams that found any receive buffer of this machine full.
-        """
-        lost = worker.loop.counters()["in_kernel_drops"]
-        new = lost - self._lost.get(worker.name, 0)
-        self._lost[worker.name] = lost
-        if worker.filter.state == "on" and by_all is not None:
-            new = min(new, by_all)
-        if new > 0:
+    def _write_overrun(self, worker: Worker) -> None:
+        if new := worker.losses.update():
             text = (
                 f"{worker.name}: the kernel dropped {new} datagrams, the receive buffer was full; "
                 "raise net.core.rmem_max (sysctl) and restart, or move to a faster machine"

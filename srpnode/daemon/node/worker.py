@@ -17,6 +17,7 @@ from srpnode.core.node import Node
 from srpnode.daemon.node import federation, info
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
+from srpnode.daemon.node.losses import Losses
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import FORGETTING, CacheRecord
@@ -106,6 +107,7 @@ class Worker:
         self.node.run_command(node.ACCESS_SETTINGS, bytearray(packed))
         self.filter = KernelFilter(main, probe, *self._twins)
         self.loop = Driver(self.node, main, probe, ipv6=self._twins)
+        self.losses = Losses(self.loop.counters)
         for sock in (main, probe, *self._twins):
             systemd.store(sock)
 
@@ -397,6 +399,8 @@ class Worker:
             "handling_us": self.loop.handling_times(),
             "features": self.loop.features(),
             "filter": self.filter.state,
+            "overruns": self.losses.overruns,
+            "forbidden_age_s": self.losses.forbidden_age_s(),
         }
 
     def _ask(
