@@ -17,6 +17,7 @@ from pathlib import Path
 from statistics import mean, median
 
 from tests.support.lab.introducers import introducers
+from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import Run, count, describe
 from tests.support.lab.model.populations import POPULATIONS, Population
 from tests.support.lab.model.runner import SERVERS, Model
@@ -76,6 +77,8 @@ def summarize(runs: Sequence[Run]) -> tuple[object, ...]:
 def compare(version: str, options: argparse.Namespace) -> None:
     os.environ["SRPNODE_REFERENCE"] = version  # for the programs behind the kernel's NATs
     habit = options.habit.read_text() if options.habit else ""
+    if options.watch:
+        habit += WATCH_MEMBERS
     names = [KERNEL_POPULATION] if options.kernel else options.populations
     with Model(version) as model:
         for name, server in itertools.product(names, options.servers):
@@ -83,7 +86,7 @@ def compare(version: str, options: argparse.Namespace) -> None:
             runs = [
                 asyncio.run(run_behind_kernel_nats(population, seed, server))
                 if options.kernel
-                else model.run(population, seed, server, habit=habit)
+                else model.run(population, seed, server, habit=habit, module=options.module)
                 for seed in options.seeds
             ]
             print_row(version, name, server, *summarize(runs))
@@ -99,10 +102,14 @@ def main() -> None:
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=SERVERS)
     parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3, 4, 5])
     parser.add_argument("--details", action="store_true", help="list the losses of each member")
+    parser.add_argument("--module", action="store_true", help="use connect() of socket-relay.js")
+    parser.add_argument("--watch", action="store_true", help="use watchMembers(), and a lobby")
     either = parser.add_mutually_exclusive_group()
     either.add_argument("--habit", type=Path, help="JavaScript that members run in each room")
     either.add_argument("--kernel", action="store_true", help=f"only {KERNEL_POPULATION}")
     options = parser.parse_args()
+    if options.kernel and (options.module or options.watch):
+        parser.error("--module and --watch work only in the model, so leave out --kernel")
 
     print_row(*HEADS)
     print("|---" * len(HEADS) + "|")

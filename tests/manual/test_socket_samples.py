@@ -6,13 +6,12 @@ import subprocess
 
 import pytest
 
+from tests.manual import earlier_socket_samples as earlier
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.manual import blocks, shell, talking
-from tests.support.clients.socket_runtime import FIRST_PROGRAM, PAGE, fill_in_sample
+from tests.support.clients.socket_runtime import FIRST_PROGRAM, PAGE, fill_in_sample, make_command
 from tests.support.servers.command import srpnode
 from tests.support.wire.reference import VERSIONS
-from tools.node import node as nodejs
-from tools.node import reference_dir
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("version", VERSIONS)]
 
@@ -26,27 +25,24 @@ room.on('#join', function greet() {
   for (const peerId of members.keys()) members.get(peerId).emit('said', 'message of NAME')
 })
 """
-# It prints its state when it is ready. JSON does not keep the types of the keys.
-EXISTING_PROGRAM = f"""
-import {{ network, Encryption }} from 'socket:network'
+# JSON does not keep the types of the keys.
+OPTIONS = """
+import { network, Encryption } from 'socket:network'
 const saved = SAVED
-const options = saved ?? {{ peerId: await Encryption.createId() }}
+const options = saved ?? { peerId: await Encryption.createId() }
 options.clusterId = await Encryption.createClusterId('TEST')
 options.signingKeys = await Encryption.createKeyPair()
 if (saved) saved.config.clusterId = options.clusterId
-{MOVE}
-peer.on('#ready', async () => {{
-  const state = await (peer.getState ?? peer.state)()
-  delete state.config.peers
-  console.log(JSON.stringify(state))
-}})
 """
-
-
-def make_command(version, source):
-    settings = f"SRPNODE_REFERENCE={version}", "JSREF_NETS=127.0.0.0/8"
-    options = f"--import={reference_dir()}/register.mjs", "--input-type=module"
-    return "env", *settings, nodejs(), *options, "--eval", source
+PRINT_STATE = """
+peer.on('#ready', async () => {
+  const state = await (peer.getState ?? peer.state)()
+  PREPARE
+  console.log(JSON.stringify(state))
+})
+"""
+MOVED = OPTIONS + MOVE + PRINT_STATE.replace("PREPARE", "delete state.peers")
+MOVED_EARLIER = OPTIONS + earlier.MOVE + PRINT_STATE.replace("PREPARE", "delete state.config.peers")
 
 
 @pytest.mark.parametrize("blank", ["NODES", "SECRET"])
@@ -72,28 +68,59 @@ def test_three_members_get_each_others_events_and_direct_messages(version, node)
                 member.wait_for(f"message of {other}")
 
 
-def test_the_first_program_and_the_commands_hear_each_other(version, node):
+@pytest.mark.parametrize("sample", [FIRST_PROGRAM, earlier.FIRST_PROGRAM], ids=["now", "earlier"])
+def test_the_first_program_and_the_commands_hear_each_other(version, node, sample):
     entries = node.ask("info")
     places = ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
     room = "--cluster=hello", "--subcluster=lobby", f"--via={places}"
 
-    with talking(make_command(version, fill_in_sample(entries))) as program:
+    with talking(make_command(version, fill_in_sample(entries, sample))) as program:
         program.wait_for("hello from JavaScript")
         assert "hello from JavaScript" in srpnode("listen", "said", "-n1", *room).stdout
         srpnode("publish", "said", "hello from Python", *room, check=True)
         program.wait_for("hello from Python")
 
 
-def run_until_ready(version, node, saved):
-    source = fill_in_sample(node.ask("info"), EXISTING_PROGRAM).replace("SAVED", json.dumps(saved))
+def run_until_ready(version, node, sample, saved):
+    source = fill_in_sample(node.ask("info"), sample).replace("SAVED", json.dumps(saved))
     with talking(make_command(version, source)) as program:
         return json.loads(program.wait_for('"config"'))
 
 
-def test_a_moved_program_arrives_with_and_without_a_saved_state(version, node):
-    first = run_until_ready(version, node, None)
+@pytest.mark.parametrize(
+    ("saver", "loader"),
+    [(MOVED, MOVED), (MOVED_EARLIER, MOVED), (MOVED_EARLIER, MOVED_EARLIER)],
+    ids=["now", "updated", "earlier"],
+)
+def test_a_moved_program_arrives_with_and_without_a_saved_state(version, node, saver, loader):
+    first = run_until_ready(version, node, saver, None)
     listed = shell("srpnode peers", node)
-    second = run_until_ready(version, node, first)
+    second = run_until_ready(version, node, loader, first)
 
     assert first["config"]["peerId"][:12] in listed
     assert second["config"]["peerId"] == first["config"]["peerId"]
+
+
+def run_to_end(version, entries, sample):
+    command = make_command(version, fill_in_sample(entries, sample).replace("SAVED", "null"))
+    return subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+
+
+def test_a_program_keeps_its_own_callback_and_ends_when_it_closes_the_peer(version, node):
+    callback = "options.onListening = () => console.log('listening')\n"
+    # Node.js throws if the peer sends the rest of its queue to a closed socket.
+    close = """
+    process.on('uncaughtException', error => {
+      if (error.code !== 'ERR_SOCKET_DGRAM_NOT_RUNNING') throw error
+    })
+    peer.on('#ready', () => (peer.peer ?? peer).close())"""
+
+    done = run_to_end(version, node.ask("info"), OPTIONS + callback + MOVE + close)
+
+    assert (done.returncode, done.stdout) == (0, "listening\n")
+
+
+def test_a_single_entry_is_refused_with_the_remedy(version):
+    done = run_to_end(version, [{"address": "127.0.0.1"}], MOVED)
+
+    assert "pass all of `srpnode info --json`" in done.stderr

@@ -12,10 +12,15 @@ from tests.packaging import server
 from tests.packaging.booting import MAIN, booted
 from tests.support.base.waiting import eventually
 from tests.support.clients.manual import substitute
-from tests.support.clients.socket_runtime import fill_in_sample, needs_runtime, running
+from tests.support.clients.socket_runtime import (
+    fill_in_sample,
+    make_command,
+    needs_runtime,
+    running,
+)
 from tests.support.lab.nat import NatKind
 from tests.support.lab.world import INTERNET, World
-from tools.node import node, reference_dir
+from tests.support.wire.reference import STABLE
 
 pytestmark = [pytest.mark.long, needs_runtime]
 
@@ -49,8 +54,7 @@ def attach(machine, world):
 
 @contextlib.contextmanager
 def running_in_nodejs(namespace, log, source):
-    program = [node(), f"--import={reference_dir()}/register.mjs", "--input-type=module"]
-    command = namespace.enter(["env", f"JSREF_NETS={INTERNET}", *program, "--eval", source])
+    command = namespace.enter(make_command(STABLE, source, INTERNET))
     with log.open("w") as output, subprocess.Popen(command, stdout=output) as process:
         try:
             yield

@@ -7,6 +7,13 @@ function refusePublicServers (peer) {
   if (!peer.config.peers) throw new Error('Pass the output of `srpnode info --json` as `peers`.')
 }
 
-const network = options => api(options, events, makeDgram({ address: '0.0.0.0', onPeer: refusePublicServers }))
+let dgram = makeDgram({ address: '0.0.0.0', onPeer: refusePublicServers })
+
+/** Gives the following peers other sockets, such as those of the model. */
+export function useDgram (other) {
+  dgram = other
+}
+
+const network = options => api(options, events, dgram)
 
 export { network, Encryption, sha256 }

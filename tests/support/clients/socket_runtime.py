@@ -1,4 +1,4 @@
-"""Runs the sample of the manual in the real Socket runtime, version 0.5.4.
+"""Runs the sample of the manual in the real Socket runtime, version 0.5.4, or in Node.js.
 
 The runtime knows public bootstrap nodes, so it and its compiler run only in the laboratory.
 """
@@ -6,6 +6,7 @@ The runtime knows public bootstrap nodes, so it and its compiler run only in the
 import contextlib
 import json
 import secrets
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -15,10 +16,11 @@ from tests.support.base.needs import ROOT
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.desktop import ENVIRONMENT, Desktop
 from tests.support.clients.manual import blocks, substitute
+from tools.node import node, reference_dir
 
 PAGE = "docs/guide/socket-runtime.md"
 (FIRST_PROGRAM,) = blocks(PAGE, "js", "A first program")
-WATCH_MEMBERS = FIRST_PROGRAM[FIRST_PROGRAM.index("function watchMembers") :]
+MODULE = ROOT / "examples/socket-relay.js"
 PACKAGES = ROOT / "build/socket/node_modules/@socketsupply"
 IDENTIFIER = f"org.example.hello{secrets.token_hex(4)}"
 SETTINGS = f"""[build]
@@ -41,12 +43,20 @@ def fill_in_sample(entries, sample=FIRST_PROGRAM):
     return substitute(sample, {"NODES": json.dumps(entries), "SECRET": "'lobby'"})
 
 
+def make_command(version, source, network="127.0.0.0/8"):
+    """Runs an application in Node.js, beside the module. It can send only to `network`."""
+    settings = f"--chdir={MODULE.parent}", f"SRPNODE_REFERENCE={version}", f"JSREF_NETS={network}"
+    options = f"--import={reference_dir()}/register.mjs", "--input-type=module"
+    return ["env", *settings, node(), *options, "--eval", source]
+
+
 def build(namespace, folder, source):
     """Returns the executable. The wrapper of ssc would first run its installer."""
     (folder / "socket.ini").write_text(SETTINGS)
     (folder / "src").mkdir()
     (folder / "src/index.html").write_text(HTML)
     (folder / "src/index.js").write_text(source)
+    shutil.copy(MODULE, folder / "src")
     (native,) = PACKAGES.glob("socket-linux-*")
     variables = {
         "CXX": "g++",

@@ -22,6 +22,8 @@ async function arrive(world, population, settings) {
     // A long address makes the largest pongs, which the node's reply budget must allow.
     const address = `198.18.${100 + members.length}.100`
     const host = shared ?? new Host(world, address, nat, LINE_DELAY_MS)
+    host.loss = population.loss
+    if (population.offline_s) host.planOutage(0, 1000 * population.offline_s)
     const member = new Member(host, rooms, settings, mistakes)
     members.push(member)
     await member.start()
@@ -37,6 +39,19 @@ function planDisruptions(clock, disruptions, members) {
       return true
     })
   }
+}
+
+/** Returns the time from which direct messages count. */
+function planOutages(clock, population, hosts) {
+  const hostsPerServer = hosts.length / population.servers
+  let countsFromMs = 0
+  for (const { server, from_s, until_s } of population.outages) {
+    for (const host of hosts.slice(server * hostsPerServer, (server + 1) * hostsPerServer)) {
+      host.planOutage(1000 * from_s, 1000 * (until_s ?? Infinity))
+    }
+    countsFromMs = clock.ms + 1000 * (from_s + population.recovery_s)
+  }
+  return countsFromMs
 }
 
 /** Returns the length of each turn in seconds. Regular turns draw no random numbers. */
@@ -62,7 +77,7 @@ async function talk(clock, turns, members) {
   await clock.pass(LAST_MESSAGE_MS)
 }
 
-async function run({ population, server, habit, seed: number }) {
+async function run({ population, server, habit, usesModule, seed: number }) {
   seed(String(number))
   errors.clear()
   // The peer's rate limits follow the minutes of the calendar.
@@ -72,9 +87,11 @@ async function run({ population, server, habit, seed: number }) {
   // The peers draw from the same random numbers, so a later plan would depend on the server.
   const turns = planTurns(population)
 
-  const { hosts, entries } = await servers[server](world)
+  const { hosts, entries } = await servers[server](world, population.servers)
   await clock.pass(SERVER_START_MS)
-  const members = await arrive(world, population, { entries, cluster: population.cluster, habit })
+  const countsFromMs = planOutages(clock, population, hosts)
+  const settings = { entries, cluster: population.cluster, habit, usesModule }
+  const members = await arrive(world, population, settings)
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)
   await talk(clock, turns, members)
@@ -82,6 +99,7 @@ async function run({ population, server, habit, seed: number }) {
 
   return {
     start_ms: startMs,
+    counts_from_ms: countsFromMs,
     journals: members.map(member => member.report()),
     server_bytes: hosts.reduce((sum, host) => sum + host.sentBytes, 0),
     errors: [...errors]

@@ -1,8 +1,12 @@
 /** An application of the reference peer, which keeps a journal of what it sent and received. */
 
-import { api, events, Encryption, sha256 } from '../../../reference/load.mjs'
+import { Encryption, sha256 } from '../../../reference/load.mjs'
 import { Program } from './network.mjs'
 import { randomId } from './standins.mjs'
+
+// These imports need the hooks that load.mjs has registered.
+const { network, useDgram } = await import('socket:network')
+const { connect, watchMembers } = await import('../../../../examples/socket-relay.js')
 
 const EVENT = 'said'
 const RESTART_MS = 1500
@@ -15,7 +19,7 @@ export class Member {
   #program
   #rooms = new Map()
 
-  /** `settings` is { entries, cluster, habit }. outcome.py describes the journal. */
+  /** `settings` is { entries, cluster, habit, usesModule }. outcome.py describes the journal. */
   constructor(host, rooms, settings, mistakes) {
     this.host = host
     this.clock = host.clock
@@ -24,6 +28,7 @@ export class Member {
     this.journal = {
       peer_id: randomId(),
       rooms,
+      started_ms: this.clock.ms,
       ready_ms: this.clock.ms,
       absences: [],
       sent: [],
@@ -36,8 +41,6 @@ export class Member {
   async start() {
     const { entries, entryCount, cluster, peerId } = { ...this.#settings, ...this.#mistakes }
     const options = {
-      peers: entries.slice(0, entryCount).map(entry => ({ ...entry, clusters: {} })),
-      worker: false,
       peerId: peerId ?? this.journal.peer_id,
       clusterId: await (cluster
         ? Encryption.createClusterId(cluster)
@@ -46,13 +49,21 @@ export class Member {
     }
     const isFirstStart = !this.#program
     this.#program = new Program(this.host)
-    const peer = await api(options, events, this.#program)
+    const peer = await this.#open(options, entries.slice(0, entryCount))
     if (isFirstStart) peer.once('#ready', () => (this.journal.ready_ms = this.clock.ms))
 
     const onForgotten = ([other]) => this.journal.forgotten.push([this.clock.ms, other?.peerId])
     peer.on('#disconnection', onForgotten)
     this.#program.peer.onDisconnect = onForgotten // 0.5.4 fires no event
     for (const name of this.journal.rooms) await this.#join(name, peer, options)
+  }
+
+  #open(options, entries) {
+    useDgram(this.#program)
+    if (this.#settings.usesModule) return connect(options, entries)
+    options.peers = entries.map(entry => ({ ...entry, clusters: {} }))
+    options.worker = false
+    return network(options)
   }
 
   async #join(name, peer, options) {
@@ -62,7 +73,8 @@ export class Member {
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
     await room.on(EVENT, value => journal.received.push(String(value)))
 
-    const scope = { peer, room, sharedKey, options, Encryption, sha256, ...this.#program.timers }
+    const imports = { Encryption, sha256, watchMembers }
+    const scope = { peer, room, sharedKey, options, ...imports, ...this.#program.timers }
     const habit = new AsyncFunction(...Object.keys(scope), this.#settings.habit)
     this.#rooms.set(name, {
       async send(event, value) {
@@ -116,6 +128,7 @@ export class Member {
     return {
       ...this.journal,
       nat: this.host.nat,
+      nat_type: this.#program.peer.natType,
       received_bytes: this.host.receivedBytes,
       proxies: Object.fromEntries(partners.map(other => [other.peerId, other.proxy?.peerId ?? '']))
     }

@@ -2,7 +2,7 @@
  * Hosts, their NATs, and the programs that run on them.
  *
  * A host has one public address. Its NAT keeps ports unless it is symmetric, has no hairpinning,
- * and forgets a flow `mappingMs` after its last datagram in either direction. Lines lose nothing.
+ * and forgets a flow `mappingMs` after its last datagram in either direction.
  */
 
 import { EventEmitter } from 'node:events'
@@ -21,6 +21,8 @@ export class Host {
   sentBytes = 0
   receivedBytes = 0
   wakesMs = 0
+  isOffline = false
+  loss = 0 // the share of datagrams that its line drops, in each direction
   #flows = new Map() // when each was last used
   #outerPorts = new Map()
   #innerPorts = new Map()
@@ -40,7 +42,22 @@ export class Host {
     this.#flows.clear()
   }
 
+  /** Cuts the host's line for a while, or for ever. Both times count from now. */
+  planOutage(fromMs, untilMs) {
+    const plan = (ms, isOffline) => this.clock.at(this.clock.ms + ms, () => {
+      this.isOffline = isOffline
+    })
+    plan(fromMs, true)
+    plan(untilMs, false)
+  }
+
+  /** A line without loss draws no random numbers. */
+  #drawLoss() {
+    return this.isOffline || (this.loss > 0 && uniform(0, 1) < this.loss)
+  }
+
   send(data, innerPort, port, address) {
+    if (this.#drawLoss()) return
     const outerPort = this.nat === 'symmetric' ? this.#map(innerPort, port, address) : innerPort
     this.#flows.set(this.#nameFlow(outerPort, port, address), this.clock.ms)
 
@@ -56,6 +73,7 @@ export class Host {
   }
 
   #receive(data, port, source) {
+    if (this.#drawLoss()) return false
     const flow = this.#nameFlow(port, source.port, source.address)
     if (this.isAsleep || (this.nat !== 'none' && !this.#isOpen(flow))) return false
     this.#flows.set(flow, this.clock.ms)

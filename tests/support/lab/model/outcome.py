@@ -26,6 +26,8 @@ class Journal:
     forgotten: list[tuple[float, str]] = field(default_factory=list)  # peer ID
     received_bytes: int = 0  # by its address, with IP headers
     proxies: dict[str, str] = field(default_factory=dict)  # of its partners at the end, by ID
+    started_ms: float = 0
+    nat_type: int | None = None  # that it has discovered
 
     def is_present(self, at_ms: float) -> bool:
         absences = [(-math.inf, self.ready_ms), *self.absences]
@@ -41,6 +43,7 @@ class Run:
     server_bytes: int  # sent, with IP headers
     errors: list[str] = field(default_factory=list)  # the peers' unhandled rejections and warnings
     counters: list[dict[str, int]] = field(default_factory=list)  # of the node's identities
+    counts_from_ms: float = 0  # earlier direct messages do not count
 
 
 @dataclass
@@ -83,7 +86,8 @@ def count(runs: Iterable[Run]) -> Outcome:
     outcome = Outcome()
     for run in runs:
         for sender, receiver in itertools.permutations(run.journals, 2):
-            messages = [copies for _, copies in list_copies(sender, receiver, "send")]
+            sent = list_copies(sender, receiver, "send")
+            messages = [copies for at_ms, copies in sent if at_ms >= run.counts_from_ms]
             publishes = [copies for _, copies in list_copies(sender, receiver, "publish")]
             outcome.messages += len(messages)
             outcome.lost_messages += messages.count(0)

@@ -27,6 +27,15 @@ class Disruption:
 
 
 @dataclass(frozen=True)
+class Outage:
+    """A server is cut off. The times count from the first arrival."""
+
+    server: int
+    from_s: float
+    until_s: float | None = None
+
+
+@dataclass(frozen=True)
 class Population:
     """The members arrive one after the other, and then talk for `length_s`.
 
@@ -43,6 +52,11 @@ class Population:
     mapping_s: float = 120  # how long a NAT keeps an idle flow
     shares_address: bool = False
     cluster: str = ""  # a name for createClusterId(); without one, the cluster ID is a hash
+    loss: float = 0  # on each member's line, in each direction
+    offline_s: float = 0  # each member's network comes up this long after its start
+    servers: int = 1  # they are linked, and the members have the entries of all
+    outages: Sequence[Outage] = ()
+    recovery_s: float = 90  # direct messages count from this long after the last outage began
 
 
 ADDRESS = NatKind.ADDRESS_RESTRICTED
@@ -71,4 +85,5 @@ POPULATIONS = {
     "reboot": Population(MIXED, [Disruption("reboot", 0), Disruption("reboot", 1)]),
     "rooms": Population(IN_THREE_ROOMS, every_s=10),
     "quiet": Population(MIXED, every_s=60, longest_turn_s=300, length_s=1200),
+    "outage": Population([Member(SYMMETRIC)] * 4, servers=2, outages=[Outage(0, from_s=80)]),
 }

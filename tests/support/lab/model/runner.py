@@ -22,7 +22,7 @@ MAIN = Path(__file__).with_name("main.mjs")
 
 
 class Cores:
-    """The two identities of a node."""
+    """The two identities of each node."""
 
     def __init__(self, settings: dict[str, Any]) -> None:
         self.nodes: list[Node] = []
@@ -32,7 +32,7 @@ class Cores:
     def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
         self.nodes.clear()
         self._steppers.clear()
-        for own, other in zip(entries, reversed(entries), strict=True):
+        for own in entries:
             peer_id = bytes.fromhex(own["peerId"])
             core = Node(
                 peer_id=peer_id,
@@ -42,7 +42,11 @@ class Cores:
                 probe_port=own["probePort"],
                 mono_us=mono_us,
                 wall_ms=wall_ms,
-                indexed_peers=[(other["address"], other["port"], bytes.fromhex(other["peerId"]))],
+                indexed_peers=[
+                    (other["address"], other["port"], bytes.fromhex(other["peerId"]))
+                    for other in entries
+                    if other is not own
+                ],
                 **self._settings,
             )
             self.nodes.append(core)
@@ -91,20 +95,22 @@ class Model:
         server: str = "srpnode",
         *,
         habit: str = "",
+        module: bool = False,
         limits: dict[str, int] | None = None,
         cores: Cores | None = None,
     ) -> Run:
         """Runs a population once.
 
         habit    JavaScript that each member runs after it has joined a room. It can use `peer`,
-                 `room`, `sharedKey`, the `options` of network(), Encryption, sha256 and timers.
-                 To talk differently, it returns `send(event, value)` or `publish(event, value)`
-                 in an object.
+                 `room`, `sharedKey`, the `options` of network(), Encryption, sha256, timers and
+                 watchMembers. To talk differently, it returns `send(event, value)` or
+                 `publish(event, value)` in an object.
+        module   whether the members start with connect() of examples/socket-relay.js
         limits   those of the node that differ from the defaults
         cores    a node that the caller has prepared
         """
         cores = cores or Cores(limits or {})
-        request = {"server": server, "seed": seed, "habit": habit}
+        request = {"server": server, "seed": seed, "habit": habit, "usesModule": module}
         self._write(request | {"population": dataclasses.asdict(population)})
         while True:
             match self._read():

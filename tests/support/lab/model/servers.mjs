@@ -1,4 +1,4 @@
-/** The two kinds of server. Each function starts one, and returns its hosts and its entries. */
+/** The two kinds of server. Each function links `count`, and returns their hosts and entries. */
 
 import { Peer, RemotePeer } from '../../../reference/load.mjs'
 import { Host, Program } from './network.mjs'
@@ -10,7 +10,10 @@ const DELAY_MS = 0.05
 const TICK_MIN_MS = 0.5
 const UNRESTRICTED = 31
 
-const addHost = (world, number) => new Host(world, `198.51.100.${number}`, 'none', DELAY_MS)
+function addHosts(world, length) {
+  const addresses = Array.from({ length }, (_, index) => `198.51.100.${index + 1}`)
+  return addresses.map(address => new Host(world, address, 'none', DELAY_MS))
+}
 
 function makeEntry({ address }, port) {
   return { peerId: randomId(), address, port, natType: UNRESTRICTED, indexed: true }
@@ -48,22 +51,26 @@ function connectCore(host, identity, ports) {
   step()
 }
 
-/** A node with its two identities on one address. */
-export function srpnode(world) {
-  const host = addHost(world, 1)
-  const entries = [PORT, PORT + 1].map(port => ({ ...makeEntry(host, port), probePort: port + 2 }))
+/** Each server is a node with its two identities on one address. */
+export function srpnode(world, count) {
+  const hosts = addHosts(world, count)
+  const entries = hosts.flatMap(host => {
+    return [PORT, PORT + 1].map(port => ({ ...makeEntry(host, port), probePort: port + 2 }))
+  })
   ask('start', entries, Math.ceil(world.clock.ms * 1000), world.clock.wallMs)
-  entries.forEach(({ port, probePort }, identity) => connectCore(host, identity, [port, probePort]))
-  return { hosts: [host], entries }
+  for (const [identity, { address, port, probePort }] of entries.entries()) {
+    connectCore(world.hosts.get(address), identity, [port, probePort])
+  }
+  return { hosts, entries }
 }
 
-/** Two reference introducers, each on its own address. */
-export async function reference(world) {
-  const hosts = [addHost(world, 1), addHost(world, 2)]
+/** Each server is two reference introducers, each on its own address. */
+export async function reference(world, count) {
+  const hosts = addHosts(world, 2 * count)
   const entries = hosts.map(host => makeEntry(host, PORT))
   for (const [index, host] of hosts.entries()) {
     const peer = new Peer({ ...entries[index] }, new Program(host))
-    peer.peers = [new RemotePeer({ ...entries[1 - index] }, peer)]
+    peer.peers = entries.toSpliced(index, 1).map(entry => new RemotePeer({ ...entry }, peer))
     peer.onConnection = () => {} // without it an introducer never starts a sync
     await peer.init()
   }
