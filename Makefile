@@ -59,7 +59,7 @@ OPTIMIZE  := $(if $(filter $(MEASURING),$(MAKECMDGOALS)),full,quick)
 IS_QUICK  := $(if $(filter quick,$(OPTIMIZE)),1)
 
 EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/config/schema.py $(wildcard srpnode/*/*.pyx srpnode/*/*.pxd srpnode/*/*/*.pxd srpnode/*/*.pxi srpnode/*/*.c srpnode/*/*.h cext/*.c cext/*.h cext/*.py)
-PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard *.md web/*.js web/*.json) \
+PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml examples/socket-relay.js $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
 .PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
