@@ -7,7 +7,9 @@ import aiohttp
 import pytest
 
 from srpnode.config.load import load
+from srpnode.daemon.state.histories import KnownHistories
 from srpnode.history.engines import database_path
+from srpnode.process.journal import Journal
 from tests.support.clients.members import Room, start_driver
 from tests.support.servers.command import srpnode
 from tests.support.servers.site import Site
@@ -87,8 +89,7 @@ async def test_the_node_notices_an_old_copy_of_the_store(tmp_path):
                 state / "http", tmp_path / "copy", ignore=shutil.ignore_patterns("*.new")
             )
             await room.fill(3)
-        await until(lambda: site.node.query("status")["http"]["history"]["synced_stamps"])
-        await until((state / "stamps.json").exists)
+        await until(lambda: KnownHistories(str(state), Journal()).newest_stamps)
         for process in site.service, site.node:
             process.end(signal.SIGKILL)
         shutil.rmtree(state / "http")
