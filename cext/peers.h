@@ -86,7 +86,7 @@ typedef struct srp_peer {
     bool has_traits : 1;    /* its pongs tell its clock */
     bool has_pinged : 1;    /* with our cookie, since our last heartbeat was due */
     bool is_synced : 1;     /* a node whose cache we have received since our start */
-    bool is_rechecked : 1;  /* we have compared caches with that node again (sync.pxd) */
+    bool is_rechecked : 1;  /* we have compared caches with that node again (guesses.pxd) */
     bool is_rendezvous : 1; /* may ask for our token (token_proof.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
@@ -100,7 +100,7 @@ typedef struct srp_member {
     uint32_t ring_prev, ring_next; /* the members of one cluster, in one of its two rings */
     uint32_t peer_next;            /* the memberships of one peer, newest first; or free list */
     uint32_t renewed_s;            /* last join */
-    uint16_t owed;                 /* which cached packets the peer still gets (sync.pxd) */
+    uint16_t owed;                 /* which cached packets the peer still gets (push.pxd) */
     bool is_new;                   /* it has yet to get the retained packets (retention.pxd) */
 } srp_member;
 

@@ -14,7 +14,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, membership, output, receive, selection, srp, state, stream
 from srpnode.core.access cimport admission, permissions
-from srpnode.core.cache cimport publish, summary, sync
+from srpnode.core.cache cimport backfill, publish, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
 from srpnode.core.contact cimport bootstrap, ping, reflection
 from srpnode.core.control cimport commands, events, execution
@@ -204,8 +204,8 @@ cdef void run_tasks(State *s) noexcept nogil:
     run(s, state.DELIVER_STORED, publish.deliver_stored)
     run(s, state.CATCH_UP, catchup.work_on_rooms)
     run(s, state.RESEND, publish.resend_unsent)
-    run(s, state.TAKE_UP_OFFER, sync.take_up_offer)
-    run(s, state.BACKFILL, sync.backfill)
+    run(s, state.TAKE_UP_OFFER, backfill.take_up_offer)
+    run(s, state.BACKFILL, backfill.ask_next)
     run(s, state.DEFERRED, join.work_on_deferred)
     run(s, state.SYNC, sync.work_on_jobs)
     run(s, state.EXPIRE_PACKETS, publish.expire_packets)
@@ -249,7 +249,7 @@ cdef void begin(State *s, srp.Now now) noexcept nogil:
     s.me.started_us = s.now.us
     s.heartbeat.paced_us = s.now.us - s.keep_alive_us
     s.due_us[state.BACKFILL] = NEVER_US
-    sync.begin_rounds(s)
+    backfill.begin_rounds(s)
     s.rules.default_allow = True
     admission.start(s)
 

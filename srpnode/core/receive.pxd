@@ -14,7 +14,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from srpnode.core cimport counters, ipv6, membership, selection, srp, state, stream
 from srpnode.core.access cimport admission, applications, permissions, rate, token_check, verdicts
 from srpnode.core.access cimport volume
-from srpnode.core.cache cimport labels, pages, publish, query, sync
+from srpnode.core.cache cimport backfill, guesses, labels, pages, publish, query, sync
 from srpnode.core.client cimport catchup, custody, paths, routes
 from srpnode.core.contact cimport keepalive, multihoming, ping, reflection, validation
 from srpnode.core.control cimport events
@@ -109,7 +109,7 @@ cdef inline void note_life(State *s, const Packet *packet) noexcept nogil:
     Its endpoint stays: only a validation changes it.
     """
     if s.now.us - s.heartbeat.heard_us > SILENCE_KEEP_ALIVES * s.keep_alive_us:
-        sync.begin_rounds(s)
+        backfill.begin_rounds(s)
     s.heartbeat.heard_us = s.now.us
     volume.exempt_sibling(s, packet)
     if is_from_endpoint_of_sender(packet):
@@ -156,7 +156,7 @@ cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
     elif label != labels.END:
         sync.on_sync(s, packet)
     elif validation.require_cookie(s, packet):
-        sync.on_end(s, packet.sender)
+        guesses.on_end(s, packet.sender)
 
 cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.PING:

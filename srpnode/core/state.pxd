@@ -460,7 +460,7 @@ ctypedef struct Sync:
     srp.Bucket step             # packetIds hashed for summaries that may wait
     srp.Bucket sent             # old and foreign packets to peers, if we serve an application
     int64_t refresh_us
-    int64_t refill_until_us     # until then we compare our whole cache with the nodes
+    int64_t resupply_until_us   # until then we compare our whole cache with the nodes
 
 # The peer that was asked for all packets whose packetId starts with one digit.
 ctypedef struct Asked:

@@ -12,7 +12,7 @@ cdef enum:
     FORWARDED = 4               # bytes of streams forwarded from an address
     EVENTS = 5                  # packets of a network that a slow program has not read yet
     PINGS = 6                   # pings received from validated peers of a network
-    REFILLS = 7                 # packets from the cache to a configured peer
+    REPAIRS = 7                 # packets that summaries show a configured peer to lack
     NAMES = 8                   # further names that an endpoint takes
     QUESTIONS = 9               # questions of an endpoint
     FAILURES = 10               # refused tokens of an endpoint

@@ -8,7 +8,7 @@ A cache entry passes through these phases. Only a packet with a retention gets b
     ENDED       for six hours, in which the last receiver may offer it back. Only the ID is left.
 
 After CURRENT, a packet is in no digest, page or answer, and no copy renews it. So peers see the
-same cache as without a retention. Only sync.serve_retained() sends the packet.
+same cache as without a retention. Only push.serve_retained() sends the packet.
 An entry whose packet was purged or evicted also goes through RETAINED, and so refuses copies.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t

@@ -27,8 +27,12 @@ cdef inline bint is_exchanged_with(const State *s, const srp.Peer *p) noexcept n
     if not s.is_client or not p.traits & traits.SERVES_ROOMS:
         return True
     if p.flags & srp.PEER_INDEXED:
-        return s.now.us < s.sync.refill_until_us
+        return s.now.us < s.sync.resupply_until_us
     return s.bootstrap.up == 0 or not p.flags & srp.PEER_SERVED
+
+cdef inline bint is_same_at(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether the hash that a peer has last told us is that of our cache."""
+    return p.summary != 0 and srp.memcmp(&p.summary, s.cache.top, sizeof(p.summary)) == 0
 
 cdef inline bint is_stale(State *s) noexcept nogil:
     return s.cache.top_dirty or s.cache.refreshing

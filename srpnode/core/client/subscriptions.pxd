@@ -237,7 +237,7 @@ cdef inline void join_again(State *s, int64_t after_us=0) noexcept nogil:
     for i in range(s.subscriptions.high):
         s.subscriptions.item[i].due_us = s.now.us + after_us
         s.subscriptions.item[i].joins = 0
-    sync.begin_refill(s)
+    sync.begin_resupply(s)
     state.wake(s, state.JOINS, s.now.us)
 
 cdef inline void validate_rendezvous(State *s, srp.Endpoint at) noexcept nogil:

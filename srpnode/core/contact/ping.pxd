@@ -7,7 +7,7 @@ from libc.string cimport memmove
 
 from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, srp, state
 from srpnode.core.access cimport rate, token_check, token_proof, verdicts
-from srpnode.core.cache cimport summary, sync
+from srpnode.core.cache cimport guesses, summary, sync
 from srpnode.core.client cimport parting, paths, punch, routes, subscriptions
 from srpnode.core.contact cimport bootstrap, keepalive, mtu, pong_form, reflection, traits
 from srpnode.core.contact cimport validation
@@ -60,7 +60,7 @@ cdef inline void accept_connection(State *s, Packet *packet) noexcept nogil:
     membership.note_member(s, p, membership.subscription_of(s, packet))
     if srp.has(m, srp.CACHE_SUMMARY_HASH) \
             and srp.memcmp(m.cache_summary_hash, s.cache.top, 20) == 0:
-        sync.note_equal(s, p)
+        guesses.note_equal(s, p)
     elif srp.is_true(m, srp.IS_CONNECTION):
         sync.offer(s, p)
 
@@ -259,7 +259,7 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
                  or s.now.us - p.last_proof_us > FORGOTTEN_KEEP_ALIVES * s.keep_alive_us):
         subscriptions.join_again(s, VALIDATED_US if p.traits & traits.SHORT_KEEP_ALIVES else 0)
     if was_restarted:
-        rate.of_endpoint(s, p.endpoint, rate.REFILLS)[0] = 0  # its cache is empty
+        rate.of_endpoint(s, p.endpoint, rate.REPAIRS)[0] = 0  # its cache is empty
     if s.is_client:
         verdicts.note_mark(s, p, packet)
     elif not validation.is_validated(s, p):
@@ -350,8 +350,7 @@ cdef inline bint allow_greeting(State *s, const srp.Peer *node) noexcept nogil:
     """
     if not s.reflection.ready or not node.has_traits:
         return True
-    return summary.is_exchanged_with(s, node) \
-        and srp.memcmp(&node.summary, s.cache.top, sizeof(node.summary)) != 0 \
+    return summary.is_exchanged_with(s, node) and not summary.is_same_at(s, node) \
         and dedup.remember(s, &s.dedup.others, ~srp.hash(&s.key, node.id, 32),
                            state.keep_alives_ms(s, SYNC_KEEP_ALIVES))
 

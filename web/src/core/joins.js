@@ -66,7 +66,7 @@ export class Joins {
   /** Looks for the members of all our subclusters, now and again in a moment. */
   joinAll() {
     this.due.clear()
-    this.core.sync.beginRefill()
+    this.core.sync.beginResupply()
     for (const subcluster of this.core.subclusters.keys()) this.join(subcluster)
   }
 
@@ -88,7 +88,7 @@ export class Joins {
       this.core.send(node, this.write(subcluster))
       this.core.catchup.restart(subcluster)
     }
-    this.core.sync.beginRefill()
+    this.core.sync.beginResupply()
   }
 
   /** The nodes that get our joins. */

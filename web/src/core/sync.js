@@ -22,7 +22,7 @@ const JOB_MAX = 64 // packets below one prefix: the peer asks again for more
 const SAME_MS = 1000 // the same summary of the same peer is compared again after that time
 const GIVEN_PER_MINUTE = 2048 // packets of the cache that all peers together get
 const GIVE_MS = 1000 // in which the first node sends us all its packets
-const REFILL_KEEP_ALIVES = 6 // we offer our cache to the nodes so long after an outage
+const RESUPPLY_KEEP_ALIVES = 6 // we offer our cache to the nodes so long after an outage
 const DIGITS = '0123456789abcdef'
 
 /** @typedef {import('./peers.js').Known} Known */
@@ -39,7 +39,7 @@ export class Sync {
     this.giver = undefined
     this.giverUntilMs = 0
     this.nextTurnMs = 0
-    this.refillUntilMs = -Infinity
+    this.resupplyUntilMs = -Infinity
     this.given = new Bucket(GIVEN_PER_MINUTE / 60, GIVEN_PER_MINUTE / 2)
   }
 
@@ -50,15 +50,15 @@ export class Sync {
    */
   comparesWith(peer) {
     if (!(peer.traits & SERVES_ROOMS)) return true
-    if (peer.isIndexed) return this.core.clock.now() < this.refillUntilMs
+    if (peer.isIndexed) return this.core.clock.now() < this.resupplyUntilMs
     return !this.core.nodes.isReady || !(peer.traits & SERVED)
   }
 
   /** We were cut off, or a node has restarted, so the nodes may lack packets that we hold. */
-  beginRefill() {
+  beginResupply() {
     const { cache, clock, keepAliveMs, nodes } = this.core
     if (!cache.entries.size) return
-    this.refillUntilMs = clock.now() + REFILL_KEEP_ALIVES * keepAliveMs
+    this.resupplyUntilMs = clock.now() + RESUPPLY_KEEP_ALIVES * keepAliveMs
     for (const node of nodes.all) Object.assign(node, { nextSyncMs: -Infinity, syncPauseMs: 0 })
   }
 
