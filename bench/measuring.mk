@@ -19,6 +19,7 @@ fuzz: build test-tools
 	$(call install,clang libclang-rt-dev)
 	fuzz/run $(or $(SECONDS),60)
 	python -m fuzz.core $(or $(SEED),0) 500 1000
+	python -m fuzz.refill $(or $(SEED),0) 200
 	$(PIP) install -r requirements/fuzz.txt
 	@mkdir -p build/fuzz/peer/corpus
 	python -m fuzz.peer build/fuzz/peer/corpus -max_total_time=$(or $(SECONDS),60) \
@@ -67,6 +68,7 @@ ifeq ($(ARGS),)
 	python -m bench.documents
 	python -m bench.websocket
 	python -m bench.handover
+	python -m bench.refill
 	python -m bench.delivery
 	python -m bench.memory
 	python -m bench.pages stream

@@ -85,7 +85,7 @@ typedef struct srp_peer {
     uint8_t issuer;         /* of its token: position + 1; 0: it has none (token_check.pxd) */
     bool has_traits : 1;    /* its pongs tell its clock */
     bool has_pinged : 1;    /* with our cookie, since our last heartbeat was due */
-    bool is_synced : 1;     /* a node whose cache we have received since our start */
+    bool is_synced : 1;     /* a node whose summaries have brought its cache (guesses.pxd) */
     bool is_rechecked : 1;  /* we have compared caches with that node again (guesses.pxd) */
     bool is_rendezvous : 1; /* may ask for our token (token_proof.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
@@ -102,6 +102,7 @@ typedef struct srp_member {
     uint32_t renewed_s;            /* last join */
     uint16_t owed;                 /* which cached packets the peer still gets (push.pxd) */
     bool is_new;                   /* it has yet to get the retained packets (retention.pxd) */
+    bool is_early;                 /* it has had them while a refill was stalled */
 } srp_member;
 
 /* Members of a crowd, a /24 with many peers, have a ring of their own. So a crowd on one machine

@@ -327,6 +327,11 @@ static void charge_room(srp_store *s, const srp_entry *x, uint32_t address)
     if (weight != 0) weigh_room(s, x->room, weight);
 }
 
+void srp_store_charge(srp_store *s, uint32_t e, uint32_t address)
+{
+    charge_room(s, &s->entry[e], address);
+}
+
 static inline void append_to_room(srp_store *s, uint32_t e, uint64_t key, uint32_t address)
 {
     srp_entry *x = &s->entry[e];
@@ -555,6 +560,17 @@ void srp_store_remove(srp_store *s, uint32_t e)
     s->count--;
 }
 
+void srp_store_append_again(srp_store *s, uint32_t e)
+{
+    const uint64_t room = s->rooms.share[s->entry[e].room].key;
+    const uint32_t payer = srp_store_payer(s, e);
+    unlink_packet(s, e);
+    remove_from_room(s, e);
+    s->entry[e].serial = s->serial++;
+    append_newest(s, e);
+    append_to_room(s, e, room, payer);
+}
+
 void srp_store_retain(srp_store *s, uint32_t e)
 {
     const uint64_t room = srp_store_room_of(s, e);
@@ -642,6 +658,7 @@ static void move_packet(srp_store *s, uint32_t e, unsigned slot)
 
 void srp_store_unreserve(srp_store *s)
 {
+    s->reorderings++;
     if (!s->applications) return;
     for (uint32_t slot = 1; slot <= s->applications->count; slot++)
         while (s->applications->slot[slot].oldest != SRP_NONE)

@@ -110,6 +110,7 @@ typedef struct srp_store {
     uint8_t refresh_digit;
     uint32_t refresh_chain;
     uint64_t refresh_sha[16];
+    uint32_t reorderings; /* counts the changes of reservations, which reorder srp_store_walk() */
 } srp_store;
 
 size_t srp_store_bytes(uint64_t max_bytes);
@@ -163,6 +164,8 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet);
 void srp_store_remove(srp_store *s, uint32_t entry);
 /* Removes a packet, but keeps its id. */
 void srp_store_forget(srp_store *s, uint32_t entry);
+/* Gives a packet the place of the newest one, in the cache and in its room. */
+void srp_store_append_again(srp_store *s, uint32_t entry);
 /* Moves a current packet to the retained packets of its room. Its id stays in the summaries. */
 void srp_store_retain(srp_store *s, uint32_t entry);
 /* Takes an entry that is no current packet out of the summaries, until its retention ends. */
@@ -191,6 +194,8 @@ static inline uint32_t srp_store_payer(const srp_store *s, uint32_t entry)
 {
     return s->addresses.share[s->rooms.share[s->entry[entry].room].parent].address;
 }
+/* Charges the room of a packet to another address. */
+void srp_store_charge(srp_store *s, uint32_t entry, uint32_t address);
 /* The position of a packet in its room. It stays harmless after an eviction or a restart. */
 static inline uint64_t srp_store_cursor(const srp_store *s, uint32_t entry)
 {

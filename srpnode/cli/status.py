@@ -35,6 +35,7 @@ def text(figures: Status, access: AccessStatus) -> Group:
         "URL": _url(figures, access["hosts"]),
         "UDP": ", ".join(map(endpoints, figures["identities"])),
         "servers": _servers(figures["federation"]),
+        "refill": _refill(figures),
         "access": _access(access, figures["blocks"]),
         "clients": assessment.clients(figures),
         "history": _history(figures, access["history"]),
@@ -54,6 +55,13 @@ def _url(figures: Status, hosts: list[str]) -> str:
         return assessment.client_url(str(listen), hosts, advertised)
     except ValueError:  # it follows another node, and ours has no http.listen
         return figures["http"]["url"]
+
+
+def _refill(figures: Status) -> str:
+    refill = figures["refill"]
+    if not refill:
+        return ""
+    return f"{refill['percent']} % read, {count(refill['packets'], 'packet')} fetched"
 
 
 def _servers(remotes: list[RemoteStatus]) -> str:

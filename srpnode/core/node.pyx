@@ -14,7 +14,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, membership, output, receive, selection, srp, state, stream
 from srpnode.core.access cimport admission, permissions
-from srpnode.core.cache cimport backfill, publish, summary, sync
+from srpnode.core.cache cimport backfill, publish, refill, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
 from srpnode.core.contact cimport bootstrap, ping, reflection
 from srpnode.core.control cimport commands, events, execution
@@ -158,6 +158,8 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     s.publish.unsent = <uint8_t *>take(&at, 32 * <size_t>n.unsent)
     if not s.is_client:
         take_tags(s, &at, 3 * max(capacity + n.spare_peers, n.clusters // 2) + 16)
+        s.refill.link = <state.Link *>take(&at, sizeof(state.Link) * <size_t>n.spare_peers)
+        s.refill.slot = <state.Slot *>take(&at, sizeof(state.Slot) * state.FETCH_SLOTS)
     if n.checks_access:
         take_access(s, &at, capacity + n.spare_peers)
     return at - memory
@@ -207,6 +209,7 @@ cdef void run_tasks(State *s) noexcept nogil:
     run(s, state.TAKE_UP_OFFER, backfill.take_up_offer)
     run(s, state.BACKFILL, backfill.ask_next)
     run(s, state.DEFERRED, join.work_on_deferred)
+    run(s, state.REFILL, refill.work_on_links)
     run(s, state.SYNC, sync.work_on_jobs)
     run(s, state.EXPIRE_PACKETS, publish.expire_packets)
     run(s, state.REFRESH_SUMMARY, summary.refresh)  # after whatever changes the cache
@@ -259,7 +262,8 @@ cdef class Node:
 
     peer_id, seed: 32 bytes each. address: the advertised IPv4 address as a number, host byte order
     (0: not known yet, then joins are not stamped). nat_type 0: discover it. peers: (address,
-    port, peer_id) of other indexed peers.
+    port, peer_id) of other indexed peers. A node fetches the caches of those that ADD_BOOTSTRAP
+    adds later.
     is_client: it serves an application, so its events are packets and members. The events of a node
     are what an operator wants to know.
     limits: SIZES, and the keys of [limits] in srpnode.toml that belong to a core. Tables keep their
@@ -466,6 +470,7 @@ EXPORT_CACHE = commands.EXPORT_CACHE
 EXPORT_SERVED = commands.EXPORT_SERVED
 IMPORT_CACHE = commands.IMPORT_CACHE
 FORGET = commands.FORGET
+LINKS = commands.LINKS
 ACCESS_SETTINGS = commands.ACCESS_SETTINGS
 TOKEN = commands.TOKEN
 ROOMS_MAX = state.ROOMS_MAX

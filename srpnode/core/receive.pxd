@@ -14,7 +14,8 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from srpnode.core cimport counters, ipv6, membership, selection, srp, state, stream
 from srpnode.core.access cimport admission, applications, permissions, rate, token_check, verdicts
 from srpnode.core.access cimport volume
-from srpnode.core.cache cimport backfill, guesses, labels, pages, publish, query, sync
+from srpnode.core.cache cimport backfill, fetch, guesses, labels, listings, pages, publish, query
+from srpnode.core.cache cimport supply, sync
 from srpnode.core.client cimport catchup, custody, paths, routes
 from srpnode.core.contact cimport keepalive, multihoming, ping, reflection, validation
 from srpnode.core.control cimport events
@@ -122,6 +123,8 @@ cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
         return True
     if packet.frame.type == srp.JOIN:
         token_check.refuse_join(s, packet)
+    elif listings.is_copy(packet):
+        fetch.settle(s, packet)
     return False
 
 # --- handling ---
@@ -144,7 +147,9 @@ cdef inline void handle_parked(State *s, srp.Peer *p) noexcept nogil:
 
 cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
     cdef uint8_t label = pages.label_of(packet)
-    if label == labels.KEEP_ALIVE:
+    if listings.is_copy(packet):
+        fetch.on_copy(s, packet)
+    elif label == labels.KEEP_ALIVE:
         keepalive.on_request(s, packet)
         multihoming.follow(s, packet)
     elif label == labels.KEPT_ALIVE:
@@ -153,6 +158,10 @@ cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
         pages.on_request(s, packet)
     elif label == labels.LISTING:
         catchup.on_listing(s, packet)
+    elif label == labels.CACHE_REQUEST:
+        supply.on_request(s, packet)
+    elif label == labels.CACHE_LISTING:
+        fetch.on_listing(s, packet)
     elif label != labels.END:
         sync.on_sync(s, packet)
     elif validation.require_cookie(s, packet):

@@ -17,6 +17,7 @@ cdef enum:
     ROOM_WORDS = 4              # a bit for each
     BUCKETS = 32                # of rooms, in keep-alives (digests.pxd)
     PAGE_PACKETS = 64
+    FETCH_SLOTS = 256           # packets on their way from another server's cache
     WATCHED_MAX = 64            # bootstrap nodes of an application
     SUBNETS = 4                 # local addresses that are offered as candidates
     INNER_SUBNETS = 256
@@ -28,6 +29,7 @@ cdef enum:
     REFRESH_SUMMARY
     EXPIRE_PACKETS
     SYNC
+    REFILL
     BACKFILL
     TAKE_UP_OFFER
     DEFERRED
@@ -462,6 +464,68 @@ ctypedef struct Sync:
     int64_t refresh_us
     int64_t resupply_until_us   # until then we compare our whole cache with the nodes
 
+# Cursor, Name and Item are as on the wire (listings.pxd).
+ctypedef struct Cursor:
+    uint8_t opaque[20]          # zeros: the start
+
+ctypedef struct Name:
+    uint8_t id[4]               # the start of the packetId
+    uint8_t check[4]            # of the content
+
+ctypedef struct Item:
+    Name name
+    uint8_t age_s[4]
+    uint8_t left_s[4]           # 0: it has expired
+    uint8_t payer[4]            # a keyed hash of the address; 0: unknown
+
+# A listed packet that we lack.
+ctypedef struct Slot:
+    Item item
+    uint32_t listed_s
+    bint is_awaited
+    uint8_t wish                # its place in the last request, from 1; 0: none
+    uint8_t losses              # of its copies
+    uint32_t size               # 0: the source no longer has it, or we have refused it
+    uint8_t data[srp.DATAGRAM_MAX]
+
+# An identity of another server, as a source of cached packets.
+ctypedef struct Link:
+    uint32_t peer               # handle; 0: free
+    uint32_t stage
+    bint supplies               # according to its last pong
+    int64_t since_us            # in this stage
+    int64_t due_us              # its next greeting or reading
+    uint32_t packets            # that our cache has taken from it
+    uint32_t listed             # in the present reading
+    uint32_t held               # in its cache
+    uint32_t skipped            # in the present reading, because the link loses all their copies
+
+ctypedef struct Fetch:
+    Link *link                  # NULL: we are reading no cache
+    uint8_t token[8]
+    Cursor cursor
+    bint is_listed              # the cursor is at the end
+    uint32_t first              # the ticket of the oldest slot in the queue
+    uint32_t count
+    uint32_t window             # copies that a request may ask for
+    uint32_t missing            # of the last request
+    uint8_t round
+    bint is_answered            # the last listing of this round has come
+    int64_t asked_us
+    int64_t due_us              # the next round
+    int64_t advanced_us         # the last progress of this reading, or its start
+
+ctypedef struct Refill:
+    Link *link
+    uint32_t high               # no link from here on was ever used
+    Fetch fetch
+    Slot *slot                  # the queue of the fetch, a ring
+    bint is_running             # an awaited source has yet to be read
+    int64_t active_us           # the last progress, or the last new source
+    int64_t gained_us           # the last fetched packet; 0: none
+    int64_t quiet_us            # when the wait for summaries ends; 0: it has not begun
+    uint64_t inserted           # the counter cache_inserted when quiet_us was set
+
 # The peer that was asked for all packets whose packetId starts with one digit.
 ctypedef struct Asked:
     uint32_t peer               # handle
@@ -624,6 +688,7 @@ ctypedef struct State:
     uint64_t counter[256]
     srp.Applications applications
     InnerSubnets inner
+    Refill refill
 
 cdef inline bint is_browser(const State *s, uint32_t addr) noexcept nogil:
     """Whether the gateway for browsers on this machine has a session at this address."""

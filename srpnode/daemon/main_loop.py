@@ -158,7 +158,6 @@ class Daemon:
             metrics_problem=self._metrics_problem,
             missing_history=self._histories.judge(history_of(facts["http"])),
             is_unsaved=any(each.is_unsaved for each in state_files),
-            is_refilling=self._identities.refill.is_running,
             client_addresses=self._collector.sample_clients(bool(self._stalled)),
         )
         conditions = self._health.conditions(facts, config, signs)

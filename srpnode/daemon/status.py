@@ -71,6 +71,14 @@ class RemoteStatus(TypedDict):
     mistake: NotRequired[str]
 
 
+class RefillStatus(TypedDict):
+    """How much of other servers' caches has arrived; from node/refill.py."""
+
+    percent: int
+    packets: int
+    overdue: bool  # readiness no longer waits for the rest
+
+
 class VolumeStatus(TypedDict):
     """The bytes of this month; from state/volume.py."""
 
@@ -142,6 +150,7 @@ class Facts(TypedDict):
     web: GatewayFigures | None  # None unless that process runs
     http: HttpFigures | None
     federation: list[RemoteStatus]
+    refill: RefillStatus | None  # None unless a cache is awaited
     access: AccessStatus | None
     backup: Backup | None
     processes: dict[str, Part]
@@ -161,6 +170,7 @@ def with_defaults(answer: Any) -> Status:
     status.setdefault("web", None)
     status.setdefault("http", None)
     status.setdefault("federation", [])
+    status.setdefault("refill", None)
     status.setdefault("access", None)
     status.setdefault("backup", None)
     status.setdefault("processes", {})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fuzz import core
+from fuzz import core, refill
 
 pytestmark = pytest.mark.full
 
@@ -48,3 +48,9 @@ def test_same_seed_same_run() -> None:
     """A failure can be run again: nothing but the seed decides."""
     assert core.run(7, 300) == core.run(7, 300)
     assert core.run(7, 300) != core.run(8, 300)
+
+
+@pytest.mark.parametrize("first", FIRST_SEEDS)
+def test_damaged_packets_between_servers_break_no_rule(first):
+    for seed in range(first, first + 5):
+        refill.run(seed)

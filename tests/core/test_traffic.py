@@ -65,7 +65,7 @@ def test_a_publish_counts_once_for_each_copy_and_a_duplicate_not_at_all():
     assert [row["address"] for row in table_of(world).find_busy()] == [a.address]
 
 
-@pytest.mark.parametrize("way", ["page", "query"])
+@pytest.mark.parametrize("way", ["join", "join with cookie", "page", "query", "summary"])
 def test_cached_packets_count_for_their_receiver(way):
     world = World()
     source = world.prove(Peer("192.0.2.1", subcluster=SUB))

@@ -8,7 +8,6 @@ import pytest
 from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
-from srpnode.daemon.node.refill import Refill
 from tests.daemon.private import KEY, PRIVATE, connect, first
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually
@@ -98,24 +97,3 @@ def test_a_one_sided_list_and_a_copied_key_are_conditions(make_node):
     assert (one_sided.returncode, cloned.returncode) == (0, 1)
     assert "does not accept this server" in one_sided.stderr
     assert "with the key of this one" in cloned.stderr
-
-
-@pytest.mark.parametrize(("per_second", "end_s"), [(0, 45), (5, 45), (400, 900)])
-def test_a_refill_whose_end_is_not_reported_ends_too(per_second, end_s):
-    refill, running = Refill(30), []
-    for now_s in range(1000):
-        refill.observe(now_s, per_second * now_s, sources={"old"}, synced=set())
-        running.append(refill.is_running)
-    assert running == [now_s < end_s for now_s in range(1000)]
-
-
-@pytest.mark.parametrize(
-    ("sources", "synced"), [({"small", "full"}, {"small", "full"}), ({"small"}, {"small"})]
-)
-def test_a_refill_waits_for_every_live_server(sources, synced):
-    refill = Refill(30)
-    refill.observe(0, 0, sources=set(), synced=set())
-    refill.observe(1, 50, sources={"small", "full"}, synced={"small"})
-    assert refill.is_running
-    refill.observe(2, 600, sources=sources, synced=synced)
-    assert not refill.is_running

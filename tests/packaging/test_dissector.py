@@ -203,6 +203,15 @@ def test_a_filter_finds_its_packet(condition, summary):
     assert output.splitlines() == [summary]
 
 
+def test_the_packets_of_a_refill_are_named():
+    kinds = {"usr1": b"\6"}, {"usr1": b"\7"}, {"hops": 0x81000007}, {"usr1": b"\1"}
+    records = [record(codec.encode(codec.SYNC, **fields)) for fields in kinds]
+
+    names = run_tshark(records, "-Tfields", "-e_ws.col.Info").splitlines()
+
+    assert names == ["sync cache request", "sync cache listing", "sync cache copy", "sync"]
+
+
 def test_a_self_test_is_named_and_is_no_packet_of_another_version():
     records = record(SELF_TEST, source_port=3511), record(SELF_TEST), record(JOIN, source_port=3511)
 

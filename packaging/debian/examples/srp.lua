@@ -15,6 +15,9 @@ local LENGTH_BYTES = 2
 local HEAD_INDEX = 0 -- the first fragment of an event, which describes the others in JSON
 local TYPES = { "ping", "pong", "intro", "join", "publish", "stream", "sync", "query" }
 local JSON_TYPES = { ping = true, pong = true, intro = true, join = true, query = true }
+-- The kinds of sync packets between linked servers, by the byte in usr1 or the top bit of hops.
+local CACHE_LABELS = { [6] = "cache request", [7] = "cache listing" }
+local COPY_BIT = 2 ^ 31
 local EVENT_TYPES = { publish = true, stream = true }
 
 local HEADER = {
@@ -150,8 +153,14 @@ local function add_json(packet, pinfo)
   json_dissector:call(packet.message:tvb(), pinfo, packet.tree)
 end
 
+local function name_kind(packet)
+  if TYPES[packet.type] ~= "sync" or not packet.hops then return nil end
+  if packet.hops >= COPY_BIT then return "cache copy" end
+  return packet.usr1 and packet.usr1:len() == 1 and CACHE_LABELS[packet.usr1:uint()] or nil
+end
+
 local function summarize(packet)
-  local words = { TYPES[packet.type] or "packet" }
+  local words = { TYPES[packet.type] or "packet", name_kind(packet) }
   -- `srpnode peers` also prints the first 16 digits of an ID.
   local function add_id(label, range)
     if range then table.insert(words, label .. range:bytes():tohex(true):sub(1, 16)) end

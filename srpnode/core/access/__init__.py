@@ -70,6 +70,8 @@ sync      CONTROL
           STORED for packets of the peer's rooms, else CARRY
           only SEND for a page, and for the room of a join
             with our cookie; REPLY for a keep-alive
+          a refill waits for half of the CPU budget, of
+            introducer_per_minute and of both bandwidths
 
 intro     CONTROL; a node then ignores it                     drop_intro_ignored
 
@@ -84,12 +86,13 @@ GOSSIP    replicated_per_minute, or introducer_per_minute     drop_rate_endpoint
 DEFER     deferred_joins_per_peer                             drop_deferred_peer
           deferred_joins                                      drop_deferred_full
 
-Limits on a receiver (output.pxd, selection.pxd, cache/sync.pxd)
+Limits on a receiver (output.pxd, selection.pxd, cache/push.pxd)
 CARRY     cross_cluster_per_minute                            crossings_refused
           sync_per_minute with low priority, then SEND        drop_foreign_share
 STORED    sync_per_minute, then SEND. A [[peer]] has          drop_sync_share
             introducer_per_minute instead, for any room, and
-            gets at most one whole cache in ten minutes
+            gets one whole cache at once, and a further one
+            in each ten minutes
 REPLY     three times the size of the request                 drop_reply_budget
           a quarter of bandwidth_out_bytes_per_second for     drop_bandwidth
             all that a private node has not admitted

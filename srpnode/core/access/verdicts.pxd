@@ -44,6 +44,7 @@ cdef enum:
     MARK_CHECKS = 1             # the sender checks tokens
     MARK_ADMITTED = 2
     MARK_LISTED = 4             # the receiver is a [[peer]] of the sender
+    MARK_SUPPLIES = 8           # a [[peer]] may fetch the sender's cache (cache/refill.pxd)
     COOKIE_BYTES = 4
     PING_ID_BYTES = 12
     JOIN_AGAIN_MS = 500
@@ -59,9 +60,9 @@ ctypedef struct Verdict:
 
 cdef inline void mark_pong(const State *s, const srp.Peer *p, uint8_t *packet_id) noexcept nogil:
     """p: the validated receiver, or NULL"""
-    cdef uint8_t mark = 0
+    cdef uint8_t mark = 0 if s.is_client else MARK_SUPPLIES
     if s.access.checks_tokens:
-        mark = MARK_CHECKS if p == NULL else MARK_CHECKS | MARK_ADMITTED
+        mark |= MARK_CHECKS if p == NULL else MARK_CHECKS | MARK_ADMITTED
         if p != NULL:
             srp.memcpy(packet_id + SUBJECT_AT, &p.subject, sizeof(p.subject))
     if p != NULL and p.flags & srp.PEER_INDEXED and not s.is_client:

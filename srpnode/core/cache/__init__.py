@@ -17,8 +17,8 @@ A packet leaves
 
     An expired or evicted packet is relayed one last time, if `sync_per_minute` allows it. Its
     packet ID stays for a while, so that the cache refuses copies. With `cache_retention`, an
-    expired packet with the default ttl stays instead, for new members only, and is the first to be
-    evicted (retention.pxd, cache_retained).
+    expired packet with the default ttl stays instead, for new members and linked servers only. It
+    is evicted before current packets, unless those are a flood (retention.pxd, cache_retained).
 
 A cached packet goes to
     a client of srpnode   which requests its rooms page by page (pages.pxd, client/catchup.pxd)
@@ -30,9 +30,26 @@ A cached packet goes to
                           Its own rooms come first. It gets packets of other rooms too, unless it is
                           metered or the access rules do not admit it (sync.pxd, summary.pxd).
     a peer that asks      for its packet ID, if the access rules let it read it (query.pxd)
+    a linked server       in its refill, with the packet's age, lifetime and payer (supply.pxd)
 
-access/__init__.py has the rates of each. Two more files:
+A refill gets the caches of the linked servers (refill.pxd)
+    It starts   for each remote identity when its first pong arrives, after our start or after the
+                link was added. Meanwhile, comparisons with servers and retained packets for new
+                members wait (links.pxd).
+    It ends     when we have read that identity's listings to their end, and every packet that we
+                lacked has come or is gone (fetch.pxd, merge.pxd). A server that supplies no
+                listings compares summaries instead, and we guess the end (guesses.pxd).
 
+    `cache_syncing` clears when the refills of both our identities have ended, or after 15 minutes
+    (daemon/node/refill.py). From then on, summaries repair what the link loses. A client's offer of
+    its own packets to a restarted node is a resupply (sync.pxd).
+
+access/__init__.py has the rates of each. The other files:
+
+    jobs.pxd, push.pxd  the table of sync jobs, and the packets that they send
+    ranges.pxd          their sets of packet IDs
+    backfill.pxd        starts comparisons after a time without datagrams
+    listings.pxd        the packets of a refill
     cache_records.pxd   exports and imports the cache, so that it survives a restart
     labels.pxd          the kinds of sync packets
 """

@@ -23,6 +23,10 @@ cdef enum:
     PADDING_BYTES = 8
     RECORD_MAX = HEADER_BYTES + srp.DATAGRAM_MAX + PADDING_BYTES
 
+ctypedef struct Lifetime:
+    uint32_t arrived_s          # wraps if that was before the machine's start
+    uint32_t expires_s
+
 cdef inline uint32_t copy_padded(State *s, uint32_t entry, uint8_t *out) noexcept nogil:
     """Returns the size. A datagram that ends inside its last field cannot be padded."""
     cdef uint32_t size = srp.store_copy(&s.cache, entry, out)
@@ -50,10 +54,6 @@ cdef inline uint32_t expiry_s(State *s, uint32_t entry) noexcept nogil:
     if e.phase == srp.CURRENT:
         return e.expires_s
     return min(e.arrived_s + publish.lifetime_s(s, srp.TTL_MS), s.now.s)
-
-cdef inline bint is_retained(State *s, const Packet *packet, uint32_t arrived_s) noexcept nogil:
-    cdef const srp.Application *a = applications.find(s, packet.data, packet.size)
-    return s.now.s - arrived_s < srp.retention_of(a, packet.data)
 
 cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexcept nogil:
     """Writes the next records, and returns their size: 0 at the end.
@@ -94,7 +94,7 @@ cdef inline int32_t export_served(State *s, uint8_t *data, uint32_t size) noexce
         at = p.members
         while at != srp.NONE:
             m = &s.peers.member[at]
-            if not m.is_new and retention.has_packets(s, s.peers.cluster[m.cluster].key):
+            if retention.has_had_packets(s, p, m):
                 srp.put32(data + used, 0)
                 srp.put32(data + used + 4, length)
                 retention.describe(s, p, m, <Served *>(data + used + HEADER_BYTES))
@@ -103,28 +103,45 @@ cdef inline int32_t export_served(State *s, uint8_t *data, uint32_t size) noexce
         srp.put32(data + size, position + 1)
     return <int32_t>used
 
+cdef inline bint read_publish(State *s, Packet *packet, srp.Peer *sender, uint8_t *data,
+                              uint32_t size) noexcept nogil:
+    """Also finds its entry, if the cache knows it. Returns False if it is not a valid publish."""
+    if not membership.read_kept(s, packet, sender, data, size) or packet.frame.type != srp.PUBLISH \
+            or packet.frame.field[srp.PACKET_ID].len != 32:
+        return False
+    packet.content = publish.fingerprint(s, data, packet.frame.size)
+    packet.entry = srp.store_same(&s.cache, data + packet.frame.field[srp.PACKET_ID].at,
+                                  <uint32_t>(packet.content >> 32))
+    return True
+
+cdef inline bint is_over(State *s, const Packet *packet, Lifetime life) noexcept nogil:
+    """Whether a packet has expired, and our configuration does not retain it."""
+    cdef const srp.Application *a = applications.find(s, packet.data, packet.size)
+    return life.expires_s <= s.now.s \
+        and s.now.s - life.arrived_s >= srp.retention_of(a, packet.data)
+
+cdef inline bint restore(State *s, Packet *packet, uint32_t payer, Lifetime life) noexcept nogil:
+    """Caches an old packet, and relays nothing. Returns False (counted) if it is refused."""
+    cdef uint32_t entry = publish.store(s, packet, payer, False)
+    if entry == srp.NONE:
+        return False
+    s.cache.entry[entry].arrived_s = life.arrived_s
+    s.cache.entry[entry].expires_s = min(life.expires_s, s.now.s + s.publish.ttl_s + 1)
+    if life.expires_s <= s.now.s:
+        retention.begin(s, entry)
+        srp.store_hide(&s.cache, entry)
+    return True
+
 cdef inline bint import_packet(State *s, uint8_t *data, uint32_t size,
                                uint32_t expires_s) noexcept nogil:
     """Caches a packet unless its time is over. Returns False if it is not a valid publish."""
     cdef Packet packet
-    cdef uint32_t entry, arrived_s
-    if not membership.read_kept(s, &packet, NULL, data, size) or packet.frame.type != srp.PUBLISH \
-            or packet.frame.field[srp.PACKET_ID].len != 32:
+    cdef Lifetime life
+    if not read_publish(s, &packet, NULL, data, size):
         return False
-    packet.content = publish.fingerprint(s, data, packet.frame.size)
-    entry = srp.store_same(&s.cache, data + packet.frame.field[srp.PACKET_ID].at,
-                           <uint32_t>(packet.content >> 32))
-    arrived_s = read_arrival_s(s, &packet, expires_s)
-    if entry != srp.NONE or (expires_s <= s.now.s and not is_retained(s, &packet, arrived_s)):
-        return True
-    entry = publish.store(s, &packet, read_payer(s, &packet), False)
-    if entry == srp.NONE:
-        return True
-    s.cache.entry[entry].arrived_s = arrived_s
-    s.cache.entry[entry].expires_s = min(expires_s, s.now.s + s.publish.ttl_s + 1)
-    if expires_s <= s.now.s:
-        retention.begin(s, entry)
-        srp.store_hide(&s.cache, entry)
+    life = Lifetime(read_arrival_s(s, &packet, expires_s), expires_s)
+    if packet.entry == srp.NONE and not is_over(s, &packet, life):
+        restore(s, &packet, read_payer(s, &packet), life)
     return True
 
 cdef inline int32_t import_records(State *s, uint8_t *data, uint32_t size) noexcept nogil:

@@ -1,23 +1,51 @@
-"""Guesses when a node that only compares summaries has sent us its cache."""
-from srpnode.core cimport dedup, srp
-from srpnode.core.cache cimport jobs, summary, sync
+"""Guesses when a node that only compares summaries has sent us its cache.
+
+    COMPARED    A release from 0.3.0 to 0.12.0 has reported the end of a comparison (sync.finish),
+                or the ping of an older one or of a reference peer has the hash of our cache.
+    ASSUMED     Few packets have arrived for a while.
+"""
+from libc.stdint cimport uint64_t
+
+from srpnode.core cimport counters, dedup, srp
+from srpnode.core.cache cimport jobs, links, summary, sync
 from srpnode.core.control cimport events
-from srpnode.core.state cimport State
+from srpnode.core.state cimport Link, State
 
 cdef enum:
     END_COPIES_MS = 500         # an end within this time of another is its copy
+    PATIENCE_US = 15000000      # besides one keep-alive, which repeats a lost start
+    PROGRESS_PACKETS = 500      # a comparison brings several hundred a second
+
+cdef inline bint is_needed_for(const State *s, const srp.Peer *p) noexcept nogil:
+    cdef const Link *link
+    if not p.flags & srp.PEER_INDEXED or p.is_synced:
+        return False
+    link = links.find(s, p)
+    return link == NULL or not link.supplies
+
+cdef inline void review(State *s, Link *link) noexcept nogil:
+    """Ends the stage COMPARING if it can. All links share one timer."""
+    cdef uint64_t inserted = s.counter[counters.CACHE_INSERTED]
+    if links.peer_of(s, link).is_synced:
+        link.stage = links.COMPARED
+    elif 0 != s.refill.quiet_us <= s.now.us:
+        link.stage = links.ASSUMED
+    elif s.refill.quiet_us == 0 or inserted >= s.refill.inserted + PROGRESS_PACKETS:
+        s.refill.inserted = inserted
+        s.refill.quiet_us = s.now.us + s.keep_alive_us + PATIENCE_US
 
 cdef inline void note_synced(State *s, srp.Peer *p) noexcept nogil:
-    if p.flags & srp.PEER_INDEXED and not p.is_synced:
-        p.is_synced = True
-        events.log(s, events.CACHE_SYNCED, 0, p.endpoint, p.id)
+    p.is_synced = True
+    events.log(s, events.CACHE_SYNCED, 0, p.endpoint, p.id)
 
 cdef inline void note_equal(State *s, srp.Peer *p) noexcept nogil:
     """A ping has the hash of our cache. It may be stale, so a current node has to confirm it."""
     p.sync_pauses = 0
+    if not is_needed_for(s, p):
+        return
     if not sync.is_current_node(p):
         note_synced(s, p)
-    elif not p.is_synced and not s.is_client:
+    elif not s.is_client:
         sync.offer(s, p)
 
 cdef inline void on_end(State *s, srp.Peer *p) noexcept nogil:
@@ -28,7 +56,7 @@ cdef inline void on_end(State *s, srp.Peer *p) noexcept nogil:
     still sending does not, because it would send its remaining packets twice.
     """
     cdef bint is_sending = p.sync_job != 0 and jobs.has_packets_left(&s.sync.job[p.sync_job - 1])
-    if p.is_synced or not p.flags & srp.PEER_INDEXED \
+    if not is_needed_for(s, p) \
             or not dedup.remember(s, &s.dedup.others, srp.hash(&s.key, p.id, 32), END_COPIES_MS):
         return
     if summary.is_same_at(s, p) or is_sending or p.is_rechecked:

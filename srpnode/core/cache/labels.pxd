@@ -7,3 +7,5 @@ cdef enum:
     END = 3                     # of a comparison of whole caches between two nodes
     KEEP_ALIVE = 4              # keepalive.pxd
     KEPT_ALIVE = 5              # its response
+    CACHE_REQUEST = 6           # of a linked server (listings.pxd)
+    CACHE_LISTING = 7           # its response

@@ -96,6 +96,17 @@ cdef inline uint32_t lifetime_s(const State *s, uint32_t ttl_ms) noexcept nogil:
 cdef inline uint32_t expiry_s(const State *s, const Packet *packet) noexcept nogil:
     return s.now.s + lifetime_s(s, packet.frame.ttl)
 
+cdef inline void describe_arrival(State *s, const Packet *packet, uint32_t payer,
+                                  srp.Arrival *arrival) noexcept nogil:
+    """Sets what srp.store_victim() reads."""
+    arrival.id = packet.data + packet.frame.field[srp.PACKET_ID].at
+    arrival.content = <uint32_t>(packet.content >> 32)
+    arrival.data = packet.data
+    arrival.size = <uint16_t>packet.frame.size
+    arrival.room = membership.room_of(packet)
+    arrival.address = payer
+    s.cache.other_nodes = s.bootstrap.configured
+
 cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
                            bint relay_evicted) noexcept nogil:
     """Puts a packet into the cache, and evicts others to make room.
@@ -104,13 +115,7 @@ cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
     """
     cdef srp.Arrival arrival
     cdef uint32_t victim
-    arrival.id = packet.data + packet.frame.field[srp.PACKET_ID].at
-    arrival.content = <uint32_t>(packet.content >> 32)
-    arrival.data = packet.data
-    arrival.size = <uint16_t>packet.frame.size
-    arrival.room = membership.room_of(packet)
-    arrival.address = payer
-    s.cache.other_nodes = s.bootstrap.configured
+    describe_arrival(s, packet, payer, &arrival)
     while True:
         victim = srp.store_victim(&s.cache, &arrival)
         if victim == srp.REFUSED:

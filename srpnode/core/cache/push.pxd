@@ -8,6 +8,7 @@ from srpnode.core cimport counters, membership, output, selection, srp, state
 from srpnode.core.access cimport permissions, rate
 from srpnode.core.cache cimport jobs, publish, ranges, retention
 from srpnode.core.cache.ranges cimport CELL_DIGITS, CELLS
+from srpnode.core.control cimport traffic
 from srpnode.core.state cimport Cells, State, SyncJob
 
 cdef enum:
@@ -108,6 +109,7 @@ cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogi
     if not output.send_replicated(s, p, at, size, share):
         return False
     s.counter[counters.SYNC_PACKETS] += 1
+    traffic.count_cached(s, p, size)
     return True
 
 cdef inline bint send_history(State *s, srp.Peer *p, uint32_t entry) noexcept nogil:
@@ -126,7 +128,10 @@ cdef inline bint send_history(State *s, srp.Peer *p, uint32_t entry) noexcept no
     publish.copy_entry(s, entry, at)
     srp.put32(at + srp.HOPS_OFFSET, srp.HOPS_MAX)
     s.counter[counters.SYNC_PACKETS] += 1
-    return output.send(s, p, at, size, output.BULK)
+    if not output.send(s, p, at, size, output.BULK):
+        return False
+    traffic.count_cached(s, p, size)
+    return True
 
 cdef inline uint32_t serve_rooms(State *s, SyncJob *job, srp.Peer *p,
                                  uint32_t packets) noexcept nogil:
@@ -205,6 +210,7 @@ cdef inline bint serve_retained(State *s, SyncJob *job, srp.Peer *p) noexcept no
         entry = srp.store_following(&s.cache, room, job.retained_cursor)
         if entry == srp.NONE:
             m.is_new = False
+            m.is_early = s.refill.is_running
             break
         if not send_history(s, p, entry):
             job.next_us = s.now.us + NO_SHARE_US

@@ -8,12 +8,13 @@ A cache entry passes through these phases. Only a packet with a retention gets b
     ENDED       for six hours, in which the last receiver may offer it back. Only the ID is left.
 
 After CURRENT, a packet is in no digest, page or answer, and no copy renews it. So peers see the
-same cache as without a retention. Only push.serve_retained() sends the packet.
+same cache as without a retention. Only push.serve_retained() and supply.pxd send the packet.
 An entry whose packet was purged or evicted also goes through RETAINED, and so refuses copies.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, srp
+from srpnode.core.cache cimport links
 from srpnode.core.contact cimport traits
 from srpnode.core.state cimport State
 
@@ -70,10 +71,13 @@ cdef inline void note_served(State *s, const Served *served) noexcept nogil:
     dedup.remember(s, &s.dedup.publishes, srp.hash(&s.key, served, sizeof(Served)), REJOIN_MS)
 
 cdef inline bint was_served(State *s, const srp.Peer *p, const srp.Member *m) noexcept nogil:
-    """Whether a member has had the packets before our restart."""
+    """Whether a member has had the packets before our restart, or from a linked server."""
     cdef Served served
     describe(s, p, m, &served)
     return dedup.was_seen(s, &s.dedup.publishes, srp.hash(&s.key, &served, sizeof(Served)))
+
+cdef inline bint has_had_packets(State *s, const srp.Peer *p, const srp.Member *m) noexcept nogil:
+    return has_packets(s, s.peers.cluster[m.cluster].key) and (not m.is_new or was_served(s, p, m))
 
 cdef inline void end_memberships(State *s, srp.Peer *p) noexcept nogil:
     """Another peer has taken over the endpoint. In rooms with retained packets, it must be new."""
@@ -89,19 +93,24 @@ cdef inline srp.Member *review_members(State *s, const srp.Peer *p) noexcept nog
 
     A reference peer sends each join to one of its nodes at random. If its membership lapsed here
     meanwhile, it would get everything again, so it stays a member while the room retains packets.
+    A new member waits for a refill. If that stalls, it gets what is here, and later everything.
     """
     cdef srp.Member *m
     cdef srp.Member *oldest = NULL
     cdef uint32_t at = srp.NONE if s.is_client or p.traits & traits.FETCHES_ROOMS else p.members
     while at != srp.NONE:
         m = &s.peers.member[at]
+        at = m.peer_next
         if not has_packets(s, s.peers.cluster[m.cluster].key):
-            m.is_new = False
-        elif p.traits == 0:
+            m.is_new = m.is_new and links.may_bring_packets(s)
+            continue
+        if p.traits == 0:
             m.renewed_s = s.now.s
+        if m.is_early and not s.refill.is_running:
+            m.is_early = False
+            m.is_new = s.refill.gained_us != 0
         if m.is_new and was_served(s, p, m):
             m.is_new = False
         if m.is_new:
             oldest = m
-        at = m.peer_next
-    return oldest
+    return NULL if links.is_advancing(s) else oldest

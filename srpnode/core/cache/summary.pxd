@@ -3,6 +3,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport counters, output, srp, state
 from srpnode.core.access cimport rate
+from srpnode.core.cache cimport links
 from srpnode.core.contact cimport traits
 from srpnode.core.state cimport State
 
@@ -24,7 +25,9 @@ cdef inline bint is_exchanged_with(const State *s, const srp.Peer *p) noexcept n
 
     A client fetches its rooms instead, unless a node may lack our packets or one of us has no node.
     """
-    if not s.is_client or not p.traits & traits.SERVES_ROOMS:
+    if not s.is_client:
+        return not links.holds_summaries(s, p)
+    if not p.traits & traits.SERVES_ROOMS:
         return True
     if p.flags & srp.PEER_INDEXED:
         return s.now.us < s.sync.resupply_until_us
@@ -102,6 +105,8 @@ cdef inline bint send(State *s, srp.Peer *p, const srp.Prefix *prefix) noexcept 
     cdef uint8_t since[20]
     cdef uint32_t mask, at
     cdef output.Writer w
+    if links.holds_summaries(s, p):
+        return False
     if not rate.take(s, &p.summaries, &s.limits.sync_summaries_per_minute, 1, rate.ALL):
         state.drop(s, counters.DROP_SYNC_SUMMARIES)
         return False

@@ -11,7 +11,7 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, output, srp, state
 from srpnode.core.access cimport permissions
-from srpnode.core.cache cimport jobs, labels, pages, push, ranges, retention, summary
+from srpnode.core.cache cimport jobs, labels, links, pages, push, ranges, retention, summary
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.state cimport Packet, Range, State, SyncJob
 
@@ -45,7 +45,8 @@ cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
     """
     cdef SyncJob *job
     if s.now.us < p.next_sync_us or not may_start(s, p) or permissions.is_shut_out(s, p) \
-            or (p.flags & srp.PEER_METERED and p.members == srp.NONE):
+            or (p.flags & srp.PEER_METERED and p.members == srp.NONE) \
+            or links.holds_summaries(s, p):
         return
     job = jobs.job_of(s, p)
     if job == NULL:

@@ -6,6 +6,7 @@ that goes down or comes back. A node relies on heartbeats alone.
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport peers, srp, state
+from srpnode.core.cache cimport links
 from srpnode.core.client cimport rebinding, subscriptions
 from srpnode.core.contact cimport keepalive, mtu, reflection, validation
 from srpnode.core.control cimport events
@@ -32,6 +33,7 @@ cdef inline void unwatch(State *s, const srp.Peer *p) noexcept nogil:
 cdef inline void discard(State *s, srp.Peer *p) noexcept nogil:
     if p != NULL:
         unwatch(s, p)
+        links.remove(s, p)
         s.bootstrap.configured -= p.flags & srp.PEER_INDEXED != 0
         peers.forget(s, p)
 
@@ -60,6 +62,8 @@ cdef inline int replace(State *s, srp.Endpoint at, const uint8_t *peer_id) noexc
     p = add(s, at, peer_id)
     if p == NULL:
         return -srp.ENOSPC
+    if not s.is_client:
+        links.add(s, p)
     validation.greet(s, p, NULL, NULL)
     validation.note_asked(s, p)
     return 0

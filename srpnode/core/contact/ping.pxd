@@ -7,7 +7,7 @@ from libc.string cimport memmove
 
 from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, srp, state
 from srpnode.core.access cimport rate, token_check, token_proof, verdicts
-from srpnode.core.cache cimport guesses, summary, sync
+from srpnode.core.cache cimport guesses, refill, summary, sync
 from srpnode.core.client cimport parting, paths, punch, routes, subscriptions
 from srpnode.core.contact cimport bootstrap, keepalive, mtu, pong_form, reflection, traits
 from srpnode.core.contact cimport validation
@@ -296,6 +296,7 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
             deferred.add(s, deferred.ASK, p, p, peers.YIELD_US)
         return
     if p.flags & srp.PEER_INDEXED:
+        refill.note_pong(s, packet)
         paths.note_node_pong(s, packet)
         return
     paths.note_pong(s, packet)
@@ -398,6 +399,7 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
         if s.heartbeat.paced_us + step_us > s.now.us:
             return s.heartbeat.paced_us + step_us
         s.heartbeat.paced_us += step_us
+        refill.offer_fetched(s, p, every_us)
         srp.set_due(&s.peers, p, s.now.us + every_us)
         sync.offer_retained(s, p)
         membership.end_stale(s, p)

@@ -19,7 +19,7 @@ cdef enum:
     NAME_TAKEN = 5
     REFUSED = 6
     SEEN = 7                    # the endpoint is ours, as this peer sees it
-    CACHE_SYNCED = 8            # our first comparison of caches with this node has ended
+    CACHE_SYNCED = 8            # we have received the cache of this node
     CLUSTER_REFUSED = 9         # in place of claims: the padded cluster ID of a join
     WRONG_VERSION = 10          # in place of claims: the two bytes of a packet's version
     # For programs.

@@ -46,6 +46,7 @@ class Collector:
         web = gateway.read_status(config.web)
         http = service.read_status(config.http)
         is_reporting = {"web": bool(web), "http": bool(http)}
+        remotes = list(self.identities.each_remote())
         return {
             "version": __version__,
             "pid": os.getpid(),
@@ -60,7 +61,8 @@ class Collector:
             "blocks": len(self.policy.blocks.rows()),
             "web": web,
             "http": http,
-            "federation": list(self.identities.each_remote()),
+            "federation": remotes,
+            "refill": self.identities.refill.describe(remotes),
             "access": _describe_access(config),
             "backup": backup.describe(config.state_dir, self.parts.is_service),
             "processes": self.parts.describe(is_reporting, uptime_s, self.listing.configured_s),

@@ -141,7 +141,6 @@ class Signs:
     metrics_problem: str = ""  # why metrics.listen is not bound
     missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed
-    is_refilling: bool = False
     client_addresses: Sequence[str] = ()  # a sample
 
 
@@ -171,7 +170,7 @@ class Health:
         found += backup.conditions(status)
         if signs.missing_history:
             found.append(("history_missing", signs.missing_history))
-        if signs.is_refilling:
+        if status["refill"] and not status["refill"]["overdue"]:
             found.append(("cache_syncing", "the cache of another server is still being received"))
         if signs.metrics_problem:
             found.append(("metrics_down", signs.metrics_problem))

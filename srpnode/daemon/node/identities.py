@@ -1,5 +1,6 @@
 """Starts, configures and ends the workers of all identities, and adds up their figures."""
 
+import contextlib
 import time
 from collections.abc import Iterator
 from dataclasses import asdict, replace
@@ -43,7 +44,7 @@ class Identities:
         self._log = log
         self.access_settings = AccessSettings(requires_token=True)
         self._rules = config.access
-        self.refill = Refill(config.keep_alive)
+        self.refill = Refill(log)
 
     def start(self, keys: list[Identity], addresses: Snapshot, inherited: Inherited) -> None:
         """Makes and starts all workers. Raises OperatorError."""
@@ -85,14 +86,9 @@ class Identities:
         remotes = self._federation.remotes
         for worker in self.workers:
             worker.set_remotes({at.peer_id: (at.address, at.port) for at in remotes if at.peer_id})
-        if not self.refill.has_ended:
-            live = (row for row in self.each_remote() if row["state"] in ("up", "connecting"))
-            self.refill.observe(
-                time.monotonic(),
-                sum(worker.node.counters()["cache_inserted"] for worker in self.workers),
-                sources={row["peerId"] for row in live},
-                synced=set.intersection(*(worker.synced for worker in self.workers)),
-            )
+        with contextlib.suppress(OperatorError):  # the watchdog reports it
+            views = [worker.links() for worker in self.workers]
+            self.refill.observe(time.monotonic(), list(self.each_remote()), views)
 
     def each_remote(self) -> Iterator[RemoteStatus]:
         """The identities that [[peer]] stands for, each with its state."""

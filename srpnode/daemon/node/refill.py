@@ -1,35 +1,93 @@
-"""Knows whether a node that has started still receives the caches of other servers."""
+"""Decides whether the node still waits for the caches of other servers, and tells the journal."""
 
-import math
+from collections.abc import Sequence
 
-PATIENCE_S = 15.0  # besides one keep-alive, which repeats a lost start
-PROGRESS_PACKETS = 1_000  # a synchronisation brings several hundred a second
+from srpnode.daemon.node.links import Link, Stage
+from srpnode.daemon.status import RefillStatus, RemoteStatus
+from srpnode.process import journal
+from srpnode.process.journal import Journal, Level
+from srpnode.process.units import count
+
 LONGEST_S = 900.0
 
 
 class Refill:
-    """Servers before 0.3.0 do not report the end, so it also ends when few packets arrive."""
+    """Waits for every server, because the first to finish may have a small or empty cache."""
 
-    def __init__(self, keep_alive_s: float) -> None:
-        self.is_running = False
-        self.has_ended = False
-        self._patience_s = keep_alive_s + PATIENCE_S
-        self._packets = 0
-        self._quiet_s = math.inf
-        self._latest_s = math.inf
+    def __init__(self, log: Journal) -> None:
+        self._log = log
+        self._views: Sequence[dict[str, Link]] = ()
+        self._since_s: dict[str, float] = {}  # by the address of each awaited server
+        self._overdue: set[str] = set()
 
-    def observe(self, now_s: float, packets: int, *, sources: set[str], synced: set[str]) -> None:
-        """Waits for every source, because the first to finish may have a small or empty cache.
+    def observe(
+        self, now_s: float, remotes: Sequence[RemoteStatus], views: Sequence[dict[str, Link]]
+    ) -> None:
+        """Notes the start and the end of each wait. views: the links of each of our identities"""
+        self._views = views
+        awaited = self._find_awaited(remotes)
+        for address in self._since_s.keys() - awaited:
+            self._report_end(address, [at for at in remotes if at["address"] == address])
+        self._since_s = {address: self._since_s.get(address, now_s) for address in awaited}
+        overdue = {address for address in awaited if now_s - self._since_s[address] >= LONGEST_S}
+        for address in overdue - self._overdue:
+            text = (
+                f"the cache of {address} has not arrived within {LONGEST_S / 60:g} minutes, so "
+                "packets may be missing; the refill continues, so keep that server running"
+            )
+            self._log.write(journal.HEALTH, text, level=Level.WARNING)
+        self._overdue = overdue
 
-        packets: all that were cached so far
-        sources: peer IDs of the remote identities that are up, or may be soon
-        synced: peer IDs of those whose cache has arrived
-        """
-        if not self.is_running:
-            self._latest_s = now_s + LONGEST_S
-        if not self.is_running or packets >= self._packets + PROGRESS_PACKETS:
-            self._packets = packets
-            self._quiet_s = now_s + self._patience_s
-        is_synced = bool(sources) and sources <= synced
-        self.has_ended |= is_synced or now_s >= min(self._quiet_s, self._latest_s)
-        self.is_running = bool(sources) and not self.has_ended
+    def describe(self, remotes: Sequence[RemoteStatus]) -> RefillStatus | None:
+        """The progress, or None if no cache is awaited. A remote that is new counts at once."""
+        awaited = self._find_awaited(remotes)
+        if not awaited:
+            return None
+        sources = [at for at in remotes if at["address"] in awaited]
+        links = self._links_to(sources)
+        return {
+            "percent": sum(link.percent() for link in links) // max(len(links), 1),
+            "packets": self._count_packets(sources),
+            "overdue": awaited <= self._overdue,
+        }
+
+    def _find_awaited(self, remotes: Sequence[RemoteStatus]) -> set[str]:
+        return {at["address"] for at in remotes if self._is_awaited(at)}
+
+    def _is_awaited(self, remote: RemoteStatus) -> bool:
+        """A fetch that has begun is awaited even while its source is silent."""
+        links = self._links_to([remote])
+        if links and all(link.has_ended() for link in links):
+            return False
+        is_live = remote["state"] in ("up", "connecting")
+        return is_live or any(link.stage in (Stage.GREETING, Stage.FETCHING) for link in links)
+
+    def _links_to(self, remotes: Sequence[RemoteStatus]) -> list[Link]:
+        ids = {at["peerId"] for at in remotes}
+        return [view[peer_id] for view in self._views for peer_id in ids & view.keys()]
+
+    def _count_packets(self, remotes: Sequence[RemoteStatus]) -> int:
+        """Each of our identities fetches the same packets, so their numbers are not added."""
+        ids = {at["peerId"] for at in remotes}
+        totals = (sum(view[at].packets for at in ids & view.keys()) for view in self._views)
+        return max(totals, default=0)
+
+    def _report_end(self, address: str, remotes: Sequence[RemoteStatus]) -> None:
+        links = self._links_to(remotes)
+        stages = {link.stage for link in links}
+        if skipped := max((link.skipped for link in links), default=0):
+            text = (
+                f"the link has lost every copy of {count(skipped, 'packet')} from the cache of "
+                f"{address}; check its MTU, and then restart this node before you stop that server"
+            )
+            self._log.write(journal.HEALTH, text, level=Level.WARNING)
+        if stages & {Stage.COMPARING, Stage.ASSUMED}:
+            text = f"{address} has not reported the end of its cache, so packets may be missing"
+        elif Stage.FETCHED in stages:
+            packets = count(self._count_packets(remotes), "packet")
+            text = f"fetched {packets} from the cache of {address}"
+        elif Stage.COMPARED in stages:
+            text = f"compared caches with {address}, which cannot send retained packets"
+        else:
+            return
+        self._log.write(journal.HEALTH, text)

@@ -17,6 +17,7 @@ from srpnode.core.node import Node
 from srpnode.daemon.node import federation, info
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
+from srpnode.daemon.node.links import VIEW, Link, Stage, unpack_links
 from srpnode.daemon.node.losses import Losses
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.state import cache_records
@@ -84,7 +85,6 @@ class Worker:
         self._remotes: dict[str, federation.Endpoint] = {}  # by peer ID
         self._contact: dict[str, tuple[str, float]] = {}  # by peer ID: state, and as of when
         self._findings: dict[str, tuple[str, float]] = {}  # by peer ID: verdict, and since when
-        self.synced: set[str] = set()  # the remotes whose cache it has received
         self._keep_alive_s = start.config.keep_alive
         self._next_question_s = 0.0
         self._views: dict[str, tuple[str, float]] = {}  # peerId: our address, when it was told
@@ -209,7 +209,6 @@ class Worker:
             del self._remotes[peer_id], self._contact[peer_id]
             self._views.pop(peer_id, None)
             self._findings.pop(peer_id, None)
-            self.synced.discard(peer_id)
         for peer_id, at in wanted.items() - self._remotes.items():
             self._ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
             self._remotes[peer_id] = at
@@ -221,6 +220,17 @@ class Worker:
         state, since_s = self._contact.get(peer_id, ("connecting", time.monotonic()))
         is_recent = time.monotonic() - since_s < max(4 * self._keep_alive_s, RETRY_S)
         return state if is_recent else "silent"
+
+    def links(self) -> dict[str, Link]:
+        """The remote identities that have responded, or still may. Raises OperatorError."""
+        if not self._remotes:
+            return {}
+        count, answer = self._ask(node.LINKS, size=len(self._remotes) * VIEW.size)
+        return {
+            peer_id: link
+            for peer_id, link in unpack_links(answer, count).items()
+            if link.stage != Stage.UNHEARD or self.contact(peer_id) != "silent"
+        }
 
     def set_applications(self, applications: list[Application]) -> None:
         """Applies [[application]]; a change visits every cached packet. Raises OperatorError."""
@@ -316,8 +326,6 @@ class Worker:
                 case ("log", {"event": "seen", "peerId": peer_id, "address": own_address}):
                     self._note_seen(peer_id, own_address)
                 case ("log", event):
-                    if event["event"] == "synced" and event["peerId"] in self._remotes:
-                        self.synced.add(event["peerId"])
                     yield event
 
     def _note_seen(self, peer_id: str, own_address: str) -> None:

@@ -1,0 +1,131 @@
+"""Gets the cache of each linked identity once, after our start or when the link is added.
+
+The pongs of that identity decide how. Silence decides nothing.
+
+    UNHEARD     It has not responded yet.
+    GREETING    It supplies its cache, but has yet to validate us as one of its [[peer]].
+    FETCHING    It does both. We read such identities one after another (fetch.pxd). A reading that
+                stalls gives way to the others, and later starts over with the listings.
+    FETCHED     We have read it to the end. This is final.
+    COMPARING   It is a release before 0.13.0 or a reference peer, or it does not list us. Summaries
+                bring its packets, and guesses.pxd ends the wait with COMPARED or ASSUMED. A later
+                pong may still lead to FETCHING.
+"""
+from libc.stdint cimport int64_t, uint8_t, uint32_t
+
+from srpnode.core cimport srp, state
+from srpnode.core.access cimport verdicts
+from srpnode.core.cache cimport fetch, guesses, links, sync
+from srpnode.core.contact cimport validation
+from srpnode.core.control cimport events
+from srpnode.core.state cimport Fetch, Link, Packet, State
+
+cdef enum:
+    GREETING_US = 2000000
+    STEP_US = 250000
+    # Each identity first reads the one with its own port. That shares the load, and keeps the
+    # payers that only one of them knows.
+    OTHER_PORT_US = 300000
+    REST_PART = 8               # a stalled source rests for this part of the time so far …
+    REST_MAX_US = 300000000     # … up to this
+
+cdef inline void enter(State *s, Link *link, uint32_t stage) noexcept nogil:
+    link.stage = stage
+    link.since_us = s.now.us
+    if stage == links.COMPARING:
+        s.refill.quiet_us = 0
+    else:
+        s.refill.active_us = s.now.us
+    state.wake(s, state.REFILL, s.now.us)
+
+cdef inline void want_cache(State *s, Link *link, srp.Peer *p) noexcept nogil:
+    enter(s, link, links.FETCHING)
+    link.due_us = s.now.us + (0 if p.endpoint.port == s.me.port else OTHER_PORT_US)
+    fetch.stop_pushes(s, p)
+
+cdef inline void note_pong(State *s, const Packet *pong) noexcept nogil:
+    """Reads the mark in a valid pong of an indexed peer."""
+    cdef Link *link = links.find(s, pong.sender)
+    cdef uint8_t mark = verdicts.mark_of(pong)
+    if link == NULL or link.stage == links.FETCHED:
+        return
+    link.supplies = mark & verdicts.MARK_SUPPLIES != 0
+    if not link.supplies:
+        if link.stage in (links.UNHEARD, links.GREETING, links.FETCHING):
+            enter(s, link, links.COMPARING)
+    elif mark & verdicts.MARK_LISTED:
+        if link.stage != links.FETCHING:
+            want_cache(s, link, pong.sender)
+    elif link.stage == links.UNHEARD:
+        enter(s, link, links.GREETING)
+    elif link.stage == links.GREETING and s.now.us - link.since_us >= GREETING_US:
+        enter(s, link, links.COMPARING)
+        sync.offer(s, pong.sender)
+
+cdef inline void greet(State *s, Link *link) noexcept nogil:
+    cdef srp.Peer *p = links.peer_of(s, link)
+    if s.now.us >= link.due_us and validation.is_validated(s, p):
+        link.due_us = s.now.us + STEP_US
+        validation.ask_unless_asked(s, p, True)
+
+cdef inline void continue_fetch(State *s) noexcept nogil:
+    cdef Fetch *f = &s.refill.fetch
+    cdef Link *link = f.link
+    cdef srp.Peer *p = links.peer_of(s, link)
+    cdef int64_t rest_us = min((s.now.us - link.since_us) // REST_PART, <int64_t>REST_MAX_US)
+    fetch.drain_queue(s, p)
+    if fetch.is_complete(s):
+        link.stage = links.FETCHED
+        f.link = NULL
+        events.log(s, events.CACHE_SYNCED, 0, p.endpoint, p.id)
+    elif not links.is_fetchable(s, link) or s.now.us - f.advanced_us >= links.STALLED_US:
+        link.due_us = s.now.us + rest_us
+        f.link = NULL
+    else:
+        fetch.begin_round(s, p)
+
+cdef inline void begin_next_fetch(State *s) noexcept nogil:
+    """Turns to the source that has waited longest."""
+    cdef Link *link
+    cdef Link *chosen = NULL
+    cdef uint32_t i
+    for i in range(s.refill.high):
+        link = &s.refill.link[i]
+        if links.is_fetchable(s, link) and (chosen == NULL or link.due_us < chosen.due_us):
+            chosen = link
+    if chosen != NULL and chosen.due_us <= s.now.us:
+        fetch.begin(s, chosen)
+        fetch.begin_round(s, links.peer_of(s, chosen))
+
+cdef inline bint review_links(State *s) noexcept nogil:
+    """Returns whether any link has a timer."""
+    cdef Link *link
+    cdef uint32_t i
+    cdef bint has_timer = False
+    s.refill.is_running = False
+    for i in range(s.refill.high):
+        link = &s.refill.link[i]
+        if link.stage == links.GREETING:
+            greet(s, link)
+        elif link.stage == links.COMPARING:
+            guesses.review(s, link)
+        has_timer |= link.stage in (links.GREETING, links.FETCHING, links.COMPARING)
+        s.refill.is_running |= links.is_awaited(s, link)
+    return has_timer
+
+cdef inline int64_t work_on_links(State *s) noexcept nogil:
+    cdef const Fetch *f = &s.refill.fetch
+    if f.link != NULL and s.now.us >= f.due_us:
+        continue_fetch(s)
+    if f.link == NULL:
+        begin_next_fetch(s)
+    if not review_links(s):
+        return s.now.us + state.MINUTE_US
+    return s.now.us + STEP_US if f.link == NULL else min(f.due_us, s.now.us + STEP_US)
+
+cdef inline void offer_fetched(State *s, srp.Peer *p, int64_t every_us) noexcept nogil:
+    """Fetched packets are not relayed, so a member's next heartbeat starts a comparison."""
+    if p.members != srp.NONE and s.refill.gained_us != 0 \
+            and s.refill.gained_us >= p.due_us - every_us:
+        p.next_sync_us = 0
+        sync.offer(s, p)

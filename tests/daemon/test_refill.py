@@ -1,0 +1,68 @@
+"""When `cache_syncing` clears, and what the journal says of it."""
+
+import io
+
+import pytest
+
+from srpnode.daemon.node.links import Link, Stage
+from srpnode.daemon.node.refill import Refill
+from srpnode.process.journal import Journal
+
+HALF, WHOLE = Link(Stage.FETCHING, 300, 300, 600), Link(Stage.FETCHED, 600, 600, 600)
+
+
+def remote(name, state="up"):
+    return {"address": name, "peerId": name, "state": state}
+
+
+class Watch:
+    def __init__(self):
+        self.journal = io.StringIO()
+        self.refill = Refill(Journal(stream=self.journal))
+
+    def see(self, now_s, remotes, *views):
+        self.refill.observe(now_s, remotes, views)
+        return self.refill.describe(remotes)
+
+
+def test_a_refill_waits_until_both_identities_have_every_cache():
+    watch, remotes = Watch(), [remote("small"), remote("full")]
+    done = {"small": Link(Stage.FETCHED, 0, 0, 0), "full": WHOLE}
+
+    progress = watch.see(0, remotes, done, done | {"full": HALF})
+
+    assert progress == {"percent": 75, "packets": 600, "overdue": False}
+    assert watch.see(1, remotes, done, done) is None
+    assert "fetched 600 packets from the cache of full" in watch.journal.getvalue()
+
+
+def test_a_failed_link_is_awaited_for_15_minutes_and_then_reported_once():
+    watch, remotes = Watch(), [remote("a", "silent")]
+
+    overdue = [watch.see(now_s, remotes, {"a": HALF})["overdue"] for now_s in range(1000)]
+
+    assert overdue == [now_s >= 900 for now_s in range(1000)]
+    assert watch.journal.getvalue().count("packets may be missing") == 1
+    assert watch.see(1000, remotes, {"a": WHOLE}) is None
+    assert "fetched 600 packets" in watch.journal.getvalue()
+
+
+def test_skipped_packets_are_reported():
+    watch = Watch()
+    watch.see(0, [remote("a")], {"a": HALF})
+    watch.see(1, [remote("a")], {"a": WHOLE._replace(skipped=3)})
+    assert "lost every copy of 3 packets" in watch.journal.getvalue()
+
+
+def test_a_server_is_awaited_from_the_moment_that_it_responds():
+    watch = Watch()
+    assert watch.see(0, [remote("a", "silent")], {}) is None
+    assert watch.refill.describe([remote("a", "connecting")])["overdue"] is False
+
+
+@pytest.mark.parametrize(("state", "stage"), [("up", Stage.ASSUMED), ("silent", Stage.COMPARING)])
+def test_an_end_that_is_only_guessed_is_reported_as_such(state, stage):
+    watch = Watch()
+    assert watch.see(0, [remote("old")], {"old": Link(Stage.COMPARING, 0, 0, 0)})
+    assert watch.see(45, [remote("old", state)], {"old": Link(stage, 0, 0, 0)}) is None
+    assert "packets may be missing" in watch.journal.getvalue()
