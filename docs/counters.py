@@ -75,7 +75,7 @@ The labels `event`, `reason` and `type` take their values from the counters belo
 
 These are under `udp` of each identity. In addition, `in_kernel_drops` counts datagrams that the
 kernel dropped at a full receive buffer, for a bad checksum or in the socket filter.
-The identity's `overruns` counts only the first kind.
+The identity's `overruns` estimates the first kind from the kernel's total for all sockets.
 
 {describe_header("cext/udp.h")}
 

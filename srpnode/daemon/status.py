@@ -80,7 +80,7 @@ class RefillStatus(TypedDict):
 
 
 class VolumeStatus(TypedDict):
-    """The bytes of this month; from state/volume.py."""
+    """The bytes of this month; health/collector.py takes them from state/volume.py."""
 
     month: str
     used: int
@@ -88,7 +88,7 @@ class VolumeStatus(TypedDict):
 
 
 class AccessStatus(TypedDict):
-    """Who may use the server, and which applications have history; from the configuration."""
+    """Who may use the server, and which applications have history; from health/collector.py."""
 
     tokens: str
     only: list[str]

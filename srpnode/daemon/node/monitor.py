@@ -45,12 +45,12 @@ class Monitor:
     def look(self, workers: list[Worker]) -> None:
         """Writes events and losses since the last look."""
         for worker in workers:
+            self._write_overrun(worker)
             try:
                 for event in worker.events():
                     self._write_event(worker.name, event)
             except OperatorError:  # the watchdog reports it
                 continue
-            self._write_overrun(worker)
         self._missing_tokens.flush(time.monotonic())
         if time.monotonic() >= self._next_summary_s:
             self._next_summary_s = time.monotonic() + DROPS_S
