@@ -95,6 +95,8 @@ def _await_links(config: Config) -> list[RemoteStatus]:
         links = control.ask(config, "links")
         if new := [peer.address for peer in config.peer if asdict(peer) not in links["peers"]]:
             raise OperatorError(f"[[peer]] {new[0]} is not in effect; run `srpnode reload`")
+        if len(links["peers"]) > len(config.peer):
+            raise OperatorError("a removed [[peer]] is still in effect; run `srpnode reload`")
         remotes: list[RemoteStatus] = links["remotes"]
         is_connecting = any(at["state"] == "connecting" for at in remotes)
         is_late = time.monotonic() > end_s
