@@ -44,4 +44,4 @@ $(LONG_PARTS:%=test-long-%): test-long-%:
 test-long:
 	@$(CHOOSE_SEED); failed=; \
 	for part in $(LONG_PARTS:%=test-long-%); do $(MAKE) $$part || failed="$$failed $$part"; done; \
-	[ -z "$$failed" ] || { echo "Repeat the parts that failed: SRPNODE_SEED=$$SRPNODE_SEED make$$failed" >&2; exit 1; }
+	[ -z "$$failed" ] || { echo "Repeat the parts that failed: $${CI:+CI=$$CI }SRPNODE_SEED=$$SRPNODE_SEED make$$failed" >&2; exit 1; }
