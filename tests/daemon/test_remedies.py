@@ -19,6 +19,7 @@ def remedy_of(**usage):
         "uptime": 1,
         "identities": [],
         "federation": [],
+        "refill": None,
         "volume": {"used": 0, "quota": 0},
         "access": {"history": []},
         "processes": {"web": PART, "http": PART},
