@@ -119,11 +119,10 @@ def run_short_lived_rooms(cache_bytes, reboots, seed=1):
 
 @pytest.mark.long
 def test_full_caches_go_on_evicting_as_without_reboots():
-    """Identities know different payers, so their caches differ. A refill takes over one view."""
+    """Even without reboots the four caches differ, by their payers, so the nearest one counts."""
     usual = run_short_lived_rooms(16_000_000, reboots=False)
     rebooted = run_short_lived_rooms(16_000_000, reboots=True)
     differences = [[len(ours - theirs) for theirs in usual] for ours in rebooted]
-    print(differences, len(set.union(*usual) - set.union(*rebooted)))
     assert max(min(row) for row in differences) < len(usual[0]) / 100
 
 
