@@ -62,7 +62,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml examples/socket-relay.js $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-builds test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 
 all: build
@@ -383,13 +383,16 @@ test-all: test
 # Tests cannot install anything: with privileges, each process of theirs has a network of its own.
 # A user who may not install Debian packages gets the tests that work without them.
 # tests/long.mk sets LONG_PART. It runs lint and builds the manual only once for all parts.
-test-rest: basic-tools $(STAMPS)/test-tools
+LINT := $(if $(filter-out builds,$(LONG_PART)),,lint)
+test-builds: basic-tools $(STAMPS)/test-tools
 ifneq ($(IS_PRIVILEGED)$(filter true,$(CI)),)
-	@$(MAKE) prepared $(if $(LONG_PART),,lint)
+	@$(MAKE) prepared $(LINT)
 else
 	@$(MAKE) --keep-going prepared || echo "Continuing without the parts that could not be prepared."
-	@$(if $(LONG_PART),,[ ! -e $(STAMPS)/systemd ] || $(MAKE) lint)
+	@$(if $(LINT),[ ! -e $(STAMPS)/systemd ] || $(MAKE) lint)
 endif
+
+test-rest: test-builds
 	@$(MAKE) optimized
 	$(PYTEST) --numprocesses=auto --tier=rest $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),tests)
 	@[ -e $(STAMPS)/systemd ] || echo "Left out without the Debian packages $(TEST_PACKAGES): make lint."

@@ -6,7 +6,7 @@ LONG_PARTS := basic builds browser compat history network packaging platforms ro
 
 # All other parts run their share of `make test-rest`.
 GOALS_basic  := test
-GOALS_builds := prepared lint
+GOALS_builds := test-builds
 
 SHARED := -m 'not alone'
 TESTS_small-server := $(SHARED) tests/packaging/test_small_server.py
@@ -31,7 +31,7 @@ STEPS_other        := docs
 STEPS_platforms    := $(if $(IS_PRIVILEGED),minimal-systems)
 STEPS_small-server := $(if $(IS_PRIVILEGED),small-server)
 ifdef SRPNODE_LONG
-prepared: bench-tools platforms $(STAMPS)/uwsgi $(STEPS_$(LONG_PART))
+prepared: bench-tools platforms $(STAMPS)/uwsgi $(foreach part,$(or $(LONG_PART),$(LONG_PARTS)),$(STEPS_$(part)))
 endif
 
 CHOOSE_SEED := export SRPNODE_SEED=$${SRPNODE_SEED:-$(NEW_SEED)}
@@ -40,8 +40,15 @@ $(LONG_PARTS:%=test-long-%): test-long-%:
 	@$(CHOOSE_SEED); echo "SRPNODE_SEED=$$SRPNODE_SEED make $@"; \
 	SRPNODE_LONG=1 $(MAKE) $(or $(GOALS_$*),test-rest) LONG_PART=$* PACKAGES=newest
 
+ifdef ARGS
+# The chosen tests run once, with all that any part prepares.
+test-long:
+	@$(CHOOSE_SEED); echo "SRPNODE_SEED=$$SRPNODE_SEED make $@"; \
+	SRPNODE_LONG=1 $(MAKE) test-all PACKAGES=newest
+else
 # A part that fails does not stop the later ones.
 test-long:
 	@$(CHOOSE_SEED); failed=; \
 	for part in $(LONG_PARTS:%=test-long-%); do $(MAKE) $$part || failed="$$failed $$part"; done; \
 	[ -z "$$failed" ] || { echo "Repeat the parts that failed: $${CI:+CI=$$CI }SRPNODE_SEED=$$SRPNODE_SEED make$$failed" >&2; exit 1; }
+endif
