@@ -100,9 +100,10 @@ typedef struct srp_member {
     uint32_t ring_prev, ring_next; /* the members of one cluster, in one of its two rings */
     uint32_t peer_next;            /* the memberships of one peer, newest first; or free list */
     uint32_t renewed_s;            /* last join */
-    uint16_t owed;                 /* which cached packets the peer still gets (push.pxd) */
-    bool is_new;                   /* it has yet to get the retained packets (retention.pxd) */
-    bool is_early;                 /* it has had them while a refill was stalled */
+    unsigned owed : 2;             /* which cached packets the peer still gets (push.pxd) */
+    bool is_new : 1;               /* it has yet to get the retained packets (retention.pxd) */
+    bool is_early : 1;             /* it has had them before the end of a refill … */
+    unsigned fetched : 24;         /* … when this many retained packets had been fetched */
 } srp_member;
 
 /* Members of a crowd, a /24 with many peers, have a ring of their own. So a crowd on one machine

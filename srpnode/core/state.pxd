@@ -509,6 +509,7 @@ ctypedef struct Fetch:
     uint32_t count
     uint32_t window             # copies that a request may ask for
     uint32_t missing            # of the last request
+    uint32_t moves              # live packets that were moved lately (merge.pxd)
     uint8_t round
     bint is_answered            # the last listing of this round has come
     int64_t asked_us
@@ -520,9 +521,11 @@ ctypedef struct Refill:
     uint32_t high               # no link from here on was ever used
     Fetch fetch
     Slot *slot                  # the queue of the fetch, a ring
-    bint is_running             # an awaited source has yet to be read
+    bint is_unfinished          # a source has yet to be read …
+    bint is_awaited             # … and we have not wanted its cache for too long
     int64_t active_us           # the last progress, or the last new source
     int64_t gained_us           # the last fetched packet; 0: none
+    uint32_t retained           # the number of fetched packets that had expired
     int64_t quiet_us            # when the wait for summaries ends; 0: it has not begun
     uint64_t inserted           # the counter cache_inserted when quiet_us was set
 

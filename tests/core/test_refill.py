@@ -153,6 +153,25 @@ def test_a_full_cache_has_the_newest_packets_at_readiness():
     assert b.missing(a.identities[0].held()[30:-10]) == [0, 0]
 
 
+def test_older_packets_evict_none_of_a_burst_that_only_the_rebooted_server_has():
+    net, a, b = linked(cache_max_bytes=2_000_000)
+    net.fill([a, b], 5000)
+    b.reboot()
+    burst = net.fill([b], 1500)
+    b.wait_until_ready()
+    assert [among(at.held(), burst) for at in b.identities] == [burst, burst]
+
+
+def test_a_flood_during_the_refill_loses_its_own_oldest_packets():
+    net, a, b = linked(cache_max_bytes=500_000)
+    quiet = net.fill([a, b], 50)
+    b.reboot()
+    flood = net.fill([b], 2000, sender=1, subcluster_id=OTHER)
+    b.wait_until_ready()
+    kept = among(b.identities[0].held(), flood)
+    assert (b.missing(quiet), kept) == ([0, 0], flood[-len(kept) :])
+
+
 @pytest.mark.parametrize("outage_s", [70, 200])
 def test_a_server_is_not_ready_while_its_link_has_failed(outage_s):
     net, a, b = linked()
@@ -302,30 +321,69 @@ def test_a_full_datagram_crosses():
     assert copy.datagram[:1421] == original.datagram[:1421]
 
 
-def test_a_packet_that_the_link_cannot_carry_blocks_no_other():
+def test_a_packet_that_the_link_cannot_carry_blocks_no_other_and_stays_awaited():
     net, a, b = linked()
-    net.fill([a, b], 1, size=1024, sig=OTHER * 2)
+    large = net.fill([a, b], 1, size=1024, sig=OTHER * 2)
     small = net.fill([a, b], 500)
+    unchanged = net.alter
     net.alter = lambda _source, _to, data: data if len(data) < 1250 else None
-    reboot_in_turn(b)
+    b.reboot()
+    net.run(30)
     assert (b.missing(small), {link.skipped for link in b.links()}) == ([0, 0], {1})
+    assert not b.is_ready()
+
+    net.alter = unchanged
+    b.wait_until_ready(90)
+    assert b.missing(large) == [0, 0]
 
 
 # --- members
 
 
-def test_a_newcomer_gets_what_is_here_during_an_outage_and_the_rest_afterwards():
+def newcomer_in_outage():
+    """The link fails in a refill, and client 1 gets the retained packets that have come."""
     net, a, b = linked(WEEK, sync_per_minute=0)
     old = net.fill([a, b], 3000)
+    last = net.fill([a, b], 5, subcluster_id=OTHER)
     net.skip(DAY)
     b.reboot()
     net.run(2.5)
     net.loss = 1
     assert 0 < len(newcomer_gets(net, b)) < 3000
-    net.run(260)
+    return net, b, old, last
+
+
+@pytest.mark.parametrize("outage_s", [260, 2000])
+def test_a_newcomer_gets_what_is_here_during_an_outage_and_the_rest_afterwards(outage_s):
+    net, b, old, last = newcomer_in_outage()
+    other = net.client(2, subcluster=OTHER)
+    net.every(30, lambda: other.join(b.endpoints[0]))
+    net.run(outage_s)
     net.loss = 0.01
     net.run(120)
-    assert set(net.client(1).got()) == set(old)
+    assert (set(net.client(1).got()), other.got()) == (set(old), last)
+
+
+def test_a_member_with_a_part_of_the_week_gets_the_rest_after_a_restart():
+    net, b, old, _ = newcomer_in_outage()
+    net.loss = 0.01
+    b.restart()
+    b.wait_until_ready()
+    assert set(newcomer_gets(net, b)) == set(old)
+
+
+def test_a_fetch_that_brings_no_retained_packet_neither_delays_nor_repeats_them():
+    net, a, b = linked(WEEK, sync_per_minute=0)
+    old = net.fill([a, b], 20)
+    net.skip(DAY)
+    net.fill([a], 4000, subcluster_id=OTHER)
+    b.restart()
+    net.run(2)
+
+    assert newcomer_gets(net, b, seconds=1) == old
+    assert not b.is_ready()
+    net.run(120)
+    assert among(net.client(1).got(), old) == old
 
 
 def test_connected_members_do_not_get_the_week_again_but_newcomers_get_all_of_it():

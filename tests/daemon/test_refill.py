@@ -47,11 +47,11 @@ def test_a_failed_link_is_awaited_for_15_minutes_and_then_reported_once():
     assert "fetched 600 packets" in watch.journal.getvalue()
 
 
-def test_skipped_packets_are_reported():
+def test_skipped_packets_are_reported_once_for_all_readings():
     watch = Watch()
-    watch.see(0, [remote("a")], {"a": HALF})
-    watch.see(1, [remote("a")], {"a": WHOLE._replace(skipped=3)})
-    assert "lost every copy of 3 packets" in watch.journal.getvalue()
+    for now_s, skipped in enumerate([0, 1, 3, 0, 3]):
+        watch.see(now_s, [remote("a")], {"a": HALF._replace(skipped=skipped)})
+    assert watch.journal.getvalue().count("loses every copy") == 1
 
 
 def test_a_server_is_awaited_from_the_moment_that_it_responds():

@@ -96,9 +96,12 @@ cdef inline void begin_round(State *s, srp.Peer *p) noexcept nogil:
 
 cdef inline void drain_queue(State *s, srp.Peer *p) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
+    cdef Slot *slot
     while f.count != 0 and not slot_at(s, f.first).is_awaited:
-        if merge.take(s, p, slot_at(s, f.first)):
+        slot = slot_at(s, f.first)
+        if merge.take(s, p, slot):
             f.link.packets += 1
+            s.refill.retained += merge.expiry_s(slot) <= s.now.s
             s.refill.gained_us = s.now.us
         f.first += 1
         f.count -= 1

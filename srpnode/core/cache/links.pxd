@@ -81,19 +81,25 @@ cdef inline int32_t view(const State *s, View *rows, uint32_t capacity) noexcept
 cdef inline bint is_fetchable(State *s, const Link *link) noexcept nogil:
     return link.stage == FETCHING and validation.is_validated(s, peer_of(s, link))
 
+cdef inline bint is_unread(const Link *link) noexcept nogil:
+    return link.stage in (GREETING, FETCHING)
+
 cdef inline bint is_awaited(const State *s, const Link *link) noexcept nogil:
-    return link.stage in (GREETING, FETCHING) and s.now.us - link.since_us < LONGEST_US
+    return is_unread(link) and s.now.us - link.since_us < LONGEST_US
 
 cdef inline bint is_advancing(const State *s) noexcept nogil:
-    return s.refill.is_running and s.now.us - s.refill.active_us < STALLED_US
+    return s.refill.is_awaited and s.now.us - s.refill.active_us < STALLED_US
+
+cdef inline bint is_gaining(const State *s) noexcept nogil:
+    return s.refill.is_unfinished and s.now.us - s.refill.gained_us < STALLED_US
 
 cdef inline uint32_t refill_age_s(const State *s) noexcept nogil:
     """How long we have wanted the cache that we are reading, including our own start."""
     return <uint32_t>((s.now.us - s.refill.fetch.link.since_us + STARTING_US) // state.SECOND_US)
 
 cdef inline bint may_bring_packets(const State *s) noexcept nogil:
-    """Whether a refill is running, or may be about to start."""
-    return s.refill.is_running or s.now.us - s.me.started_us < STARTING_US
+    """Whether a refill is awaited, or may be about to start."""
+    return s.refill.is_awaited or s.now.us - s.me.started_us < STARTING_US
 
 cdef inline bint holds_summaries(const State *s, const srp.Peer *p) noexcept nogil:
     """Whether a comparison with a peer has to wait, because it would race the fetch.

@@ -15,11 +15,15 @@ from srpnode.core cimport counters, membership, srp
 from srpnode.core.access cimport permissions
 from srpnode.core.cache cimport cache_records, links, publish, retention
 from srpnode.core.cache.cache_records cimport Lifetime
-from srpnode.core.state cimport Packet, Slot, State
+from srpnode.core.state cimport Fetch, Packet, Slot, State
 
 cdef enum:
     SAME_AGE_S = 5              # two servers get a live packet within this time
-    MOVES_MAX = 256             # for one fetched packet
+    MOVES_EACH = 256            # for one fetched packet, on average …
+    MOVES_MAX = 65536           # … and at once
+
+cdef inline uint32_t expiry_s(const Slot *slot) noexcept nogil:
+    return slot.listed_s + srp.get32(slot.item.left_s)
 
 cdef inline bint is_younger(const State *s, uint32_t entry, uint32_t age_s,
                             int32_t by_s) noexcept nogil:
@@ -44,9 +48,14 @@ cdef inline void correct_payer(State *s, const Packet *packet, uint32_t payer) n
 
 cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
                            uint32_t age_s) noexcept nogil:
-    """Returns False (counted) if the packet itself has to give way."""
+    """Returns False (counted) if the packet itself has to give way.
+
+    If the cache chooses a packet that has just moved, nothing older can go in its place.
+    """
+    cdef Fetch *f = &s.refill.fetch
     cdef srp.Arrival arrival
-    cdef uint32_t victim, moves = 0
+    cdef uint32_t victim, first_moved = s.cache.serial
+    f.moves -= min(f.moves, <uint32_t>MOVES_EACH)
     publish.describe_arrival(s, packet, payer, &arrival)
     while True:
         victim = srp.store_victim(&s.cache, &arrival)
@@ -58,8 +67,8 @@ cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
         elif not came_during_refill(s, victim):
             s.counter[counters.CACHE_EJECTED] += 1
             return False
-        elif moves < MOVES_MAX:
-            moves += 1
+        elif f.moves < MOVES_MAX and <int32_t>(s.cache.entry[victim].serial - first_moved) < 0:
+            f.moves += 1
             srp.store_append_again(&s.cache, victim)
         else:
             s.counter[counters.CACHE_EJECTED] += 1
@@ -71,7 +80,7 @@ cdef inline bint take(State *s, srp.Peer *source, Slot *slot) noexcept nogil:
     cdef Lifetime life
     cdef uint32_t age_s, payer = srp.get32(slot.item.payer)
     life.arrived_s = slot.listed_s - srp.get32(slot.item.age_s)
-    life.expires_s = slot.listed_s + srp.get32(slot.item.left_s)
+    life.expires_s = expiry_s(slot)
     age_s = s.now.s - life.arrived_s
     if not cache_records.read_publish(s, &packet, source, slot.data, slot.size) \
             or not permissions.check_cluster(s, &packet) or cache_records.is_over(s, &packet, life):

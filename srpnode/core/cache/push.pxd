@@ -209,8 +209,7 @@ cdef inline bint serve_retained(State *s, SyncJob *job, srp.Peer *p) noexcept no
     for _ in range(STEP_PACKETS):
         entry = srp.store_following(&s.cache, room, job.retained_cursor)
         if entry == srp.NONE:
-            m.is_new = False
-            m.is_early = s.refill.is_running
+            retention.end_delivery(s, m)
             break
         if not send_history(s, p, entry):
             job.next_us = s.now.us + NO_SHARE_US

@@ -5,7 +5,7 @@ The pongs of that identity decide how. Silence decides nothing.
     UNHEARD     It has not responded yet.
     GREETING    It supplies its cache, but has yet to validate us as one of its [[peer]].
     FETCHING    It does both. We read such identities one after another (fetch.pxd). A reading that
-                stalls gives way to the others, and later starts over with the listings.
+                stalls, or has skipped a packet, gives way to the others and later starts over.
     FETCHED     We have read it to the end. This is final.
     COMPARING   It is a release before 0.13.0 or a reference peer, or it does not list us. Summaries
                 bring its packets, and guesses.pxd ends the wait with COMPARED or ASSUMED. A later
@@ -28,6 +28,7 @@ cdef enum:
     OTHER_PORT_US = 300000
     REST_PART = 8               # a stalled source rests for this part of the time so far …
     REST_MAX_US = 300000000     # … up to this
+    REST_SKIPPED_US = 60000000  # least rest after a reading that has skipped a packet
 
 cdef inline void enter(State *s, Link *link, uint32_t stage) noexcept nogil:
     link.stage = stage
@@ -74,7 +75,10 @@ cdef inline void continue_fetch(State *s) noexcept nogil:
     cdef srp.Peer *p = links.peer_of(s, link)
     cdef int64_t rest_us = min((s.now.us - link.since_us) // REST_PART, <int64_t>REST_MAX_US)
     fetch.drain_queue(s, p)
-    if fetch.is_complete(s):
+    if fetch.is_complete(s) and link.skipped != 0:
+        link.due_us = s.now.us + max(rest_us, <int64_t>REST_SKIPPED_US)
+        f.link = NULL
+    elif fetch.is_complete(s):
         link.stage = links.FETCHED
         f.link = NULL
         events.log(s, events.CACHE_SYNCED, 0, p.endpoint, p.id)
@@ -102,7 +106,8 @@ cdef inline bint review_links(State *s) noexcept nogil:
     cdef Link *link
     cdef uint32_t i
     cdef bint has_timer = False
-    s.refill.is_running = False
+    s.refill.is_unfinished = False
+    s.refill.is_awaited = False
     for i in range(s.refill.high):
         link = &s.refill.link[i]
         if link.stage == links.GREETING:
@@ -110,7 +115,8 @@ cdef inline bint review_links(State *s) noexcept nogil:
         elif link.stage == links.COMPARING:
             guesses.review(s, link)
         has_timer |= link.stage in (links.GREETING, links.FETCHING, links.COMPARING)
-        s.refill.is_running |= links.is_awaited(s, link)
+        s.refill.is_unfinished |= links.is_unread(link)
+        s.refill.is_awaited |= links.is_awaited(s, link)
     return has_timer
 
 cdef inline int64_t work_on_links(State *s) noexcept nogil:

@@ -21,6 +21,7 @@ from srpnode.core.state cimport State
 cdef enum:
     COPY_TTL_MS = 60000         # enough to put the fragments of an event together
     REJOIN_MS = 3600000         # after a restart, all members have joined again within this time
+    FETCHED_MASK = 0xffffff     # the width of Member.fetched
 
 # A member that has had the retained packets of a room. It outlasts a restart (cache_records.pxd).
 ctypedef struct Served:
@@ -76,8 +77,26 @@ cdef inline bint was_served(State *s, const srp.Peer *p, const srp.Member *m) no
     describe(s, p, m, &served)
     return dedup.was_seen(s, &s.dedup.publishes, srp.hash(&s.key, &served, sizeof(Served)))
 
+cdef inline void end_delivery(const State *s, srp.Member *m) noexcept nogil:
+    """A new member has had all retained packets that are here."""
+    m.is_new = False
+    m.is_early = s.refill.is_unfinished
+    m.fetched = s.refill.retained & FETCHED_MASK
+
+cdef inline bint has_missed_packets(const State *s, const srp.Member *m) noexcept nogil:
+    return m.is_early and m.fetched != s.refill.retained & FETCHED_MASK
+
 cdef inline bint has_had_packets(State *s, const srp.Peer *p, const srp.Member *m) noexcept nogil:
-    return has_packets(s, s.peers.cluster[m.cluster].key) and (not m.is_new or was_served(s, p, m))
+    cdef bint may_lack = m.is_new or has_missed_packets(s, m) \
+        or (m.is_early and s.refill.is_unfinished)
+    return has_packets(s, s.peers.cluster[m.cluster].key) and (not may_lack or was_served(s, p, m))
+
+cdef inline void review_early(const State *s, srp.Member *m) noexcept nogil:
+    """Makes a member new again once the refill has brought more, and has paused or ended."""
+    if has_missed_packets(s, m) and not links.is_gaining(s):
+        m.is_new = True
+    if m.is_new or not s.refill.is_unfinished:
+        m.is_early = False
 
 cdef inline void end_memberships(State *s, srp.Peer *p) noexcept nogil:
     """Another peer has taken over the endpoint. In rooms with retained packets, it must be new."""
@@ -93,7 +112,8 @@ cdef inline srp.Member *review_members(State *s, const srp.Peer *p) noexcept nog
 
     A reference peer sends each join to one of its nodes at random. If its membership lapsed here
     meanwhile, it would get everything again, so it stays a member while the room retains packets.
-    A new member waits for a refill. If that stalls, it gets what is here, and later everything.
+    A new member waits for a refill that brings retained packets. If that stalls or takes too long,
+    the member gets what is here, and later everything.
     """
     cdef srp.Member *m
     cdef srp.Member *oldest = NULL
@@ -101,16 +121,15 @@ cdef inline srp.Member *review_members(State *s, const srp.Peer *p) noexcept nog
     while at != srp.NONE:
         m = &s.peers.member[at]
         at = m.peer_next
+        review_early(s, m)
         if not has_packets(s, s.peers.cluster[m.cluster].key):
-            m.is_new = m.is_new and links.may_bring_packets(s)
+            if m.is_new and not links.may_bring_packets(s):
+                end_delivery(s, m)
             continue
         if p.traits == 0:
             m.renewed_s = s.now.s
-        if m.is_early and not s.refill.is_running:
-            m.is_early = False
-            m.is_new = s.refill.gained_us != 0
         if m.is_new and was_served(s, p, m):
             m.is_new = False
         if m.is_new:
             oldest = m
-    return NULL if links.is_advancing(s) else oldest
+    return NULL if s.refill.retained != 0 and links.is_advancing(s) else oldest

@@ -87,7 +87,7 @@ class Identities:
         for worker in self.workers:
             worker.set_remotes({at.peer_id: (at.address, at.port) for at in remotes if at.peer_id})
         with contextlib.suppress(OperatorError):  # the watchdog reports it
-            views = [worker.links() for worker in self.workers]
+            views = [worker.cache_sources() for worker in self.workers]
             self.refill.observe(time.monotonic(), list(self.each_remote()), views)
 
     def each_remote(self) -> Iterator[RemoteStatus]:

@@ -19,6 +19,7 @@ class Refill:
         self._views: Sequence[dict[str, Link]] = ()
         self._since_s: dict[str, float] = {}  # by the address of each awaited server
         self._overdue: set[str] = set()
+        self._lossy: set[str] = set()  # awaited servers whose skipped packets are reported
 
     def observe(
         self, now_s: float, remotes: Sequence[RemoteStatus], views: Sequence[dict[str, Link]]
@@ -37,6 +38,9 @@ class Refill:
             )
             self._log.write(journal.HEALTH, text, level=Level.WARNING)
         self._overdue = overdue
+        self._lossy &= awaited
+        for address in awaited - self._lossy:
+            self._report_skipped(address, [at for at in remotes if at["address"] == address])
 
     def describe(self, remotes: Sequence[RemoteStatus]) -> RefillStatus | None:
         """The progress, or None if no cache is awaited. A remote that is new counts at once."""
@@ -72,15 +76,17 @@ class Refill:
         totals = (sum(view[at].packets for at in ids & view.keys()) for view in self._views)
         return max(totals, default=0)
 
-    def _report_end(self, address: str, remotes: Sequence[RemoteStatus]) -> None:
-        links = self._links_to(remotes)
-        stages = {link.stage for link in links}
-        if skipped := max((link.skipped for link in links), default=0):
+    def _report_skipped(self, address: str, remotes: Sequence[RemoteStatus]) -> None:
+        if any(link.skipped for link in self._links_to(remotes)):
             text = (
-                f"the link has lost every copy of {count(skipped, 'packet')} from the cache of "
-                f"{address}; check its MTU, and then restart this node before you stop that server"
+                f"the link loses every copy of some packets from the cache of {address}, so the "
+                "refill cannot end; check the MTU, and keep that server running"
             )
             self._log.write(journal.HEALTH, text, level=Level.WARNING)
+            self._lossy.add(address)
+
+    def _report_end(self, address: str, remotes: Sequence[RemoteStatus]) -> None:
+        stages = {link.stage for link in self._links_to(remotes)}
         if stages & {Stage.COMPARING, Stage.ASSUMED}:
             text = f"{address} has not reported the end of its cache, so packets may be missing"
         elif Stage.FETCHED in stages:

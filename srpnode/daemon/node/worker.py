@@ -221,7 +221,7 @@ class Worker:
         is_recent = time.monotonic() - since_s < max(4 * self._keep_alive_s, RETRY_S)
         return state if is_recent else "silent"
 
-    def links(self) -> dict[str, Link]:
+    def cache_sources(self) -> dict[str, Link]:
         """The remote identities that have responded, or still may. Raises OperatorError."""
         if not self._remotes:
             return {}
