@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
+from tests.support.base.waiting import eventually
 from tests.support.servers import sut
 from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet
@@ -99,6 +100,8 @@ class Scene:
         for client in self.clients:
             client.ready()
             client.join("subcluster")
+        if not self.reference:
+            eventually(self._have_all_joined, "the honest peers are members")
         self.attacker = RawPeer(f"{self.net}.2.1")
         self.stack.callback(self.attacker.close)
         accomplice = RawPeer(f"{self.net}.2.2")
@@ -110,6 +113,11 @@ class Scene:
                     peer.send(Packet(datagram.PING, json=connection(peer)), entry)
                 else:
                     peer.connect(entry)
+
+    def _have_all_joined(self) -> bool:
+        """A reference peer sends its join later, and relayed joins reach only members."""
+        members = {peer["peerId"] for peer in self.node.peers() if peer["roomIds"]}
+        return all(client.peer_id in members for client in self.clients)
 
     def store(self) -> None:
         """Has the introducers hold packets of the cluster, as large as they come."""
@@ -235,6 +243,11 @@ def spoofed_sync(scene: Scene, victim: Endpoint) -> Shot:
     return victim, Packet(datagram.SYNC, message=summary, usr4=now_text())
 
 
+def spoofed_cache_request(scene: Scene, victim: Endpoint) -> Shot:
+    """Asks for all listings, as a linked server does."""
+    return victim, Packet(datagram.SYNC, usr1=b"\6", message=os.urandom(9) + b"\xff" + bytes(20))
+
+
 def spoofed_stream(scene: Scene, victim: Endpoint) -> Shot:
     to = bytes.fromhex(scene.clients[0].peer_id)
     return victim, Packet(datagram.STREAM, usr3=to, usr4=os.urandom(32), message=os.urandom(900))
@@ -357,6 +370,10 @@ def full_summary_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
     return spoofed_sync(scene, victim)
 
 
+def cache_request_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
+    return spoofed_cache_request(scene, victim)
+
+
 def stream_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
     return spoofed_stream(scene, victim)
 
@@ -375,6 +392,7 @@ SPOOFED: Final[list[Vector]] = [
     spoofed_join,
     spoofed_query,
     spoofed_sync,
+    spoofed_cache_request,
     spoofed_stream,
     spoofed_publish,
     spoofed_intro,
@@ -403,6 +421,7 @@ IN_ITS_NAME: Final[dict[Vector, tuple[int, ...]]] = {
     query_for_nothing_in_its_name: (datagram.QUERY,),
     empty_summary_in_its_name: (datagram.SYNC, datagram.PUBLISH),
     full_summary_in_its_name: (datagram.SYNC, datagram.PUBLISH),
+    cache_request_in_its_name: (datagram.SYNC,),
     stream_in_its_name: (datagram.STREAM,),
     publish_in_its_name: (datagram.PUBLISH,),
 }
