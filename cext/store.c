@@ -369,6 +369,17 @@ const srp_share *srp_store_room(const srp_store *s, uint64_t key)
     return at != SRP_NONE ? &s->rooms.share[at] : NULL;
 }
 
+bool srp_store_outweighs(const srp_store *s, uint32_t e, uint64_t room)
+{
+    const srp_application *a = reservation(s, s->entry[e].slot);
+    const uint32_t blocks = a ? a->blocks_max : s->blocks - s->reserved_blocks;
+    const uint32_t weight = s->rooms.share[s->entry[e].room].weight;
+    const srp_share *current = srp_store_room(s, room);
+    const srp_share *retained = srp_store_room(s, srp_retained_room(room));
+    const uint32_t other = (current ? current->weight : 0) + (retained ? retained->weight : 0);
+    return weight > blocks / SMALL_PART && weight / 2u > other;
+}
+
 uint32_t srp_store_following(const srp_store *s, uint64_t room, uint64_t cursor)
 {
     const uint32_t at = srp_find_share(&s->rooms, room);

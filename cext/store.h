@@ -194,6 +194,9 @@ static inline uint32_t srp_store_payer(const srp_store *s, uint32_t entry)
 {
     return s->addresses.share[s->rooms.share[s->entry[entry].room].parent].address;
 }
+/* Whether the room of a packet is too large to be evicted by age, and uses more than twice as much
+ * as the current and retained packets of another room. */
+bool srp_store_outweighs(const srp_store *s, uint32_t entry, uint64_t room);
 /* Charges the room of a packet to another address. */
 void srp_store_charge(srp_store *s, uint32_t entry, uint32_t address);
 /* The position of a packet in its room. It stays harmless after an eviction or a restart. */

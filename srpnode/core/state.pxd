@@ -499,6 +499,7 @@ ctypedef struct Link:
     uint32_t listed             # in the present reading
     uint32_t held               # in its cache
     uint32_t skipped            # in the present reading, because the link loses all their copies
+    bint is_lossy               # a whole reading has ended with skipped packets
 
 ctypedef struct Fetch:
     Link *link                  # NULL: we are reading no cache
@@ -510,6 +511,7 @@ ctypedef struct Fetch:
     uint32_t window             # copies that a request may ask for
     uint32_t missing            # of the last request
     uint32_t moves              # live packets that were moved lately (merge.pxd)
+    uint64_t flooded            # a room with only live packets that has to shrink; 0: none
     uint8_t round
     bint is_answered            # the last listing of this round has come
     int64_t asked_us
@@ -522,7 +524,7 @@ ctypedef struct Refill:
     Fetch fetch
     Slot *slot                  # the queue of the fetch, a ring
     bint is_unfinished          # a source has yet to be read …
-    bint is_awaited             # … and we have not wanted its cache for too long
+    bint is_awaited             # … and others still wait for it (links.is_awaited)
     int64_t active_us           # the last progress, or the last new source
     int64_t gained_us           # the last fetched packet; 0: none
     uint32_t retained           # the number of fetched packets that had expired

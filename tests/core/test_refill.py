@@ -164,7 +164,7 @@ def test_older_packets_evict_none_of_a_burst_that_only_the_rebooted_server_has()
 
 def test_a_flood_during_the_refill_loses_its_own_oldest_packets():
     net, a, b = linked(cache_max_bytes=500_000)
-    quiet = net.fill([a, b], 50)
+    quiet = net.fill([a, b], 400)
     b.reboot()
     flood = net.fill([b], 2000, sender=1, subcluster_id=OTHER)
     b.wait_until_ready()
@@ -204,6 +204,18 @@ def test_newly_linked_servers_are_ready_with_the_packets_of_all(count, packets):
     for server in servers:
         server.wait_until_ready()
         assert server.missing(published) == [0, 0]
+
+
+def test_a_quiet_room_gets_into_a_cache_that_a_younger_busy_room_has_filled():
+    net = Network()
+    a, b = (net.add_server(WEEK, cache_max_bytes=500_000) for _ in range(2))
+    quiet = net.fill([a], 50)
+    net.skip(DAY)
+    net.fill([a, b], 2000, sender=1, subcluster_id=OTHER)
+    net.run(100)
+    net.link_all()
+    b.wait_until_ready()
+    assert b.missing(quiet) == [0, 0]
 
 
 def test_each_packet_crosses_once_for_each_identity_and_is_not_relayed():
@@ -364,12 +376,38 @@ def test_a_newcomer_gets_what_is_here_during_an_outage_and_the_rest_afterwards(o
     assert (set(net.client(1).got()), other.got()) == (set(old), last)
 
 
-def test_a_member_with_a_part_of_the_week_gets_the_rest_after_a_restart():
+def test_a_member_that_joins_before_the_source_responds_gets_the_week():
+    net, a, b = linked(WEEK)
+    old = net.fill([a, b], 200)
+    net.skip(DAY)
+    net.loss = 1
+    b.reboot()
+    member = net.client(1)
+    net.every(30, lambda: member.join(b.endpoints[0]))
+    net.run(70)
+    net.loss = 0.01
+    net.run(200)
+    assert member.got() == old
+
+
+def test_repeated_readings_do_not_interrupt_a_newcomer():
+    net, a, b = linked(WEEK)
+    old = net.fill([a, b], 3000)
+    net.fill([a, b], 1, size=1024, sig=OTHER * 2, subcluster_id=OTHER)
+    net.skip(DAY)
+    net.alter = lambda _source, _to, data: data if len(data) < 1250 else None
+    b.reboot()
+    net.run(30)
+    assert newcomer_gets(net, b, seconds=400) == old
+
+
+@pytest.mark.parametrize("join_s", [0.2, 20])
+def test_a_member_with_a_part_of_the_week_gets_the_rest_after_a_restart(join_s):
     net, b, old, _ = newcomer_in_outage()
     net.loss = 0.01
     b.restart()
-    b.wait_until_ready()
-    assert set(newcomer_gets(net, b)) == set(old)
+    net.run(join_s)
+    assert set(newcomer_gets(net, b, seconds=80)) == set(old)
 
 
 def test_a_fetch_that_brings_no_retained_packet_neither_delays_nor_repeats_them():

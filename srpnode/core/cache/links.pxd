@@ -85,7 +85,7 @@ cdef inline bint is_unread(const Link *link) noexcept nogil:
     return link.stage in (GREETING, FETCHING)
 
 cdef inline bint is_awaited(const State *s, const Link *link) noexcept nogil:
-    return is_unread(link) and s.now.us - link.since_us < LONGEST_US
+    return is_unread(link) and not link.is_lossy and s.now.us - link.since_us < LONGEST_US
 
 cdef inline bint is_advancing(const State *s) noexcept nogil:
     return s.refill.is_awaited and s.now.us - s.refill.active_us < STALLED_US
@@ -100,6 +100,10 @@ cdef inline uint32_t refill_age_s(const State *s) noexcept nogil:
 cdef inline bint may_bring_packets(const State *s) noexcept nogil:
     """Whether a refill is awaited, or may be about to start."""
     return s.refill.is_awaited or s.now.us - s.me.started_us < STARTING_US
+
+cdef inline bint may_bring_late_packets(const State *s) noexcept nogil:
+    """Whether a source is unread, or may have been out of reach since our start."""
+    return s.refill.is_unfinished or s.now.us - s.me.started_us < LONGEST_US
 
 cdef inline bint holds_summaries(const State *s, const srp.Peer *p) noexcept nogil:
     """Whether a comparison with a peer has to wait, because it would race the fetch.

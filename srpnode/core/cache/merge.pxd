@@ -6,10 +6,11 @@ rules keep the others from doing harm:
 * A copy from a client or from a comparison of summaries has lost its age, and perhaps its
   retention. The fetched packet replaces it.
 * Such a copy also charges its room to whoever has brought it. The source knows the true payer.
-* A fetched packet takes the place of no younger one. Packets that have arrived during the refill
-  move behind the older ones instead, unless they are a flood.
+* A fetched packet takes the place of no younger one, except in a much larger room. Packets that
+  have arrived during the refill move behind the older ones instead, unless they are a flood. They
+  move only when they are in the way, so later traffic can still evict them before older ones.
 """
-from libc.stdint cimport int32_t, uint32_t
+from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, srp
 from srpnode.core.access cimport permissions
@@ -46,33 +47,43 @@ cdef inline void correct_payer(State *s, const Packet *packet, uint32_t payer) n
     if room != NULL and came_during_refill(s, room.oldest):
         srp.store_charge(&s.cache, room.oldest, payer)
 
+cdef inline void move_or_evict(State *s, uint32_t live, uint32_t first_moved) noexcept nogil:
+    """If the cache chooses a packet that has just moved, nothing older can go in its place."""
+    cdef Fetch *f = &s.refill.fetch
+    cdef uint64_t room = srp.store_room_of(&s.cache, live)
+    if <int32_t>(s.cache.entry[live].serial - first_moved) >= 0:
+        f.flooded = room
+    if room != f.flooded and f.moves < MOVES_MAX:
+        f.moves += 1
+        srp.store_append_again(&s.cache, live)
+    else:
+        s.counter[counters.CACHE_EJECTED] += 1
+        srp.store_remove(&s.cache, live)  # without its ID, a repair can bring it back
+
 cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
                            uint32_t age_s) noexcept nogil:
-    """Returns False (counted) if the packet itself has to give way.
-
-    If the cache chooses a packet that has just moved, nothing older can go in its place.
-    """
+    """Returns False (counted) if the packet itself has to give way."""
     cdef Fetch *f = &s.refill.fetch
     cdef srp.Arrival arrival
     cdef uint32_t victim, first_moved = s.cache.serial
-    f.moves -= min(f.moves, <uint32_t>MOVES_EACH)
+    cdef bint is_victim_younger
     publish.describe_arrival(s, packet, payer, &arrival)
+    f.moves -= min(f.moves, <uint32_t>MOVES_EACH)
     while True:
         victim = srp.store_victim(&s.cache, &arrival)
         if victim == srp.NONE or victim == srp.REFUSED:
-            return True
-        if not is_younger(s, victim, age_s, SAME_AGE_S):
-            s.counter[counters.CACHE_EJECTED] += 1
-            srp.store_forget(&s.cache, victim)
-        elif not came_during_refill(s, victim):
-            s.counter[counters.CACHE_EJECTED] += 1
+            break
+        is_victim_younger = is_younger(s, victim, age_s, SAME_AGE_S)
+        if is_victim_younger and came_during_refill(s, victim):
+            move_or_evict(s, victim, first_moved)
+            continue
+        s.counter[counters.CACHE_EJECTED] += 1
+        if is_victim_younger and not srp.store_outweighs(&s.cache, victim, arrival.room):
             return False
-        elif f.moves < MOVES_MAX and <int32_t>(s.cache.entry[victim].serial - first_moved) < 0:
-            f.moves += 1
-            srp.store_append_again(&s.cache, victim)
-        else:
-            s.counter[counters.CACHE_EJECTED] += 1
-            srp.store_remove(&s.cache, victim)  # without its ID, a repair can bring it back
+        srp.store_forget(&s.cache, victim)
+    if arrival.room == f.flooded:
+        f.flooded = 0
+    return True
 
 cdef inline bint take(State *s, srp.Peer *source, Slot *slot) noexcept nogil:
     """Returns whether the cache has taken the packet."""

@@ -76,6 +76,7 @@ cdef inline void continue_fetch(State *s) noexcept nogil:
     cdef int64_t rest_us = min((s.now.us - link.since_us) // REST_PART, <int64_t>REST_MAX_US)
     fetch.drain_queue(s, p)
     if fetch.is_complete(s) and link.skipped != 0:
+        link.is_lossy = True
         link.due_us = s.now.us + max(rest_us, <int64_t>REST_SKIPPED_US)
         f.link = NULL
     elif fetch.is_complete(s):

@@ -80,7 +80,7 @@ cdef inline bint was_served(State *s, const srp.Peer *p, const srp.Member *m) no
 cdef inline void end_delivery(const State *s, srp.Member *m) noexcept nogil:
     """A new member has had all retained packets that are here."""
     m.is_new = False
-    m.is_early = s.refill.is_unfinished
+    m.is_early = links.may_bring_late_packets(s)
     m.fetched = s.refill.retained & FETCHED_MASK
 
 cdef inline bint has_missed_packets(const State *s, const srp.Member *m) noexcept nogil:
@@ -95,7 +95,7 @@ cdef inline void review_early(const State *s, srp.Member *m) noexcept nogil:
     """Makes a member new again once the refill has brought more, and has paused or ended."""
     if has_missed_packets(s, m) and not links.is_gaining(s):
         m.is_new = True
-    if m.is_new or not s.refill.is_unfinished:
+    if m.is_new or not links.may_bring_late_packets(s):
         m.is_early = False
 
 cdef inline void end_memberships(State *s, srp.Peer *p) noexcept nogil:
