@@ -197,6 +197,7 @@ cdef inline void handle_unvalidated(State *s, Packet *packet) noexcept nogil:
 
 cdef inline void handle(State *s, Packet *packet) noexcept nogil:
     if multihoming.is_at_other_address(packet) and multihoming.is_stray(s, packet):
+        multihoming.ask_if_listed(s, packet)
         return
     if packet.frame.type == srp.PONG:
         ping.on_pong(s, packet)

@@ -4,11 +4,13 @@ We send to a peer from the address at which its last pong arrived. A node with a
 does not know at first which address that should be, so the daemon pings from both. A NAT admits
 only the right ping. These rules serve the peers that answer both.
 """
-from srpnode.core cimport counters, srp, state
+from srpnode.core cimport counters, dedup, srp, state
 from srpnode.core.access cimport verdicts
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.state cimport Packet, State
 
+cdef enum:
+    ASK_AGAIN_MS = 2000         # longer than a round trip, because a stranger's ping gets one back
 
 cdef inline bint is_at_other_address(const Packet *packet) noexcept nogil:
     """Whether a validated peer has sent to another address than the one that we send from."""
@@ -37,6 +39,13 @@ cdef inline bint is_stray(State *s, const Packet *packet) noexcept nogil:
     if is_so:
         state.drop(s, counters.DROP_DUPLICATE)
     return is_so
+
+cdef inline void ask_if_listed(State *s, Packet *stray) noexcept nogil:
+    """A server that pings our other address may list that one now. Its pong then moves the link."""
+    if stray.frame.type == srp.PING and dedup.remember(
+            s, &s.dedup.others, srp.hash(&s.key, stray.sender.id, 32) ^ stray.source.local,
+            ASK_AGAIN_MS):
+        validation.ask_source(s, stray)
 
 cdef inline void follow(State *s, Packet *packet) noexcept nogil:
     """Changes to the address of a join or keep-alive, which a peer sends only to the one it knows.
