@@ -528,6 +528,7 @@ ctypedef struct Refill:
     int64_t active_us           # the last progress, or the last new source
     int64_t gained_us           # the last fetched packet; 0: none
     uint32_t retained           # the number of fetched packets that had expired
+    bint had_retained           # the cache retained packets before this refill
     int64_t quiet_us            # when the wait for summaries ends; 0: it has not begun
     uint64_t inserted           # the counter cache_inserted when quiet_us was set
 

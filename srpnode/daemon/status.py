@@ -76,7 +76,7 @@ class RefillStatus(TypedDict):
 
     percent: int
     packets: int
-    overdue: bool  # readiness no longer waits for the rest
+    delays_readiness: bool
 
 
 class VolumeStatus(TypedDict):

@@ -424,6 +424,20 @@ def test_a_fetch_that_brings_no_retained_packet_neither_delays_nor_repeats_them(
     assert among(net.client(1).got(), old) == old
 
 
+def test_a_new_link_delays_no_retained_packet_that_is_here_and_adds_the_others():
+    net = Network()
+    a, b = (net.add_server(WEEK, sync_per_minute=0) for _ in range(2))
+    theirs, ours = net.fill([a], 4000), net.fill([b], 20)
+    net.skip(DAY)
+    net.link_all()
+    net.run(1)
+
+    assert newcomer_gets(net, b, seconds=1)[:20] == ours
+    assert not b.is_ready()
+    net.run(120)
+    assert set(net.client(1).got()) == set(ours + theirs)
+
+
 def test_connected_members_do_not_get_the_week_again_but_newcomers_get_all_of_it():
     net, a, b = linked(WEEK, sync_per_minute=0)
     net.fill([a, b], 3000, subcluster_id=OTHER)

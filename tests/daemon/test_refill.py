@@ -31,7 +31,7 @@ def test_a_refill_waits_until_both_identities_have_every_cache():
 
     progress = watch.see(0, remotes, done, done | {"full": HALF})
 
-    assert progress == {"percent": 75, "packets": 600, "overdue": False}
+    assert progress == {"percent": 75, "packets": 600, "delays_readiness": True}
     assert watch.see(1, remotes, done, done) is None
     assert "fetched 600 packets from the cache of full" in watch.journal.getvalue()
 
@@ -39,9 +39,9 @@ def test_a_refill_waits_until_both_identities_have_every_cache():
 def test_a_failed_link_is_awaited_for_15_minutes_and_then_reported_once():
     watch, remotes = Watch(), [remote("a", "silent")]
 
-    overdue = [watch.see(now_s, remotes, {"a": HALF})["overdue"] for now_s in range(1000)]
+    waits = [watch.see(now_s, remotes, {"a": HALF})["delays_readiness"] for now_s in range(1000)]
 
-    assert overdue == [now_s >= 900 for now_s in range(1000)]
+    assert waits == [now_s < 900 for now_s in range(1000)]
     assert watch.journal.getvalue().count("packets may be missing") == 1
     assert watch.see(1000, remotes, {"a": WHOLE}) is None
     assert "fetched 600 packets" in watch.journal.getvalue()
@@ -57,7 +57,17 @@ def test_skipped_packets_are_reported_once_for_all_readings():
 def test_a_server_is_awaited_from_the_moment_that_it_responds():
     watch = Watch()
     assert watch.see(0, [remote("a", "silent")], {}) is None
-    assert watch.refill.describe([remote("a", "connecting")])["overdue"] is False
+    assert watch.refill.describe([remote("a", "connecting")])["delays_readiness"]
+
+
+@pytest.mark.parametrize(
+    ("stage", "waits"), [(Stage.FETCHED, False), (Stage.COMPARED, False), (Stage.ASSUMED, True)]
+)
+def test_a_server_that_has_had_a_whole_cache_stays_ready_in_later_refills(stage, waits):
+    watch = Watch()
+    watch.see(0, [remote("a")], {"a": WHOLE._replace(stage=stage)})
+    progress = watch.see(1, [remote("a"), remote("b")], {"a": WHOLE, "b": HALF})
+    assert progress == {"percent": 50, "packets": 300, "delays_readiness": waits}
 
 
 @pytest.mark.parametrize(("state", "stage"), [("up", Stage.ASSUMED), ("silent", Stage.COMPARING)])

@@ -34,15 +34,16 @@ A cached packet goes to
 
 A refill gets the caches of the linked servers (refill.pxd)
     It starts   for each remote identity when its first pong arrives, after our start or after the
-                link was added. Meanwhile, comparisons with servers and retained packets for new
-                members wait (links.pxd).
+                link was added. Meanwhile, comparisons with servers wait (links.pxd). After a reboot,
+                so do the retained packets for new members (retention.pxd).
     It ends     when we have read that identity's listings to their end, and every packet that we
                 lacked has come or is gone (fetch.pxd, merge.pxd). A server that supplies no
                 listings compares summaries instead, and we guess the end (guesses.pxd).
 
     `cache_syncing` clears when the refills of both our identities have ended, or after 15 minutes
-    (daemon/node/refill.py). From then on, summaries repair what the link loses. A client's offer of
-    its own packets to a restarted node is a resupply (sync.pxd).
+    (daemon/node/refill.py), and a further link does not bring it back. From then on, summaries
+    repair what the link loses. A client's offer of its own packets to a restarted node is a
+    resupply (sync.pxd).
 
 access/__init__.py has the rates of each. The other files:
 

@@ -13,7 +13,7 @@ The pongs of that identity decide how. Silence decides nothing.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport srp, state
+from srpnode.core cimport counters, srp, state
 from srpnode.core.access cimport verdicts
 from srpnode.core.cache cimport fetch, guesses, links, sync
 from srpnode.core.contact cimport validation
@@ -31,6 +31,8 @@ cdef enum:
     REST_SKIPPED_US = 60000000  # least rest after a reading that has skipped a packet
 
 cdef inline void enter(State *s, Link *link, uint32_t stage) noexcept nogil:
+    if not s.refill.is_unfinished:
+        s.refill.had_retained = s.counter[counters.CACHE_RETAINED] != 0
     link.stage = stage
     link.since_us = s.now.us
     if stage == links.COMPARING:

@@ -112,8 +112,8 @@ cdef inline srp.Member *review_members(State *s, const srp.Peer *p) noexcept nog
 
     A reference peer sends each join to one of its nodes at random. If its membership lapsed here
     meanwhile, it would get everything again, so it stays a member while the room retains packets.
-    A new member waits for a refill that brings retained packets. If that stalls or takes too long,
-    the member gets what is here, and later everything.
+    A new member waits for the refill that brings our first retained packets. In other refills, or
+    if that one stalls, it gets what is here, and later everything.
     """
     cdef srp.Member *m
     cdef srp.Member *oldest = NULL
@@ -132,4 +132,4 @@ cdef inline srp.Member *review_members(State *s, const srp.Peer *p) noexcept nog
             m.is_new = False
         if m.is_new:
             oldest = m
-    return NULL if s.refill.retained != 0 and links.is_advancing(s) else oldest
+    return NULL if links.is_advancing(s) and not s.refill.had_retained else oldest

@@ -170,7 +170,7 @@ class Health:
         found += backup.conditions(status)
         if signs.missing_history:
             found.append(("history_missing", signs.missing_history))
-        if status["refill"] and not status["refill"]["overdue"]:
+        if status["refill"] and status["refill"]["delays_readiness"]:
             found.append(("cache_syncing", "the cache of another server is still being received"))
         if signs.metrics_problem:
             found.append(("metrics_down", signs.metrics_problem))

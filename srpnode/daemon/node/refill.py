@@ -12,13 +12,18 @@ LONGEST_S = 900.0
 
 
 class Refill:
-    """Waits for every server, because the first to finish may have a small or empty cache."""
+    """Waits for every server, because the first to finish may have a small or empty cache.
+
+    Readiness waits only for the first refill. Otherwise a further server, or the upgrade of one,
+    would make all running servers unready at once.
+    """
 
     def __init__(self, log: Journal) -> None:
         self._log = log
         self._views: Sequence[dict[str, Link]] = ()
         self._since_s: dict[str, float] = {}  # by the address of each awaited server
         self._overdue: set[str] = set()
+        self._has_been_filled = False
         self._lossy: set[str] = set()  # awaited servers whose skipped packets are reported
 
     def observe(
@@ -38,6 +43,9 @@ class Refill:
             )
             self._log.write(journal.HEALTH, text, level=Level.WARNING)
         self._overdue = overdue
+        stages = {link.stage for link in self._links_to(remotes)}
+        if not awaited and stages & {Stage.FETCHED, Stage.COMPARED}:
+            self._has_been_filled = True
         self._lossy &= awaited
         for address in awaited - self._lossy:
             self._report_skipped(address, [at for at in remotes if at["address"] == address])
@@ -52,7 +60,7 @@ class Refill:
         return {
             "percent": sum(link.percent() for link in links) // max(len(links), 1),
             "packets": self._count_packets(sources),
-            "overdue": awaited <= self._overdue,
+            "delays_readiness": bool(awaited - self._overdue) and not self._has_been_filled,
         }
 
     def _find_awaited(self, remotes: Sequence[RemoteStatus]) -> set[str]:
