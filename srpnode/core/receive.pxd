@@ -171,6 +171,7 @@ cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.PING:
         volume.exempt_outsider(s, packet.sender, packet.size)
         ping.on_ping(s, packet)
+        multihoming.follow_server(s, packet)
     elif packet.frame.type == srp.JOIN:
         multihoming.follow(s, packet)
         join.on_join(s, packet)
@@ -197,7 +198,6 @@ cdef inline void handle_unvalidated(State *s, Packet *packet) noexcept nogil:
 
 cdef inline void handle(State *s, Packet *packet) noexcept nogil:
     if multihoming.is_at_other_address(packet) and multihoming.is_stray(s, packet):
-        multihoming.ask_if_listed(s, packet)
         return
     if packet.frame.type == srp.PONG:
         ping.on_pong(s, packet)

@@ -60,15 +60,15 @@ def test_a_link_follows_a_changed_list(linked):
 def test_a_server_that_lists_one_address_gets_no_pong_from_the_other(linked, pong, is_answered):
     greet_server(linked, KNOWN, **pong)
 
-    assert bool(only(linked.send(SERVER, SERVER.ping(), local=OTHER), codec.PONG)) == is_answered
+    assert bool(linked.send(SERVER, SERVER.ping(), local=OTHER)) == is_answered
 
 
-def test_a_server_that_pings_the_other_address_is_asked_from_there_once(linked):
+def test_a_server_that_connects_to_the_other_address_is_answered_and_asked_from_there(linked):
     greet_server(linked, KNOWN)
 
-    sent = [item for _ in range(3) for item in linked.send(SERVER, SERVER.ping(), local=OTHER)]
+    sent = linked.send(SERVER, SERVER.connection_ping(), local=OTHER)
 
-    assert [(item.type, item.local) for item in sent] == [(codec.PING, OTHER)]
+    assert [item.type for item in sent if item.local == OTHER] == [codec.PONG, codec.PING]
 
 
 def test_a_silent_link_may_use_the_other_address(linked):
@@ -77,7 +77,7 @@ def test_a_silent_link_may_use_the_other_address(linked):
     linked.tick()
     linked.pass_time(2)
 
-    assert only(linked.send(SERVER, SERVER.ping(), local=OTHER), codec.PONG)
+    assert linked.send(SERVER, SERVER.ping(), local=OTHER)
 
 
 @pytest.mark.parametrize("sources", [(KNOWN, OTHER), (OTHER, KNOWN)])

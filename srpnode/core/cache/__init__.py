@@ -34,8 +34,8 @@ A cached packet goes to
 
 A refill gets the caches of the linked servers (refill.pxd)
     It starts   for each remote identity when its first pong arrives, after our start or after the
-                link was added. Meanwhile, comparisons with servers wait (links.pxd). After a reboot,
-                so do the retained packets for new members (retention.pxd).
+                link was added. Meanwhile, comparisons with servers wait (links.pxd). After a
+                reboot, so do the retained packets for new members (retention.pxd).
     It ends     when we have read that identity's listings to their end, and every packet that we
                 lacked has come or is gone (fetch.pxd, merge.pxd). A server that supplies no
                 listings compares summaries instead, and we guess the end (guesses.pxd).

@@ -4,13 +4,11 @@ We send to a peer from the address at which its last pong arrived. A node with a
 does not know at first which address that should be, so the daemon pings from both. A NAT admits
 only the right ping. These rules serve the peers that answer both.
 """
-from srpnode.core cimport counters, dedup, srp, state
+from srpnode.core cimport counters, srp, state
 from srpnode.core.access cimport verdicts
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.state cimport Packet, State
 
-cdef enum:
-    ASK_AGAIN_MS = 2000         # longer than a round trip, because a stranger's ping gets one back
 
 cdef inline bint is_at_other_address(const Packet *packet) noexcept nogil:
     """Whether a validated peer has sent to another address than the one that we send from."""
@@ -22,6 +20,10 @@ cdef inline bint is_working_link(State *s, const srp.Peer *p) noexcept nogil:
     return p.flags & srp.PEER_INDEXED and p.traits & traits.READS_VERDICTS \
         and p.verdict != verdicts.UNLISTED and not validation.is_silent(s, p)
 
+cdef inline bint is_greeting(const Packet *ping) noexcept nogil:
+    """A server sends its connection pings only to the addresses that it lists."""
+    return ping.sender.flags & srp.PEER_INDEXED and srp.is_true(&ping.message, srp.IS_CONNECTION)
+
 cdef inline bint is_stray(State *s, const Packet *packet) noexcept nogil:
     """Whether a ping or pong at our other address takes us for a stranger (counted if so).
 
@@ -31,7 +33,7 @@ cdef inline bint is_stray(State *s, const Packet *packet) noexcept nogil:
     cdef const srp.Peer *p = packet.sender
     cdef bint is_so = False
     if packet.frame.type == srp.PING:
-        is_so = is_working_link(s, p)
+        is_so = is_working_link(s, p) and not is_greeting(packet)
     elif packet.frame.type == srp.PONG and is_working_link(s, p):
         is_so = not verdicts.mark_of(packet) & verdicts.MARK_LISTED
     elif packet.frame.type == srp.PONG:
@@ -40,12 +42,10 @@ cdef inline bint is_stray(State *s, const Packet *packet) noexcept nogil:
         state.drop(s, counters.DROP_DUPLICATE)
     return is_so
 
-cdef inline void ask_if_listed(State *s, Packet *stray) noexcept nogil:
-    """A server that pings our other address may list that one now. Its pong then moves the link."""
-    if stray.frame.type == srp.PING and dedup.remember(
-            s, &s.dedup.others, srp.hash(&s.key, stray.sender.id, 32) ^ stray.source.local,
-            ASK_AGAIN_MS):
-        validation.ask_source(s, stray)
+cdef inline void follow_server(State *s, Packet *ping) noexcept nogil:
+    """Pings a server from the address that it lists now. Its pong then moves the link."""
+    if is_at_other_address(ping) and is_greeting(ping):
+        validation.ask_source(s, ping)
 
 cdef inline void follow(State *s, Packet *packet) noexcept nogil:
     """Changes to the address of a join or keep-alive, which a peer sends only to the one it knows.
