@@ -54,6 +54,13 @@ def test_skipped_packets_are_reported_once_for_all_readings():
     assert watch.journal.getvalue().count("loses every copy") == 1
 
 
+@pytest.mark.parametrize("state", ["silent", "unresolved"])
+def test_readiness_waits_for_a_server_that_responds_after_the_others_are_read(state):
+    watch = Watch()
+    watch.see(0, [remote("a"), remote("b", state)], {"a": WHOLE})
+    assert watch.see(1, [remote("a"), remote("b")], {"a": WHOLE, "b": HALF})["delays_readiness"]
+
+
 def test_a_server_is_awaited_from_the_moment_that_it_responds():
     watch = Watch()
     assert watch.see(0, [remote("a", "silent")], {}) is None

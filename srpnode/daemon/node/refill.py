@@ -43,8 +43,7 @@ class Refill:
             )
             self._log.write(journal.HEALTH, text, level=Level.WARNING)
         self._overdue = overdue
-        stages = {link.stage for link in self._links_to(remotes)}
-        if not awaited and stages & {Stage.FETCHED, Stage.COMPARED}:
+        if not awaited and self._has_read_all(remotes):
             self._has_been_filled = True
         self._lossy &= awaited
         for address in awaited - self._lossy:
@@ -62,6 +61,12 @@ class Refill:
             "packets": self._count_packets(sources),
             "delays_readiness": bool(awaited - self._overdue) and not self._has_been_filled,
         }
+
+    def _has_read_all(self, remotes: Sequence[RemoteStatus]) -> bool:
+        """A server that responds only later may have packets that the others lack."""
+        stages = {link.stage for link in self._links_to(remotes)}
+        is_any_absent = any(at["state"] in ("silent", "unresolved") for at in remotes)
+        return bool(stages & {Stage.FETCHED, Stage.COMPARED}) and not is_any_absent
 
     def _find_awaited(self, remotes: Sequence[RemoteStatus]) -> set[str]:
         return {at["address"] for at in remotes if self._is_awaited(at)}
