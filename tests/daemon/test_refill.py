@@ -54,7 +54,7 @@ def test_skipped_packets_are_reported_once_for_all_readings():
     assert watch.journal.getvalue().count("loses every copy") == 1
 
 
-@pytest.mark.parametrize("state", ["silent", "unresolved"])
+@pytest.mark.parametrize("state", ["silent", "unresolved", "wrong_id", "excess"])
 def test_readiness_waits_for_a_server_that_responds_after_the_others_are_read(state):
     watch = Watch()
     watch.see(0, [remote("a"), remote("b", state)], {"a": WHOLE})

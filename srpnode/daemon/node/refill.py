@@ -9,6 +9,7 @@ from srpnode.process.journal import Journal, Level
 from srpnode.process.units import count
 
 LONGEST_S = 900.0
+UNLINKED = ("silent", "unresolved", "wrong_id", "excess")
 
 
 class Refill:
@@ -63,9 +64,9 @@ class Refill:
         }
 
     def _has_read_all(self, remotes: Sequence[RemoteStatus]) -> bool:
-        """A server that responds only later may have packets that the others lack."""
+        """A server that is linked only later may have packets that the others lack."""
         stages = {link.stage for link in self._links_to(remotes)}
-        is_any_absent = any(at["state"] in ("silent", "unresolved") for at in remotes)
+        is_any_absent = any(at["state"] in UNLINKED for at in remotes)
         return bool(stages & {Stage.FETCHED, Stage.COMPARED}) and not is_any_absent
 
     def _find_awaited(self, remotes: Sequence[RemoteStatus]) -> set[str]:
