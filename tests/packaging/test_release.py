@@ -88,6 +88,18 @@ def test_a_failed_gate_leaves_no_change_and_no_tag(clone):
     assert git(clone, "status", "--porcelain") == git(clone, "tag") == []
 
 
+@pytest.mark.parametrize("then", ["", "git commit --message=Late bin/gpg"])
+def test_a_change_during_the_release_is_not_tagged(clone, then):
+    (clone / ".ci/run").write_text(f"#!/bin/sh\necho late >bin/gpg\n{then}\n")
+    git(clone, "commit", "--all", "--message=Gate")
+
+    done = make(clone, "release", "VERSION=9.8.1")
+
+    assert "changed during the release" in done.stderr
+    assert git(clone, "tag") == []
+    assert (clone / "bin/gpg").read_text() == "late\n"
+
+
 @pytest.mark.parametrize(
     ("words", "remedy"),
     [
