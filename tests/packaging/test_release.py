@@ -79,6 +79,7 @@ def test_a_release_runs_the_gate_builds_and_tags_the_new_version(clone):
     ]
     assert git(clone, "diff", "--name-only", "HEAD~", "v9.8.1") == ["CHANGELOG.md", *VERSIONED]
     assert json.loads((clone / "web/package-lock.json").read_text()) == lock
+    assert git(clone, "status", "--porcelain") == []
 
 
 def test_a_failed_gate_leaves_no_change_and_no_tag(clone):
@@ -98,6 +99,16 @@ def test_a_change_during_the_release_is_not_tagged(clone, then):
     assert "changed during the release" in done.stderr
     assert git(clone, "tag") == []
     assert (clone / "bin/gpg").read_text() == "late\n"
+
+
+def test_a_refused_release_undoes_only_its_own_edits(clone):
+    (clone / ".ci/run").write_text("#!/bin/sh\nsed -i 's/A fix/A late fix/' CHANGELOG.md\n")
+    git(clone, "commit", "--all", "--message=Gate")
+
+    make(clone, "release", "VERSION=9.8.1")
+
+    assert git(clone, "status", "--porcelain") == [" M CHANGELOG.md"]
+    assert (clone / "CHANGELOG.md").read_text() == CHANGELOG.replace("A fix", "A late fix")
 
 
 @pytest.mark.parametrize(
