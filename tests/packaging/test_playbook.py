@@ -186,8 +186,20 @@ def running_nats(machine):
     return json.loads(machine.run("python3", "-c", fetch).stdout)["version"]
 
 
+def install_old_nats(machines, playbook):
+    """Starts NATS 2.10.27 on one thread, which avoids a race at its start.
+
+    Its Raft sender can read the system account before that is set. Such a server never responds
+    to the others, so about one new cluster in twenty cannot place three replicas.
+    """
+    for machine in machines:
+        machine.run("systemctl", "set-environment", "GOMAXPROCS=1")
+    play(machines, playbook)
+    for machine in machines:
+        machine.run("systemctl", "unset-environment", "GOMAXPROCS")
+
+
 def wait_for_history(machine):
-    """A new cluster of NATS 2.10.27 sometimes does not form. The history's error shows that."""
     try:
         eventually(lambda: status(machine)["http"]["history"]["ready"], "the history")
     except AssertionError as error:
@@ -205,7 +217,7 @@ def test_nats_is_upgraded_without_loss_while_a_client_writes(machines, debian, t
     WITH_FEEDS.require()
     released = (WITH_FEEDS.source / "examples/ansible/history.yml").read_text()
     (at_once := tmp_path / "history.yml").write_text(released.replace("serial: 1", ""))
-    play(machines, at_once)
+    install_old_nats(machines, at_once)
     assert {*map(running_nats, machines)} == {"2.10.27"}
     for machine in machines:  # until the next play, only the log gets the events
         with machine.path("/etc/srpnode.toml.d/history.toml").open("a") as settings:
