@@ -1,5 +1,6 @@
 """The routes of the service, and what they know of the node and the gateway."""
 
+import asyncio
 import contextlib
 import secrets
 import time
@@ -49,6 +50,7 @@ class Server:
         self._clients = Clients(config.http, config.access, self.counts)
         memory = Memory(memory_bytes - history_bytes)
         self.connections = Connections(self._clients, self.counts, memory)
+        self._handlers: set[asyncio.Task[object] | None] = set()
         self._routes: dict[str, Handler] = {
             "/srp/peers": self._serve_peers,
             PLAIN_ENTRIES: self._serve_peers,
@@ -81,6 +83,9 @@ class Server:
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Responds to any request."""
         self.counts["requests"] += 1
+        # aiohttp forgets this task when the client leaves, and asyncio refers to it only weakly.
+        task = asyncio.current_task()
+        self._handlers.add(task)
         try:
             connection_of(request).admit(request)
             if self._clients.is_hidden(client_of(request), request):
@@ -92,6 +97,8 @@ class Server:
         except RefusedError as refusal:
             self.counts[f"drop_{refusal.code}"] += 1
             response = refusal.response()
+        finally:
+            self._handlers.remove(task)
         response.force_close()
         return response
 
