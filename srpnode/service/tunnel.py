@@ -35,6 +35,7 @@ class Tunnels:
         except OSError:
             raise RefusedError("gateway_down") from None
         with contextlib.closing(writer):
+            connection_of(request)  # raises if the client has left, where aiohttp would assert
             writer.transport.set_write_buffer_limits(0)  # a message counts until it has left
             writer.write((IPV4_MAPPED if client.version == 4 else b"") + client.packed)
             await socket.prepare(request)
