@@ -154,6 +154,7 @@ def test_a_node_with_one_identity_names_that_as_a_cause():
     world = World()
     peer = world.prove(Peer("192.0.2.7"))
     world.advance(1.5 * KEEP_ALIVE)
+    world.tick()
 
     (finding,) = ask(world, peer)["peers"][0]["findings"]
 
@@ -247,6 +248,19 @@ def test_a_reference_peer_that_falls_silent_is_stuck_and_may_have_ended():
     (described,) = ask(world, peer)["peers"]
     assert names(described) == ["stuck", "silent"]
     assert "has ended" in described["findings"][0]["causes"][-1]
+    assert stuck_notes(world) == ["1 of 1 peer never finished NAT discovery"]
+
+
+def test_a_reference_peer_that_keeps_sending_is_stuck_only_once_its_heartbeat_is_overdue():
+    world = World()
+    peer = world.prove(Peer("192.0.2.7"))
+
+    world.advance(KEEP_ALIVE - 1)
+    world.send(peer, peer.publish(b"hello"))
+    assert stuck_notes(world) == []
+
+    world.advance(7)
+    world.tick()
     assert stuck_notes(world) == ["1 of 1 peer never finished NAT discovery"]
 
 

@@ -12,6 +12,7 @@ from srpnode.core.state cimport State, Traffic
 cdef enum:
     SCAN_AT_ONCE = 1024
     STUCK_US = 20000000         # NAT discovery takes a second or two
+    RECONNECT_US = 35000000     # a reference peer sends a heartbeat every 30 s
 
 cdef inline bint is_stuck(State *s, const srp.Peer *p) noexcept nogil:
     """Whether a validated peer has not connected, although it has had enough time.
@@ -26,6 +27,8 @@ cdef inline bint is_stuck(State *s, const srp.Peer *p) noexcept nogil:
     # Each further heartbeat restarts the timeout of is_silent().
     if validation.is_silent(s, p) or s.now.us - p.last_update_us > s.keep_alive_us * 3 // 2:
         return faults.is_reference(p) and s.now.us - p.added_us >= STUCK_US
+    if faults.is_reference(p) and s.now.us - p.added_us < RECONNECT_US:
+        return False  # it may publish, but only its own heartbeat connects it
     return p.last_update_us - p.added_us >= STUCK_US
 
 cdef inline srp.Peer *find(State *s, srp.Endpoint at) noexcept nogil:
