@@ -1,13 +1,25 @@
 // Connects a Socket application to your own servers, and keeps it going when one of them is lost.
 // Copy this file unchanged. It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8.
+//
+// From srpnode 0.14.0
+// SPDX-License-Identifier: Apache-2.0
 
-import { network } from 'socket:network'
+import { Encryption, network } from 'socket:network'
 
 const TICK_MS = 1000
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
 const DISCOVERY_ENTRIES = 2
+const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
+const OFFLINE_PING_TICKS = 4
 const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
 const PAUSED = 'paused'
+const PONG = 2
+const PUBLISH = 5
+const REFLECTION_ID_DIGITS = 12
+const CORE_METHODS = ['getPeers', 'ping', 'requestReflection', '_clearTimeout', '_setTimeout']
+
+const warnings = new Set()
+let calls = 0
 
 /**
  * Use this in place of `network(options)`.
@@ -23,11 +35,20 @@ export async function connect(options, nodes) {
   // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
   // probing the first entry, even if only others respond.
   const entries = nodes.map(node => ({ ...node, clusters: {}, lastUpdate: 0 }))
+  calls += 1
+  const isFirstCall = calls === 1
   const { peer, core } = await start(options, entries)
-  if (core) { // 0.5.4 creates only one peer, and returns it again
-    leaveSilentRelays(peer, core, entries)
-    supervise(core, entries)
+  if (!core && !isFirstCall) return peer // 0.5.4 creates only one peer, and returns it again
+  if (!CORE_METHODS.every(name => core?.[name])) {
+    warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
+    return peer
   }
+
+  core.getMetrics ??= async () => core.metrics // rc.8 has this method only with its worker
+  followNewKeys(peer, core, entries)
+  publishToEachServer(core, entries)
+  leaveSilentRelays(peer, core, entries)
+  supervise(core, entries)
   return peer
 }
 
@@ -37,7 +58,8 @@ export async function connect(options, nodes) {
  * That disables `member.on()`, and rc.8's `room.stream()`.
  *
  * @param {object} room
- * @returns {Map<string, object>} the members that have joined, by peer ID
+ * @returns {Map<string, object>} everybody who has fired `#join`, by peer ID. That is no roster: it
+ *   keeps those who have left, and can include peers of other rooms and applications.
  */
 export function watchMembers(room) {
   const members = new Map()
@@ -72,6 +94,48 @@ async function start(options, entries) {
 }
 
 /**
+ * A server that is installed again has new peer IDs. The peer would ignore its pongs, and not use
+ * it as a relay. Anybody can forge a pong, so the new ID must come with our random challenge.
+ */
+function followNewKeys(peer, core, entries) {
+  const challenges = new Map()
+  peer.on('#data', async ({ type, message }, port, address) => {
+    // A relay sends connection pongs in the names of our partners.
+    if (type !== PONG || message.isConnection) return
+    const entry = findEntry(entries, { address, port })
+    if (!entry || entry.peerId === message.responderPeerId) return
+
+    if (!challenges.has(entry)) {
+      const random = await Encryption.createId()
+      challenges.set(entry, random.slice(0, REFLECTION_ID_DIGITS))
+    }
+    const reflectionId = challenges.get(entry)
+    if (message.reflectionId === reflectionId) {
+      entry.peerId = message.responderPeerId
+      challenges.delete(entry)
+    } else {
+      core.ping(entry, false, { message: { reflectionId } })
+    }
+  })
+}
+
+/** The peer sends its event to three random others, which can all be dead or out of reach. */
+function publishToEachServer(core, entries) {
+  const getPeers = core.getPeers.bind(core)
+  core.getPeers = (packet, ...rest) => {
+    const receivers = getPeers(packet, ...rest)
+    const isOwnEvent = packet.type === PUBLISH && packet.hops === 0
+    if (!isOwnEvent) return receivers
+
+    for (const entry of entries) {
+      const hasServer = receivers.some(other => other.indexed && other.address === entry.address)
+      if (!hasServer && !isSilent(core, entry)) receivers.push(entry)
+    }
+    return receivers
+  }
+}
+
+/**
  * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. The check precedes
  * each message, because 0.5.4 also sends to partners that are no longer in `core.peers`.
  */
@@ -81,9 +145,7 @@ function leaveSilentRelays(peer, core, entries) {
   })
 
   function write(...message) {
-    const { address, port } = this.proxy ?? this
-    const server = entries.find(entry => entry.address === address && entry.port === port)
-    const relay = server ?? this.proxy
+    const relay = findEntry(entries, this.proxy ?? this) ?? this.proxy
     const live = entries.find(entry => !isSilent(core, entry))
     if (relay && isSilent(core, relay) && live) {
       this.proxy = live
@@ -96,15 +158,19 @@ function leaveSilentRelays(peer, core, entries) {
 async function supervise(core, entries) {
   let ticks = 0
   while (!core.closing) {
-    skipEntries(entries, entry => isSilent(core, entry))
-    const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
-    ticks = isDiscovering ? ticks + 1 : 0
-    if (ticks > DISCOVERY_TICKS) {
-      ticks = 0
-      await repeatDiscovery(core, entries)
-    } else {
-      await waitOneTick(core)
+    try {
+      skipEntries(entries, entry => isSilent(core, entry))
+      const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
+      ticks = isDiscovering ? ticks + 1 : 0
+      if (ticks > DISCOVERY_TICKS) {
+        ticks = 0
+        await repeatDiscovery(core, entries)
+        continue
+      }
+    } catch (error) {
+      warnOnce('a check of the servers failed, and will be repeated.', error)
     }
+    await waitOneTick(core)
   }
 }
 
@@ -113,14 +179,18 @@ async function repeatDiscovery(core, entries) {
   // Any ID stops the peer's own attempts, which multiply while no entry responds.
   core.reflectionId = PAUSED
   core.reflectionStage = 0
-  core._clearTimeout(core.reflectionFirstReponderTimeout)
+  core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
 
   // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
   const askedMs = Date.now()
   const isDead = entry => entry.lastUpdate < askedMs
+  let ticks = 0
   do {
-    for (const entry of entries) core.ping(entry, false, { message: {} })
+    if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
+      for (const entry of entries) core.ping(entry, false, { message: {} })
+    }
     await waitOneTick(core)
+    ticks += 1
     const hasSucceeded = core.reflectionId !== PAUSED
     if (hasSucceeded || core.closing) return
   } while (!canSpare(entries, isDead))
@@ -146,10 +216,19 @@ function canSpare(entries, isDead) {
   return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
 }
 
+function findEntry(entries, { address, port }) {
+  return entries.find(entry => entry.address === address && entry.port === port)
+}
+
 function isSilent(core, other) {
   return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
 }
 
 function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
+}
+
+function warnOnce(text, ...details) {
+  if (!warnings.has(text)) console.warn(`socket-relay.js: ${text}`, ...details)
+  warnings.add(text)
 }

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import MIXED, POPULATIONS, Disruption, Outage
-from tests.support.lab.model.runner import Model
+from tests.support.lab.model.runner import Cores, Model
 from tests.support.wire.reference import VERSIONS
 
 pytestmark = pytest.mark.full
@@ -38,6 +38,27 @@ LOSSES = [
     pytest.param(FOUR, id="four", marks=pytest.mark.long),
     pytest.param(replace(FOUR, members=MIXED), id="mixed", marks=pytest.mark.long),
 ]
+COPIES = [pytest.param(True, id="now"), "0.13.0"]
+
+
+class Reinstalled(Cores):
+    """The first server gets new keys at these seconds. The other restarts, to learn them."""
+
+    def __init__(self, *seconds):
+        super().__init__({})
+        self._seconds = list(seconds)
+
+    def start(self, entries, mono_us, wall_ms):
+        self._entries, self._started_us = entries, mono_us
+        super().start(entries, mono_us, wall_ms)
+
+    def step(self, identity, mono_us, wall_ms, datagram):
+        if self._seconds and mono_us >= self._started_us + 1e6 * self._seconds[0]:
+            del self._seconds[0]
+            for entry in self._entries[:2]:
+                entry["peerId"] = entry["peerId"][1:] + "0"
+            super().start(self._entries, mono_us, wall_ms)
+        return super().step(identity, mono_us, wall_ms, datagram)
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -46,21 +67,101 @@ def model(request):
         yield model
 
 
+@pytest.mark.parametrize("module", COPIES)
 @pytest.mark.parametrize("case", STARTS)
-def test_peers_start_and_meet_through_any_server_that_responds(model, case):
-    run = model.run(replace(PAIR, length_s=10, **STARTS[case]), SEED, module=True)
+def test_peers_start_and_meet_through_any_server_that_responds(model, case, module):
+    run = model.run(replace(PAIR, length_s=10, **STARTS[case]), SEED, module=module)
 
     assert all(0 < each.ready_ms - each.started_ms < READY_MS for each in run.journals)
     assert all(each.joins for each in run.journals)
     assert run.errors == []
 
 
+@pytest.mark.parametrize("module", [True, pytest.param("0.13.0", marks=pytest.mark.long)])
 @pytest.mark.parametrize("population", LOSSES)
-def test_relayed_peers_talk_again_within_a_minute(model, population):
-    run = model.run(population, SEED, module=True)
+def test_relayed_peers_talk_again_within_a_minute(model, population, module):
+    run = model.run(population, SEED, module=module)
 
     assert count([run]).lost_percent < 1, "\n".join(describe(run))
     assert run.errors == []
+
+
+@pytest.mark.parametrize("servers", [1, 2])
+def test_newcomers_start_and_talk_through_a_server_with_new_keys(model, servers):
+    population = replace(PAIR, servers=servers, length_s=30)
+
+    run = model.run(population, SEED, module=True, cores=Reinstalled(0))
+
+    assert all(0 < each.ready_ms - each.started_ms < READY_MS for each in run.journals)
+    assert count([run]).lost_percent == 0
+    assert run.errors == []
+
+
+def test_a_running_peer_follows_new_keys_twice_and_relays_to_a_newcomer(model):
+    """The first member needs no further NAT discovery. The second finds its room at a restart."""
+    first, second = PAIR.members
+    members = [first, replace(second, mistakes={"secret": "other", "peerId": "ab" * 32})]
+    restart = Disruption("restart", 1, earliest_s=110, latest_s=111)
+    population = replace(PAIR, members=members, servers=1, disruptions=[restart], length_s=140)
+
+    run = model.run(population, SEED, module=True, cores=Reinstalled(20, 70))
+
+    run.counts_from_ms = run.start_ms + 1000 * restart.latest_s
+    assert count([run]).lost_percent == 0
+    assert run.errors == []
+
+
+@pytest.mark.parametrize(
+    "fields", ["", "isConnection: true", "reflectionId: 'paused'", "reflectionId: '0123456789ab'"]
+)
+def test_a_pong_without_the_challenge_changes_no_entry(model, fields):
+    habit = """
+    const [entry] = core.peers
+    const message = { responderPeerId: 'ab'.repeat(32), FIELDS }
+    setInterval(() => core.onData({ type: 2, message }, entry.port, entry.address), 1000)
+    setInterval(() => entry.peerId === message.responderPeerId && console.warn('adopted'), 10)"""
+
+    population = replace(PAIR, length_s=0, offline_s=7)
+    run = model.run(population, SEED, module=True, habit=habit.replace("FIELDS", fields))
+
+    assert run.errors == []
+
+
+@pytest.mark.parametrize("until_s", [45, None], ids=["too short to notice", "for good"])
+def test_events_from_the_time_of_a_loss_arrive_once(model, until_s):
+    population = replace(PAIR, every_s=1, length_s=70, outages=[Outage(0, 20, until_s)])
+
+    outcome = count([model.run(population, seed=3, module=True)])
+
+    assert (outcome.lost_publishes, outcome.repeats) == (0, 0)
+
+
+def test_an_offline_peer_pings_every_four_seconds_and_then_starts(model):
+    habit = """
+    let pings = 0
+    peer.on('#send', () => pings++)
+    setTimeout(() => (pings = 0), 40_500)
+    setTimeout(() => console.warn(pings / core.peers.length, 'pings in 16 s'), 56_500)"""
+
+    run = model.run(replace(PAIR, offline_s=60, length_s=60), SEED, module=True, habit=habit)
+
+    assert run.errors == ["4 pings in 16 s"]
+    assert all(each.joins for each in run.journals)
+
+
+def test_the_supervision_reports_an_exception_once_and_goes_on(model):
+    habit = """
+    const { ping } = core
+    let failures = 0
+    const fail = () => { throw new Error(`failure ${++failures}`) }
+    setTimeout(() => (core.ping = fail), 7000)
+    setTimeout(() => (core.ping = ping), 16_000)"""
+
+    run = model.run(replace(PAIR, offline_s=20, length_s=20), SEED, module=True, habit=habit)
+
+    (warning,) = run.errors
+    assert warning.endswith("will be repeated. Error: failure 1")
+    assert all(each.joins for each in run.journals)
 
 
 def test_without_the_module_no_peer_starts_while_the_first_server_is_down(model):

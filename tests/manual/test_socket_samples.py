@@ -124,3 +124,48 @@ def test_a_single_entry_is_refused_with_the_remedy(version):
     done = run_to_end(version, [{"address": "127.0.0.1"}], MOVED)
 
     assert "pass all of `srpnode info --json`" in done.stderr
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "options.getPeers = null",
+        "Object.defineProperty(options, 'onListening', { set() {} })",
+    ],
+    ids=["a missing method", "no core"],
+)
+def test_an_unknown_version_of_socket_gets_one_warning(version, node, change):
+    """The core takes its options as properties, so they can imitate another version."""
+    again = "await connect(options, NODES)\nprocess.exit()"
+
+    done = run_to_end(version, node.ask("info"), f"{OPTIONS}{change}\n{MOVE}{again}")
+
+    assert (done.returncode, done.stderr.count("failover is off")) == (0, 1)
+
+
+def test_the_metrics_work_without_the_worker(version, node):
+    show = """
+    const metrics = peer.getMetrics ? await peer.getMetrics() : peer.peer.metrics
+    console.log(...Object.keys(metrics))
+    process.exit()"""
+
+    assert run_to_end(version, node.ask("info"), OPTIONS + MOVE + show).stdout == "i o\n"
+
+
+def test_a_peer_in_nodejs_can_open_its_sockets_for_hole_punching(version, node):
+    """Loopback has no NAT, so the program hands its core the introduction."""
+    reveal = "let core\noptions.onListening = function () { core = this }\n"
+    punch = """
+    const [symmetric, portRestricted, id] = [5, 7, Buffer.alloc(32)]
+    const message = {
+      requesterPeerId: 'ab'.repeat(32), natType: portRestricted,
+      address: '127.0.0.1', port: core.config.port
+    }
+    core.natType = symmetric
+    await core._onIntro({ packetId: id, clusterId: id, subclusterId: id, usr1: id, message })
+    console.log(`${core.socketPool.length} sockets`)
+    process.exit()"""
+
+    done = run_to_end(version, node.ask("info"), OPTIONS + reveal + MOVE + punch)
+
+    assert done.stdout == "256 sockets\n", done.stderr

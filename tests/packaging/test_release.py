@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.full, needs.program("git")]
 
 ROOT = Path(__file__).parents[2]
 VERSIONED = [
+    "examples/socket-relay.js",
     "srpnode/__init__.py",
     "web/package-lock.json",
     "web/package.json",

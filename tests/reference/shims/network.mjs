@@ -4,6 +4,8 @@ process.env.SRPNODE_REFERENCE ??= '0.5.4'
 const { api, events, makeDgram, Encryption, sha256 } = await import('../load.mjs')
 
 function refusePublicServers (peer) {
+  // Hole punching opens further sockets, after socket-relay.js has removed `config.peers`.
+  if (peer.isListening) return
   if (!peer.config.peers) throw new Error('Pass the output of `srpnode info --json` as `peers`.')
 }
 

@@ -77,7 +77,7 @@ async function talk(clock, turns, members) {
   await clock.pass(LAST_MESSAGE_MS)
 }
 
-async function run({ population, server, habit, usesModule, seed: number }) {
+async function run({ population, server, habit, module, seed: number }) {
   seed(String(number))
   errors.clear()
   // The peer's rate limits follow the minutes of the calendar.
@@ -90,7 +90,7 @@ async function run({ population, server, habit, usesModule, seed: number }) {
   const { hosts, entries } = await servers[server](world, population.servers)
   await clock.pass(SERVER_START_MS)
   const countsFromMs = planOutages(clock, population, hosts)
-  const settings = { entries, cluster: population.cluster, habit, usesModule }
+  const settings = { entries, cluster: population.cluster, habit, module }
   const members = await arrive(world, population, settings)
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)

@@ -6,7 +6,8 @@ import { randomId } from './standins.mjs'
 
 // These imports need the hooks that load.mjs has registered.
 const { network, useDgram } = await import('socket:network')
-const { connect, watchMembers } = await import('../../../../examples/socket-relay.js')
+const present = await import('../../../../examples/socket-relay.js')
+const RELEASED = { '0.13.0': await import('../../../reference/0.13.0/socket-relay.js') }
 
 const EVENT = 'said'
 const RESTART_MS = 1500
@@ -16,15 +17,17 @@ const AsyncFunction = (async () => {}).constructor
 export class Member {
   #settings
   #mistakes
+  #module
   #program
   #rooms = new Map()
 
-  /** `settings` is { entries, cluster, habit, usesModule }. outcome.py describes the journal. */
+  /** `settings` is { entries, cluster, habit, module }. outcome.py describes the journal. */
   constructor(host, rooms, settings, mistakes) {
     this.host = host
     this.clock = host.clock
     this.#settings = settings
     this.#mistakes = mistakes
+    this.#module = RELEASED[settings.module] ?? present
     this.journal = {
       peer_id: randomId(),
       rooms,
@@ -60,7 +63,7 @@ export class Member {
 
   #open(options, entries) {
     useDgram(this.#program)
-    if (this.#settings.usesModule) return connect(options, entries)
+    if (this.#settings.module) return this.#module.connect(options, entries)
     options.peers = entries.map(entry => ({ ...entry, clusters: {} }))
     options.worker = false
     return network(options)
@@ -73,8 +76,9 @@ export class Member {
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
     await room.on(EVENT, value => journal.received.push(String(value)))
 
-    const imports = { Encryption, sha256, watchMembers }
-    const scope = { peer, room, sharedKey, options, ...imports, ...this.#program.timers }
+    const imports = { Encryption, sha256, watchMembers: this.#module.watchMembers }
+    const { peer: core, timers } = this.#program
+    const scope = { peer, core, room, sharedKey, options, ...imports, ...timers }
     const habit = new AsyncFunction(...Object.keys(scope), this.#settings.habit)
     this.#rooms.set(name, {
       async send(event, value) {

@@ -8,7 +8,7 @@ import socket
 import subprocess
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from srpnode.core.node import Node
 from srpnode.net.stepper import Stepper
@@ -95,22 +95,23 @@ class Model:
         server: str = "srpnode",
         *,
         habit: str = "",
-        module: bool = False,
+        module: bool | Literal["0.13.0"] = False,
         limits: dict[str, int] | None = None,
         cores: Cores | None = None,
     ) -> Run:
         """Runs a population once.
 
         habit    JavaScript that each member runs after it has joined a room. It can use `peer`,
-                 `room`, `sharedKey`, the `options` of network(), Encryption, sha256, timers and
-                 watchMembers. To talk differently, it returns `send(event, value)` or
-                 `publish(event, value)` in an object.
-        module   whether the members start with connect() of examples/socket-relay.js
+                 its `core`, `room`, `sharedKey`, the `options` of network(), Encryption, sha256,
+                 timers and watchMembers. To talk differently, it returns `send(event, value)`
+                 or `publish(event, value)` in an object.
+        module   whether the members start with connect() of examples/socket-relay.js, or the
+                 release whose copy they use
         limits   those of the node that differ from the defaults
         cores    a node that the caller has prepared
         """
         cores = cores or Cores(limits or {})
-        request = {"server": server, "seed": seed, "habit": habit, "usesModule": module}
+        request = {"server": server, "seed": seed, "habit": habit, "module": module}
         self._write(request | {"population": dataclasses.asdict(population)})
         while True:
             match self._read():

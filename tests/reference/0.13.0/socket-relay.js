@@ -1,0 +1,155 @@
+// Connects a Socket application to your own servers, and keeps it going when one of them is lost.
+// Copy this file unchanged. It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8.
+
+import { network } from 'socket:network'
+
+const TICK_MS = 1000
+const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
+const DISCOVERY_ENTRIES = 2
+const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+const PAUSED = 'paused'
+
+/**
+ * Use this in place of `network(options)`.
+ *
+ * @param {object} options those of `network()`, or a saved state
+ * @param {object[]} nodes the output of `srpnode info --json`
+ * @returns {Promise<object>} the peer that `network()` returns
+ */
+export async function connect(options, nodes) {
+  if (!Array.isArray(nodes) || nodes.length < DISCOVERY_ENTRIES) {
+    throw new TypeError('connect() needs two entries or more: pass all of `srpnode info --json`')
+  }
+  // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
+  // probing the first entry, even if only others respond.
+  const entries = nodes.map(node => ({ ...node, clusters: {}, lastUpdate: 0 }))
+  const { peer, core } = await start(options, entries)
+  if (core) { // 0.5.4 creates only one peer, and returns it again
+    leaveSilentRelays(peer, core, entries)
+    supervise(core, entries)
+  }
+  return peer
+}
+
+/**
+ * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
+ * event once more for each member there, and keeps that member's first path for ever.
+ * That disables `member.on()`, and rc.8's `room.stream()`.
+ *
+ * @param {object} room
+ * @returns {Map<string, object>} the members that have joined, by peer ID
+ */
+export function watchMembers(room) {
+  const members = new Map()
+  room.on('#join', member => {
+    members.set(member.peerId, member)
+    room.peers.clear()
+  })
+  return members
+}
+
+/** Returns the peer, and the `Peer` object behind it as `core`. */
+async function start(options, entries) {
+  // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
+  const config = options.config ?? options
+  config.peers = [...entries]
+
+  // rc.8 reveals its core only to a callback, and only outside its worker thread.
+  let core
+  const { onListening } = config
+  options.worker = false
+  config.onListening = function () {
+    core = this
+    // The state could not be saved with these two keys.
+    for (const saved of [config, core.config]) {
+      delete saved.peers
+      saved.onListening = onListening
+    }
+    onListening?.call(core)
+  }
+  const peer = await network(options)
+  return { peer, core }
+}
+
+/**
+ * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. The check precedes
+ * each message, because 0.5.4 also sends to partners that are no longer in `core.peers`.
+ */
+function leaveSilentRelays(peer, core, entries) {
+  peer.on('#join', (_packet, partner) => {
+    if (partner?.write) Object.defineProperty(partner, 'write', { value: write })
+  })
+
+  function write(...message) {
+    const { address, port } = this.proxy ?? this
+    const server = entries.find(entry => entry.address === address && entry.port === port)
+    const relay = server ?? this.proxy
+    const live = entries.find(entry => !isSilent(core, entry))
+    if (relay && isSilent(core, relay) && live) {
+      this.proxy = live
+      delete this.socket // the servers know only the main socket
+    }
+    return Object.getPrototypeOf(this).write.apply(this, message)
+  }
+}
+
+async function supervise(core, entries) {
+  let ticks = 0
+  while (!core.closing) {
+    skipEntries(entries, entry => isSilent(core, entry))
+    const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
+    ticks = isDiscovering ? ticks + 1 : 0
+    if (ticks > DISCOVERY_TICKS) {
+      ticks = 0
+      await repeatDiscovery(core, entries)
+    } else {
+      await waitOneTick(core)
+    }
+  }
+}
+
+/** A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost. */
+async function repeatDiscovery(core, entries) {
+  // Any ID stops the peer's own attempts, which multiply while no entry responds.
+  core.reflectionId = PAUSED
+  core.reflectionStage = 0
+  core._clearTimeout(core.reflectionFirstReponderTimeout)
+
+  // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
+  const askedMs = Date.now()
+  const isDead = entry => entry.lastUpdate < askedMs
+  do {
+    for (const entry of entries) core.ping(entry, false, { message: {} })
+    await waitOneTick(core)
+    const hasSucceeded = core.reflectionId !== PAUSED
+    if (hasSucceeded || core.closing) return
+  } while (!canSpare(entries, isDead))
+  skipEntries(entries, isDead)
+
+  // The discovery needs one entry that it has never probed.
+  for (const other of core.peers) other.probed = 0
+  core.reflectionId = null
+  core.lastUpdate = 0
+  core.requestReflection()
+}
+
+/**
+ * The peer sends joins and events to a dead entry for two minutes, and probes it for ever. It skips
+ * one whose `lastUpdate` is 0, until that entry responds.
+ */
+function skipEntries(entries, isDead) {
+  if (!canSpare(entries, isDead)) return
+  for (const entry of entries.filter(isDead)) entry.lastUpdate = 0
+}
+
+function canSpare(entries, isDead) {
+  return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+function isSilent(core, other) {
+  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
+}
+
+function waitOneTick(core) {
+  return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
+}
