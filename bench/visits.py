@@ -94,7 +94,7 @@ class Visit:
 
 
 def write_chats(folder: Path) -> dict[str, str]:
-    """Writes the README's chat in each of its forms, and returns their URLs by title."""
+    """Writes the chat of first.html in each of its forms, and returns their URLs by title."""
     own = {
         "../dist/": f"{SERVER}/srp/",
         "new URL('../..', location).href": repr(SERVER),

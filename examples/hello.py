@@ -3,7 +3,7 @@
 export SRPNODE_SECRET=$(openssl rand -hex 16)
 python examples/hello.py http://127.0.0.1:3516 "good morning"
 
-The README's page shows the same lines if its address has this secret after the #.
+web/examples/first.html shows the same lines if its address has this secret after the #.
 """
 
 import os

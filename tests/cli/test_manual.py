@@ -79,9 +79,10 @@ def test_the_gateway_page_shows_the_tested_files(file):
     assert (ROOT / file).read_text() in DOCUMENTS["docs/server/gateway-deployment.md"]
 
 
-def test_the_readme_has_the_page_that_the_start_page_shows():
+def test_the_guide_has_the_page_that_the_start_page_shows():
     page = (ROOT / "web/examples/first.html").read_text().replace("../dist/", f"{URL}/srp/")
-    assert re.sub("const server = .*", f"const server = '{URL}'", page) in DOCUMENTS["README.md"]
+    page = re.sub("const server = .*", f"const server = '{URL}'", page)
+    assert page in DOCUMENTS["docs/guide/browser.md"]
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)

@@ -56,7 +56,7 @@ def test_the_keys_of_the_installed_file_work_without_their_comment_sign(tmp_path
 
     assert loaded.warnings == ()
     assert [(each.name, each.history) for each in loaded.config.application] == [("hello", "7d")]
-    assert "'hello'" in (ROOT / "README.md").read_text()
+    assert '"hello"' in (ROOT / "README.md").read_text()
     assert loaded.config.access.require_token
     assert loaded.config.limits.volume_bytes_per_month == 10**12
 

@@ -1,4 +1,4 @@
-"""The README's programs for Python and Socket. test_tutorial.py runs its page."""
+"""The README's programs for Python and Socket."""
 
 import contextlib
 import subprocess

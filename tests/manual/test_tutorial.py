@@ -1,4 +1,4 @@
-"""The README's page, and the tutorial's server with Caddy and Chromium and its backup."""
+"""The first page, and the tutorial's server with Caddy and Chromium and its backup."""
 
 import asyncio
 import contextlib
@@ -45,7 +45,7 @@ type('thanks')
 await until(() => notes.textContent === 'welcome\\nthanks\\n')
 type('saved')
 </script>"""
-# A user of the README's page, who types one line before srpnode.js has loaded.
+# A user of the first page, who types one line before srpnode.js has loaded.
 HASTY = "<script>line.value = 'hasty'; say.requestSubmit()</script></main>"
 # Then they type one when the page is complete, and one in an outage.
 CHATTER = """
@@ -127,8 +127,8 @@ def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
 
 @needs.program("chromium")
 @pytest.mark.usefixtures("link")
-def test_the_page_of_the_readme_chats_from_a_file_and_waits_for_the_history(tmp_path):
-    (page,) = blocks("README.md", "html")
+def test_the_first_page_chats_from_a_file_and_waits_for_the_history(tmp_path):
+    (page,) = blocks("docs/guide/browser.md", "html")
     file, secret, lines = tmp_path / "hello.html", create_secret(), []
     web_dir()
     with Site(*HELLO) as site, sync.join(site.url, "hello", secret) as room:

@@ -57,8 +57,8 @@ CHECK_LIMITS = [
 
 
 def read_commands(page):
-    """The lines of the first indented block of a page."""
-    block = re.search(r"(^    .*\n)+", (ROOT / page).read_text(), re.M)[0]
+    """The lines of a page's indented block that begins with `apt update`."""
+    block = re.search(r"^    apt update.*\n(    .*\n)*", (ROOT / page).read_text(), re.M)[0]
     return textwrap.dedent(block).splitlines()
 
 
