@@ -1,4 +1,9 @@
-"""Runs the background tasks of a peer, so that none of them fails unnoticed."""
+"""Runs the background tasks of a peer, so that none of them fails unnoticed.
+
+A timeout of aiohttp can leave its task marked as cancelling, as it does in Debian 12. Python 3.11.2
+then turns the next expiry of asyncio.timeout() into a cancellation, which looks like a shutdown.
+So a lasting task awaits foreign code through isolated(), or calls forget_cancellations() after it.
+"""
 
 from __future__ import annotations
 
@@ -56,6 +61,18 @@ class Tasks:
                 pause_s = RESTART_S
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, RESTART_MAX_S)
+
+
+async def isolated(work: Awaitable[T]) -> T:
+    """Awaits foreign code in a task of its own. Cancelling the caller cancels that task too."""
+    return await asyncio.ensure_future(work)
+
+
+def forget_cancellations() -> None:
+    """Clears the marks of the cancellations that foreign code has caught in the calling task."""
+    task = asyncio.current_task()
+    while task and task.cancelling():
+        task.uncancel()
 
 
 async def in_thread(work: Callable[..., T], *arguments: object) -> T:

@@ -6,9 +6,10 @@ import contextlib
 import inspect
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any
 
+from srpnode.peer.tasks import forget_cancellations
 from srpnode.rooms.event import Event
 
 Callback = Callable[..., Any]
@@ -52,15 +53,40 @@ async def call(callback: Callback, *arguments: object) -> Any:
         raise
 
 
-async def call_logged(label: str, callback: Callback, *arguments: object) -> None:
-    """Logs a failure, so that the listener goes on."""
-    try:
-        await call(callback, *arguments)
-    except (Exception, asyncio.CancelledError) as error:
-        task = asyncio.current_task()
-        if isinstance(error, asyncio.CancelledError) and task and task.cancelling():
-            raise
-        logger.exception("the callback of %s failed", label)
+class ListenerTask:
+    """Runs the work of a listener, and logs its failure. It starts after its creator has returned.
+
+    A callback runs in the worker, and may leave it marked as cancelling; see peer/tasks.py. The
+    guard runs no foreign code, so only its cancellation means a shutdown, as in asyncio.run().
+    """
+
+    def __init__(self, label: str, work: Coroutine[Any, Any, None]) -> None:
+        self._label = label
+        self._worker = asyncio.Task(work)  # never eager
+        self._guard = asyncio.Task(self._report_failure())
+
+    def cancel(self) -> None:
+        self._guard.cancel()
+        self._worker.cancel()
+
+    async def call(self, callback: Callback, *arguments: object) -> None:
+        """For use in the work. Logs a callback's failure, so that the listener goes on."""
+        try:
+            await call(callback, *arguments)
+        except (Exception, asyncio.CancelledError) as error:
+            if isinstance(error, asyncio.CancelledError) and self._guard.cancelling():
+                raise
+            logger.exception("the callback of %s failed", self._label)
+        if self._worker.cancelling() and not self._guard.cancelling():
+            forget_cancellations()
+
+    async def _report_failure(self) -> None:
+        if not self._worker.done():
+            await asyncio.wait([self._worker])
+        if self._worker.cancelled():
+            logger.error("%s has stopped, because other code cancelled its task", self._label)
+        elif error := self._worker.exception():
+            logger.error("%s has stopped: please report this", self._label, exc_info=error)
 
 
 class Listener:
@@ -76,7 +102,7 @@ class Listener:
         self._label = label
         self._callback = callback
         self._waiting: deque[tuple[object, ...]] = deque(maxlen=waiting_max)
-        self._task: asyncio.Task[None] | None = None
+        self._task: ListenerTask | None = None
 
     def post(self, *arguments: object) -> None:
         if len(self._waiting) == self._waiting.maxlen:
@@ -86,7 +112,7 @@ class Listener:
             self.dropped += 1
         self._waiting.append(arguments)
         if self._task is None:
-            self._task = asyncio.Task(self._run())  # never eager, so it runs after our caller
+            self._task = ListenerTask(self._label, self._run())
 
     def replace(self, *arguments: object) -> None:
         """Like post(), for a value that outdates the waiting ones."""
@@ -98,8 +124,9 @@ class Listener:
         self._waiting.clear()
 
     async def _run(self) -> None:
+        assert self._task
         try:
             while self._waiting:
-                await call_logged(self._label, self._callback, *self._waiting.popleft())
+                await self._task.call(self._callback, *self._waiting.popleft())
         finally:
             self._task = None

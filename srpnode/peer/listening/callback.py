@@ -25,6 +25,7 @@ from srpnode.peer.listening.jobs import (
     report_error,
 )
 from srpnode.peer.message import Message
+from srpnode.peer.tasks import forget_cancellations
 
 TASKS_MAX = 256  # running coroutines of one callback for messages, as long as some of them end
 STALL_S = 1.0  # without any end, the limit doubles; so does this time
@@ -252,6 +253,7 @@ class CallQueue(Backlog):
                     self._runner.jobs.retract(job, error)
                 logger.exception("the callback for %r failed, and is called again", self._event)
                 receipt.has_failed = True
+            forget_cancellations()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await closing.wait()

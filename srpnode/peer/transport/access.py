@@ -14,6 +14,7 @@ from srpnode.core.tokens import Token
 from srpnode.peer.clock import monotonic, wall_s
 from srpnode.peer.errors import AccessError
 from srpnode.peer.options import Options
+from srpnode.peer.tasks import isolated
 from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.core import Core
 from srpnode.peer.waiting import Alarm, Waiters
@@ -217,7 +218,7 @@ class Access:
         try:
             async with asyncio.timeout(CALLBACK_S):
                 text = source()
-                token = tokens.read(await text if inspect.isawaitable(text) else text)
+                token = tokens.read(await isolated(text) if inspect.isawaitable(text) else text)
         except Exception as error:
             self._failure = error
             logging.getLogger("srpnode").exception("the token function failed; it is called again")

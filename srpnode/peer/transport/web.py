@@ -19,7 +19,7 @@ from srpnode import __version__
 from srpnode.net.system import system
 from srpnode.peer.errors import ServiceError
 from srpnode.peer.options import TIMEOUT_S
-from srpnode.peer.tasks import in_thread
+from srpnode.peer.tasks import in_thread, isolated
 from srpnode.peer.transport import find
 from srpnode.peer.transport.proxy import routes_to
 
@@ -55,7 +55,7 @@ async def websocket(
         finally:
             with contextlib.suppress(OSError):
                 async with asyncio.timeout(CLOSE_S):
-                    await opened.close()
+                    await isolated(opened.close())
 
 
 def count_received(opened: ClientWebSocketResponse) -> int:
@@ -113,7 +113,7 @@ async def _try_routes(url: str, attempt: Callable[[str | None], Awaitable[T]]) -
         try:
             with _explained(url, proxy):
                 async with asyncio.timeout(TIMEOUT_S):
-                    return await attempt(proxy)
+                    return await isolated(attempt(proxy))
         except ServiceError as error:
             if error.code not in ROUTE_ERRORS:
                 raise

@@ -1,0 +1,97 @@
+"""Outages in which nothing responds, so that the timeouts of aiohttp expire."""
+
+import asyncio
+import contextlib
+
+import aiohttp
+import pytest
+
+from srpnode import create_secret, join, mint, network
+from srpnode.peer.delivery.log import connection
+from srpnode.peer.transport import web
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import DEADLINE_S, eventually_async
+from tests.support.servers.site import Site
+
+pytestmark = pytest.mark.xdist_group("rooms silent line")
+
+
+@pytest.fixture(scope="module")
+def site():
+    with Site('[[application]]\nname = "chat"\nhistory = "7d"', gateway=False) as running:
+        yield running
+
+
+class Line:
+    """Silences the TCP connections of the running loop, which needs no privileges this way."""
+
+    def __init__(self, monkeypatch):
+        self._is_down = False
+        self._lost_attempts = 0
+        self._transports = []
+        loop = asyncio.get_running_loop()
+        self._create_connection = loop.create_connection
+        monkeypatch.setattr(loop, "create_connection", self._connect)
+        monkeypatch.setattr(web, "CONNECT_S", 0.5)
+        monkeypatch.setattr(connection, "TICK_S", 0.2)
+
+    async def _connect(self, *arguments, **options):
+        if self._is_down:
+            self._lost_attempts += 1
+            with options.get("sock") or contextlib.nullcontext():
+                await asyncio.Future()
+        transport, protocol = await self._create_connection(*arguments, **options)
+        self._transports.append(transport)
+        return transport, protocol
+
+    def cut(self):
+        self._is_down = True
+        self._lost_attempts = 0
+        for transport in self._transports:
+            transport.pause_reading()
+
+    async def restore_after(self, attempts):
+        await eventually_async(lambda: self._lost_attempts >= attempts, "attempts to connect")
+        self._is_down = False
+
+
+@asynchronous
+async def test_join_sends_its_events_after_two_outages_in_a_row(site, monkeypatch):
+    line = Line(monkeypatch)
+    async with join(site.url, "chat", create_secret(), timeout_s=DEADLINE_S) as room:
+        await room.send("said", "before")
+
+        for outage in ("first", "second"):
+            line.cut()
+            await asyncio.gather(room.send("said", outage), line.restore_after(3))
+
+        found = await room.latest("said", 5)
+    assert [event.data for event in found] == ["before", "first", "second"]
+
+
+@asynchronous
+async def test_a_network_that_starts_before_its_line_gets_ready(site, monkeypatch):
+    line = Line(monkeypatch)
+    line.cut()
+    restoring = asyncio.create_task(line.restore_after(2))
+
+    options = {"cluster_id": bytes(range(32)), "history": False, "timeout_s": DEADLINE_S}
+    async with await network(peers=site.url, **options):
+        assert restoring.done()
+
+
+@asynchronous
+async def test_a_token_function_whose_request_times_out_is_called_again(site, monkeypatch):
+    line, tokens = Line(monkeypatch), []
+
+    async def fetch_token():
+        timeout = aiohttp.ClientTimeout(connect=0.5)
+        async with aiohttp.request("GET", f"{site.url}/srp/peers", timeout=timeout):
+            tokens.append(mint(bytes(range(32)).hex(), "ann"))
+        return tokens[-1]
+
+    line.cut()
+    async with join(site.url, "chat", create_secret(), token=fetch_token, start_offline=True):
+        await line.restore_after(3)
+
+        await eventually_async(lambda: tokens, "a token")
