@@ -15,6 +15,7 @@ from srpnode.errors import OperatorError
 
 Where = tuple[str | int, ...]  # ("limits", "peers") or ("listen", 0, "port")
 ITEMS_MAX = 10_000  # keys, tables and list items in one file
+DOTS_MAX = 32  # in one key, because the time that tomllib needs grows with their square
 PROBLEMS_MAX = 50  # reported at once
 
 _TOKENS = re.compile(
@@ -71,7 +72,7 @@ def read(name: str, text: str) -> tuple[dict[str, Any], dict[Where, int]]:
 def _split(name: str, text: str) -> Iterator[tuple[int, str]]:
     """Line and text of each header and assignment, without comments."""
     start = line = 1
-    depth = items = 0
+    depth = items = dots = 0
     parts: list[str] = []
     for token in (match[0] for match in _TOKENS.finditer(text)):
         line += token.count("\n")
@@ -84,6 +85,13 @@ def _split(name: str, text: str) -> Iterator[tuple[int, str]]:
             depth += (token in "[{") - (token in "]}")
             items += token in (",", "[", "{")
             parts.append(token)
+        if token[0] in ",\n":
+            dots = 0
+        elif token[0] not in "\"'#":
+            dots += token.count(".")
+        if dots > DOTS_MAX:
+            problem = f"more than {DOTS_MAX} dots; shorten the key, or put the value in quotes"
+            raise OperatorError(f"{name}:{line}: file: {problem}")
         if items > ITEMS_MAX:
             raise OperatorError(f"{name}:{line}: file: more than {ITEMS_MAX} keys and list items")
     if statement := "".join(parts).strip():
