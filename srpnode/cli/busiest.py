@@ -14,7 +14,7 @@ from srpnode.daemon.status import Status
 from srpnode.process.units import amount, count
 
 SHOWN = 20  # peers in each table, without --all
-NOBODY = "No present peer has used the relay or the cache."
+NOBODY = "The node has counted no bytes for any present peer."
 ADVICE = (
     "The bytes count from the start of each peer's record. "
     "`srpnode block` takes an address or a room."
@@ -29,15 +29,16 @@ def rank(rows: Iterable[Row], shows_all: bool) -> dict[str, Any]:
     sums: dict[tuple[str, str], Row] = {}
     for row in rows:
         key = row["peerId"], row["address"]
-        total = sums.setdefault(key, row | {"bytes": 0, "cacheBytes": 0})
+        total = sums.setdefault(key, row | {"bytes": 0, "cacheBytes": None})
         total["bytes"] += row["bytes"]
-        total["cacheBytes"] += row.get("cacheBytes", 0)  # an older node lacks it
+        if "cacheBytes" in row:  # a node of 0.12.0 lacks it
+            total["cacheBytes"] = (total["cacheBytes"] or 0) + row["cacheBytes"]
     peers = [row for row in sums.values() if "server" not in row]
     servers = [row for row in sums.values() if "server" in row]
     most = None if shows_all else SHOWN
     return {
-        "peers": [row for row in _sort(peers, "bytes") if row["bytes"]][:most],
-        "cacheReaders": [row for row in _sort(peers, "cacheBytes") if row["cacheBytes"]][:most],
+        "peers": _sort([row for row in peers if row["bytes"]], "bytes")[:most],
+        "cacheReaders": _sort([row for row in peers if row["cacheBytes"]], "cacheBytes")[:most],
         "servers": _sort(servers, "bytes"),
     }
 
@@ -53,6 +54,7 @@ def read_totals(status: Status) -> dict[str, int | None]:
         "sentBytes": sum(each.out_bytes for each in traffic.by_process(status).values()),
         "cachePackets": sum(each["counters"]["sync_packets"] for each in status["identities"]),
         "gatewayBytes": web["counters"]["to_pages_bytes"] if web else None,
+        "bypassBytes": web["counters"].get("bypass_out_bytes") if web else None,
     }
 
 
@@ -80,9 +82,10 @@ def _list_peers(title: str, figure: str, peers: list[Row]) -> RenderableType:
 
 
 def _list_servers(servers: list[Row]) -> RenderableType:
-    rows = [
-        (*_cells(row, "bytes"), row["server"], amount(row["cacheBytes"], "B")) for row in servers
-    ]
+    rows = []
+    for row in servers:
+        cached = "unknown" if row["cacheBytes"] is None else amount(row["cacheBytes"], "B")
+        rows.append((*_cells(row, "bytes"), row["server"], cached))
     return table(">relayed", "address", "peer", "server", ">from cache", rows=rows)
 
 
@@ -97,4 +100,6 @@ def _list_totals(totals: Row) -> RenderableType:
     }
     if totals["gatewayBytes"] is not None:
         lines["gateway"] = f"{amount(totals['gatewayBytes'], 'B')} to pages and TCP clients"
+    if totals["bypassBytes"] is not None:
+        lines["bypass"] = f"{amount(totals['bypassBytes'], 'B')} through the gateway, past the node"
     return fields(lines)

@@ -177,7 +177,7 @@ def test_the_busiest_are_summed_by_id_and_address_and_servers_stand_apart():
     ranked = busiest.rank(rows, shows_all=False)
 
     assert [each["bytes"] for each in ranked["peers"]] == [120, 100, 5] + [1] * 17
-    assert ranked["servers"] == [server | {"cacheBytes": 0}]
+    assert ranked["servers"] == [server | {"cacheBytes": None}]
     assert len(busiest.rank(rows, shows_all=True)["peers"]) == 33
 
 
@@ -188,7 +188,7 @@ def test_readers_of_the_cache_have_their_own_ranking_and_the_totals_end_the_text
 
     rows = [row("192.0.2.1", 7, 0), row("192.0.2.2", 0, 30), *2 * [row("192.0.2.3", 0, 20)]]
     rows += [row("192.0.2.4", 9, 0, server="this one"), row("192.0.2.5", 0, 8, server="far")]
-    totals = {"sentBytes": 900, "cachePackets": 4, "gatewayBytes": 500}
+    totals = {"sentBytes": 900, "cachePackets": 4, "gatewayBytes": 500, "bypassBytes": 700}
 
     with console.capture() as captured:
         console.print(busiest.text(busiest.rank(rows, shows_all=False) | {"totals": totals}))
@@ -200,11 +200,22 @@ def test_readers_of_the_cache_have_their_own_ranking_and_the_totals_end_the_text
         "30 B 192.0.2.2 ab UDP -",
         "0 B 192.0.2.5 ab far 8 B",
     ]
-    assert lines[-3:] == [
+    assert lines[-4:] == [
         "total 900 B",
         "cache 4 packets to peers and other identities",
         "gateway 500 B to pages and TCP clients",
+        "bypass 700 B through the gateway, past the node",
     ]
+
+
+def test_the_bytes_from_the_cache_are_unknown_if_the_node_does_not_count_them():
+    rows = 2 * [{"peerId": "ab", "address": "192.0.2.5", "bytes": 4, "server": "far"}]
+    totals = {"sentBytes": 900, "cachePackets": 4, "gatewayBytes": None, "bypassBytes": None}
+
+    with console.capture() as captured:
+        console.print(busiest.text(busiest.rank(rows, shows_all=False) | {"totals": totals}))
+
+    assert "8 B 192.0.2.5 ab far unknown" in " ".join(captured.get().split())
 
 
 def test_the_busy_ones_of_100_000_peers_are_read_in_bounded_steps():

@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from srpnode import AccessError, network
-from srpnode.cli import traffic
+from srpnode.cli import busiest, traffic
 from srpnode.core import codec, tokens
 from srpnode.core.logwire import LogError
 from srpnode.daemon.main_loop import UPKEEP_S
@@ -277,6 +277,18 @@ def test_relayed_bytes_count_once_for_volume_and_application_across_a_restart(si
         site.node.start()
 
         assert volume(site) - volume_before == pytest.approx(400 * len(PAYLOAD), rel=0.1)
+
+
+def test_the_totals_of_the_busiest_have_what_a_client_sends_past_the_node(site):
+    def bypassed():
+        site.gateway.count("opened")
+        return busiest.read_totals(site.node.query("status"))["bypassBytes"]
+
+    with pair(site, mint(site), "websocket") as (client, peer):
+        before = bypassed()
+        assert passing(client, peer, 40) == 40
+
+        assert bypassed() - before == pytest.approx(40 * len(PAYLOAD), rel=0.1)
 
 
 @pytest.mark.parametrize("transport", ["webrtc", "websocket"])
