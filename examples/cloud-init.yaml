@@ -16,7 +16,7 @@ packages: [curl, ufw]
 
 runcmd:
   - curl -fsSLo /etc/apt/keyrings/srpnode.asc {{ repository }}/srpnode.asc
-  - echo "deb [signed-by=/etc/apt/keyrings/srpnode.asc] {{ repository }} ./" >/etc/apt/sources.list.d/srpnode.list
+  - echo "deb [signed-by=/etc/apt/keyrings/srpnode.asc] {{ repository }} /" >/etc/apt/sources.list.d/srpnode.list
   - apt-get update
   - apt-get install --yes srpnode
   - ufw allow srpnode

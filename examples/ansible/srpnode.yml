@@ -20,7 +20,7 @@
 
     - name: Add the repository
       ansible.builtin.copy:
-        content: "deb [signed-by=/etc/apt/keyrings/srpnode.asc] {{ repository }} ./\n"
+        content: "deb [signed-by=/etc/apt/keyrings/srpnode.asc] {{ repository }} /\n"
         dest: /etc/apt/sources.list.d/srpnode.list
         mode: "0644"
 

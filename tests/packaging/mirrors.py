@@ -5,6 +5,7 @@ The mock is apt's proxy, so it answers for every host, also for Debian's own.
 
 import contextlib
 import hashlib
+import os
 import shutil
 import subprocess
 import threading
@@ -19,6 +20,7 @@ from tests.support.lab.namespaces import Namespaces
 ARCH = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
 PACKAGES, SOURCES = f"main/binary-{ARCH}/Packages", "main/source/Sources"
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+OBJECT_STORE = "bucket.example"  # like S3, it resolves neither ./ nor // in a path
 CONTROL = "Package: {}\nVersion: {}\nArchitecture: all\nMaintainer: nobody\nDescription: a mock\n"
 
 
@@ -121,6 +123,8 @@ def make_handler(server):
             url = urlsplit(path)
             server.hosts_asked.add(url.hostname)
             server.logins.add(self.headers["Authorization"])
+            if url.hostname == OBJECT_STORE and os.path.normpath(url.path) != url.path:
+                return ""
             return f"{server.folder}/web/{url.hostname}{url.path}"
 
         def log_message(self, *_):

@@ -14,6 +14,7 @@ from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.wire import reference
 
 CONF = "/etc/srpnode.toml"
+# This is the line that the manual gave up to 0.13.0, which machines still have.
 SOURCE = "deb [signed-by=/etc/apt/keyrings/srpnode.asc] http://127.0.0.1:8000 ./"
 UNITS = ["srpnode", "srpnode-web", "srpnode-http"]
 HISTORY = '[[application]]\nname = "kept"\nhistory = "1d"\n'

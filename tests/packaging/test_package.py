@@ -47,6 +47,16 @@ with join("http://127.0.0.1:3516", "kept", create_secret()) as room:
 """
 
 
+def test_the_command_the_status_and_the_journal_name_the_version_of_the_package(machine):
+    name = f"srpnode {package().name.split('_')[1]}"
+
+    systemctl(machine, "restart", "srpnode")
+
+    assert machine.run("srpnode", "--version").stdout.strip() == name
+    assert name in machine.run("srpnode", "status", check=False).stdout
+    assert f"{name} listens" in machine.run("journalctl", "-ocat", "-u", "srpnode").stdout
+
+
 @on_both
 def test_a_new_server_is_healthy_and_says_first_where_it_listens(machine):
     assert machine.run("srpnode", "check").stdout.strip() == f"fine: {CONF}"

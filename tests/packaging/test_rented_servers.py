@@ -5,6 +5,7 @@ import contextlib
 import fcntl
 import os
 import re
+import shutil
 import signal
 import subprocess
 from pathlib import Path
@@ -225,10 +226,11 @@ def test_another_error_of_the_update_is_reported_at_once(server):
     assert "does not have a Release file" in done.stdout
 
 
-def simulate_upgrade(server, *installed):
-    """Runs apt as in relay.md's upgrade, while version 1 of these packages is installed."""
-    (command,) = re.findall("git pull .* && apt (.*)", (ROOT / "docs/server/relay.md").read_text())
-    mirrors.build_package(server.folder / "dist", "srpnode", "2")
+def simulate_upgrade(server, *installed, page="relay.md", version="2"):
+    """Runs apt as in the page's upgrade, while version 1 of these packages is installed."""
+    (command,) = re.findall("git pull .* && apt (.*)", (ROOT / "docs/server" / page).read_text())
+    mirrors.build_package(server.folder / "dist", "srpnode", version)
+    mirrors.build_package(server.folder / "dist", "srpnode-web", version)
     status = "Status: install ok installed\n"
     depends = {"srpnode": "", "srpnode-web": "Depends: srpnode (= 1)\n"}
     records = [mirrors.CONTROL.format(name, 1) + status + depends[name] for name in installed]
@@ -246,6 +248,31 @@ def test_the_upgrade_of_a_relay_does_not_remove_the_gateway(server):
 
     assert done.returncode != 0
     assert "remove is disabled" in done.stdout
+
+
+@pytest.mark.parametrize("page", ["relay.md", "server.md"])
+def test_an_upgrade_installs_a_new_build_of_the_same_version(server, page):
+    done = simulate_upgrade(server, "srpnode", page=page, version="1")
+
+    assert "Inst srpnode [1] (1 " in done.stdout
+
+
+@pytest.mark.parametrize(
+    "file",
+    ["docs/reference/deployment.md", "examples/cloud-init.yaml", "examples/ansible/srpnode.yml"],
+)
+def test_the_repository_works_on_an_object_store(server, file):
+    (suite,) = re.findall(r"deb \[signed-by.* (\.?/)", (ROOT / file).read_text())
+    repository = server.folder / "apt"
+    package = mirrors.build_package(server.folder, "srpnode", "1")
+    subprocess.run([ROOT / "packaging/build-repo", repository, package], check=True)
+    shutil.copytree(repository, server.folder / "web" / mirrors.OBJECT_STORE / "apt")
+    shutil.copy(repository / "srpnode.asc", server.apt / "trusted.gpg.d")
+    (server.apt / "sources.list").write_text(f"deb http://{mirrors.OBJECT_STORE}/apt {suite}")
+
+    done = server.run(f"cd {server.folder}/cache; apt-get update; apt-get download srpnode")
+
+    assert done.returncode == 0, done.stdout
 
 
 def kill_after_start(server, build):
