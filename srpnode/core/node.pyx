@@ -331,10 +331,13 @@ cdef class Node:
         ipv6.adopt(self.state, &at)
         if len(peer_id) != 32:
             raise ValueError("a peer_id is 32 bytes")
-        if peer_id != self.state.me.peer_id[:32] \
-                and bootstrap.add(self.state, at, peer_id) == NULL:
+        if peer_id == self.state.me.peer_id[:32]:
+            return 0
+        cdef srp.Peer *p = bootstrap.add(self.state, at, peer_id)
+        if p == NULL:
             raise ValueError(
                 "two peers with one address and port, or one peer_id: " + peer_id.hex())
+        selection.add(&self.state.selection.siblings, p)
         return 0
 
     def counters(self):

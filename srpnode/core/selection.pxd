@@ -8,6 +8,7 @@ from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, srp, state
 from srpnode.core.access cimport permissions, rate
+from srpnode.core.cache cimport links
 from srpnode.core.client cimport routes
 from srpnode.core.contact cimport traits
 from srpnode.core.contact.validation cimport is_silent, is_validated
@@ -39,6 +40,14 @@ cdef inline void add(Choice *choice, srp.Peer *p) noexcept nogil:
     if choice.count < CHOICE_MAX:
         choice.peer[choice.count] = p
         choice.count += 1
+
+cdef inline void remove(Choice *choice, const srp.Peer *p) noexcept nogil:
+    cdef uint32_t i
+    for i in range(choice.count):
+        if choice.peer[i] == p:
+            choice.count -= 1
+            choice.peer[i] = choice.peer[choice.count]
+            return
 
 cdef inline bint has(const Choice *choice, uint32_t count, const srp.Peer *p) noexcept nogil:
     """Whether a peer is among the first `count` of a choice."""
@@ -523,24 +532,63 @@ cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
     """Whether the sender is on our LAN and reaches no bootstrap node itself."""
     return sender != NULL and not sender.flags & srp.PEER_SERVED and routes.is_local(s, sender)
 
-cdef inline bint is_on_this_server(const State *s, const srp.Peer *p) noexcept nogil:
-    return p.endpoint.addr == s.me.address or p.endpoint.addr == p.endpoint.local
+cdef inline bint is_connected(State *s, const srp.Peer *p) noexcept nogil:
+    return p.flags & srp.PEER_LIVE and is_validated(s, p)
 
-cdef inline void take_other_server(State *s, Choice *choice, const Choice *exclude) noexcept nogil:
-    """Adds an identity of another server if the last receiver is on this one.
+cdef inline bint is_same_server(const State *s, const srp.Peer *p,
+                                const srp.Peer *other) noexcept nogil:
+    """Whether two remote identities are siblings, as far as their address tells.
 
-    Otherwise a crash could lose a confirmed packet before the caches are synchronised.
+    Reference introducers have no siblings, and any number of servers may share our own address.
     """
-    cdef uint32_t i, at, n = s.peers.indexed_count
+    if p == other:
+        return True
+    return srp.is_same_address(&p.endpoint, &other.endpoint) and p.has_traits and other.has_traits \
+        and p.endpoint.addr not in (s.me.address, p.endpoint.local)
+
+cdef inline srp.Peer *draw_remote(State *s, const srp.Peer *avoided) noexcept nogil:
+    """A random remote identity, if possible one that answers, or NULL.
+
+    avoided: an identity whose whole server is left out, or NULL
+    """
+    cdef uint32_t i, n = s.refill.high
+    cdef uint32_t first = state.draw_below(s, n) if n != 0 else 0
     cdef srp.Peer *p
-    if choice.count == 0 or not is_on_this_server(s, choice.peer[choice.count - 1]):
-        return
-    at = state.draw_below(s, n)
-    for i in range(min(n, <uint32_t>LOOK)):
-        p = &s.peers.peer[s.peers.indexed[(at + i) % n]]
-        if not is_on_this_server(s, p) and is_free(s, choice, exclude, p) and not is_silent(s, p):
-            add(choice, p)
-            return
+    cdef srp.Peer *silent = NULL
+    for i in range(n):
+        p = links.peer_of(s, &s.refill.link[(first + i) % n])
+        if p == NULL or not is_connected(s, p) \
+                or (avoided != NULL and is_same_server(s, p, avoided)):
+            continue
+        if not is_silent(s, p):
+            return p
+        silent = p
+    return silent
+
+cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) noexcept nogil:
+    """Adds the identities to which a server relays a new packet. Summaries repair any loss.
+
+        sender           our siblings   one remote identity
+        a client         all            of any server, so that the packet survives our crash
+        another server   all            of a third server
+        a sibling        none           only if several other servers are connected
+    """
+    cdef const Choice *siblings = &s.selection.siblings
+    cdef const srp.Peer *avoided = NULL
+    cdef srp.Peer *remote
+    cdef uint32_t i
+    cdef bint is_from_sibling = has(siblings, siblings.count, sender)
+    if is_from_sibling:
+        avoided = draw_remote(s, NULL)  # one server has the packet, but we cannot tell which
+    elif sender != NULL and sender.flags & srp.PEER_INDEXED:
+        avoided = sender
+    remote = draw_remote(s, avoided)
+    if remote != NULL:
+        add(choice, remote)
+    if not is_from_sibling:
+        for i in range(siblings.count):
+            if is_connected(s, siblings.peer[i]):
+                add(choice, siblings.peer[i])
 
 cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
                                              uint32_t share) noexcept nogil:
@@ -570,12 +618,14 @@ cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
             and s.peers.live_count > choice.count + exclude.count \
             and (is_own or allow_stored_crossing(s, packet.entry, packet.quiet)):
         take_carriers(s, choice, packet, &exclude, share)
+    if not s.is_client and s.subscriptions.count == 0:
+        if share == LIVE:  # other servers have had a stored packet for as long as we have
+            take_servers(s, choice, packet.sender)
+        return choice
     if is_own or s.subscriptions.count == 0 or needs_uplink(s, packet.sender):
         take_indexed(s, choice, &exclude)
     if is_own:
         take_indexed(s, choice, &exclude)
-    elif s.peers.indexed_count > 1 and s.subscriptions.count == 0 and share == LIVE:
-        take_other_server(s, choice, &exclude)
     return choice
 
 cdef inline void choose_for_query(State *s, Choice *choice, const Packet *packet) noexcept nogil:

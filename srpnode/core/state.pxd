@@ -173,6 +173,7 @@ ctypedef struct Selection:
     Run stored                  # packets that leave the cache
     Choice others               # receivers outside the cluster, for all packets of this batch
     uint32_t others_left        # packets that may still use `others`
+    Choice siblings             # of a server: the indexed peers that it was constructed with
     bint as_reference           # for comparisons in the simulator
 
 # The sources of a room: two bootstrap nodes, then the peer that is visited.

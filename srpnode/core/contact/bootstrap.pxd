@@ -5,7 +5,7 @@ that goes down or comes back. A node relies on heartbeats alone.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport peers, srp, state
+from srpnode.core cimport peers, selection, srp, state
 from srpnode.core.cache cimport links
 from srpnode.core.client cimport rebinding, subscriptions
 from srpnode.core.contact cimport keepalive, mtu, reflection, validation
@@ -34,6 +34,7 @@ cdef inline void discard(State *s, srp.Peer *p) noexcept nogil:
     if p != NULL:
         unwatch(s, p)
         links.remove(s, p)
+        selection.remove(&s.selection.siblings, p)
         s.bootstrap.configured -= p.flags & srp.PEER_INDEXED != 0
         peers.forget(s, p)
 
