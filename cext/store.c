@@ -261,8 +261,8 @@ static uint32_t make_room(const srp_store *s, const srp_application *a, const sr
 /* The entry to remove from a full chain before a new one: an id without a packet, or the packet
  * with the highest fingerprint. Later packets with one id do not push out the first ones.
  * A reserved packet may evict any shared one, but no packet evicts one of another reservation. */
-static uint32_t chain_victim(const srp_store *s, const uint8_t id[32], uint32_t content,
-                             const srp_application *own)
+static inline uint32_t chain_victim(const srp_store *s, const uint8_t id[32], uint32_t content,
+                                    const srp_application *own)
 {
     const uint32_t first = s->chain[srp_store_chain(s, id)];
     uint32_t length = 0, twins = 0, seen = SRP_NONE, highest = SRP_REFUSED;
@@ -409,7 +409,6 @@ static uint32_t take_entry(srp_store *s)
     else
         s->next_free = s->entry[e].chain_next;
     s->count++;
-    s->held++;
     return e;
 }
 
@@ -471,12 +470,24 @@ static void append_newest(srp_store *s, uint32_t e)
     age_link(s, e, &s->oldest, &s->newest);
 }
 
+/* Gives a new entry its id, and adds it to its chain and to the summaries. */
+static inline void index_entry(srp_store *s, uint32_t e, const srp_arrival *packet)
+{
+    srp_entry *x = &s->entry[e];
+    memcpy(x->id, packet->id, 32);
+    x->content = packet->content;
+    uint32_t *chain = &s->chain[srp_store_chain(s, packet->id)];
+    while (*chain != SRP_NONE && compare(&s->entry[*chain], packet->id, packet->content) < 0)
+        chain = &s->entry[*chain].chain_next;
+    x->chain_next = *chain;
+    *chain = e;
+    count_packet(s, packet->id, 1);
+}
+
 uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
 {
     uint32_t e = take_entry(s);
     srp_entry *x = &s->entry[e];
-    memcpy(x->id, packet->id, 32);
-    x->content = packet->content;
     x->size = packet->size;
     x->slot = slot_of(s, packet->data, packet->size) % SRP_APPLICATION_SLOTS;
     x->hops = packet->hops > 127u ? 127u : packet->hops & 127u;
@@ -486,19 +497,24 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
     x->arrived_s = packet->arrived_s;
     x->phase = SRP_CURRENT;
     set_retention(s, x, packet->data);
+    s->held++;
     s->bytes += packet->size;
     write_blocks(s, &x->block, packet->data, packet->size);
-
-    uint32_t *chain = &s->chain[srp_store_chain(s, packet->id)];
-    while (*chain != SRP_NONE && compare(&s->entry[*chain], packet->id, packet->content) < 0)
-        chain = &s->entry[*chain].chain_next;
-    x->chain_next = *chain;
-    *chain = e;
-
+    index_entry(s, e, packet);
     append_newest(s, e);
     append_to_room(s, e, packet->room, packet->address);
-    count_packet(s, packet->id, 1);
     return e;
+}
+
+void srp_store_remember(srp_store *s, const srp_arrival *packet)
+{
+    if (s->count == s->entries || chain_victim(s, packet->id, packet->content, NULL) != SRP_NONE)
+        return;
+    const uint32_t e = take_entry(s);
+    s->entry[e] = (srp_entry){
+        .kind = SRP_SEEN, .block = SRP_NONE, .room = SRP_NONE, .expires_s = packet->expires_s};
+    age_link(s, e, &s->seen_oldest, &s->seen_newest);
+    index_entry(s, e, packet);
 }
 
 /* Removes an entry from its list by age. */

@@ -160,6 +160,8 @@ typedef struct srp_arrival {
 uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet);
 /* Inserts an unknown packet, after srp_store_victim() has returned SRP_NONE. */
 uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet);
+/* Keeps only the id of an unknown packet until its expiry, if there is a place for it. */
+void srp_store_remember(srp_store *s, const srp_arrival *packet);
 /* Removes a packet with its id. */
 void srp_store_remove(srp_store *s, uint32_t entry);
 /* Removes a packet, but keeps its id. */
@@ -178,6 +180,11 @@ uint32_t srp_store_expired(srp_store *s, uint32_t now_s, uint32_t *looks);
 
 /* Visits all packets, those of each room in order of arrival. Starts and ends with SRP_NONE. */
 uint32_t srp_store_walk(const srp_store *s, uint32_t entry);
+/* Whether a walk can continue at an entry: its packet has neither left nor moved. */
+static inline bool srp_store_is_in_place(const srp_store *s, uint32_t entry, uint32_t serial)
+{
+    return entry < s->high && srp_store_holds(s, entry) && s->entry[entry].serial == serial;
+}
 
 /* The room with this key, or NULL if it has no packet. */
 const srp_share *srp_store_room(const srp_store *s, uint64_t key);

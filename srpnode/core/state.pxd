@@ -502,6 +502,16 @@ ctypedef struct Link:
     uint32_t skipped            # in the present reading, because the link loses all their copies
     bint is_lossy               # a whole reading has ended with skipped packets
 
+# The passes that move live packets behind fetched ones (reorder.pxd).
+ctypedef struct Reordering:
+    uint32_t live_since_s       # a packet is live if it has arrived since then
+    bint is_needed              # the cache has taken a fetched packet since the last pass
+    bint is_running
+    uint32_t pause              # fetched packets until a full cache may start another pass
+    uint32_t until              # the serial number of the first packet that this pass leaves alone
+    uint32_t last               # the last entry that has stayed in its place, or NONE …
+    uint32_t last_serial        # … and its serial number
+
 ctypedef struct Fetch:
     Link *link                  # NULL: we are reading no cache
     uint8_t token[8]
@@ -511,8 +521,7 @@ ctypedef struct Fetch:
     uint32_t count
     uint32_t window             # copies that a request may ask for
     uint32_t missing            # of the last request
-    uint32_t moves              # live packets that were moved lately (merge.pxd)
-    uint64_t flooded            # a room with only live packets that has to shrink; 0: none
+    Reordering reordering
     uint8_t round
     bint is_answered            # the last listing of this round has come
     int64_t asked_us

@@ -52,6 +52,7 @@ access/__init__.py has the rates of each. The other files:
     ranges.pxd          their sets of packet IDs
     backfill.pxd        starts comparisons after a time without datagrams
     listings.pxd        the packets of a refill
+    reorder.pxd         moves the packets that arrive during a refill behind the fetched ones
     cache_records.pxd   exports and imports the cache, so that it survives a restart
     labels.pxd          the kinds of sync packets
 """

@@ -13,7 +13,7 @@ So the reading is complete when the cursor is at the end, and the queue is empty
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport counters, output, srp, state
-from srpnode.core.cache cimport labels, listings, merge, pages, retention
+from srpnode.core.cache cimport labels, links, listings, merge, pages, reorder, retention
 from srpnode.core.cache.listings cimport Listing, Request, Wish
 from srpnode.core.cache.retention cimport Served
 from srpnode.core.contact cimport validation
@@ -40,6 +40,7 @@ cdef inline void begin(State *s, Link *link) noexcept nogil:
     f.first = srp.get32(f.token)
     f.advanced_us = s.now.us
     f.is_answered = True
+    f.reordering.live_since_s = s.now.s - links.refill_age_s(s, link)
     link.listed = 0
     link.skipped = 0
 
@@ -97,9 +98,14 @@ cdef inline void begin_round(State *s, srp.Peer *p) noexcept nogil:
 cdef inline void drain_queue(State *s, srp.Peer *p) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
     cdef Slot *slot
+    cdef bint is_taken
     while f.count != 0 and not slot_at(s, f.first).is_awaited:
         slot = slot_at(s, f.first)
-        if merge.take(s, p, slot):
+        is_taken = merge.take(s, p, slot)
+        if f.reordering.is_running:
+            return
+        reorder.note_fetched(s, is_taken)
+        if is_taken:
             f.link.packets += 1
             s.refill.retained += merge.expiry_s(slot) <= s.now.s
             s.refill.gained_us = s.now.us

@@ -3,7 +3,7 @@
 refill.pxd has the stages of a link, and changes them. A sibling has no link, because it starts
 with us.
 """
-from libc.stdint cimport int32_t, uint8_t, uint32_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport srp, state
 from srpnode.core.contact cimport validation
@@ -93,9 +93,12 @@ cdef inline bint is_advancing(const State *s) noexcept nogil:
 cdef inline bint is_gaining(const State *s) noexcept nogil:
     return s.refill.is_unfinished and s.now.us - s.refill.gained_us < STALLED_US
 
-cdef inline uint32_t refill_age_s(const State *s) noexcept nogil:
-    """How long we have wanted the cache that we are reading, including our own start."""
-    return <uint32_t>((s.now.us - s.refill.fetch.link.since_us + STARTING_US) // state.SECOND_US)
+cdef inline uint32_t refill_age_s(const State *s, const Link *link) noexcept nogil:
+    """How long we have wanted a cache, up to LONGEST_US. Soon after a start, that is our uptime."""
+    cdef int64_t age_us = s.now.us - s.me.started_us
+    if age_us >= LONGEST_US:
+        age_us = min(s.now.us - link.since_us + STARTING_US, <int64_t>LONGEST_US)
+    return <uint32_t>(age_us // state.SECOND_US) + 1
 
 cdef inline bint may_bring_packets(const State *s) noexcept nogil:
     """Whether a refill is awaited, or may be about to start."""

@@ -15,7 +15,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport counters, srp, state
 from srpnode.core.access cimport verdicts
-from srpnode.core.cache cimport fetch, guesses, links, sync
+from srpnode.core.cache cimport fetch, guesses, links, reorder, sync
 from srpnode.core.contact cimport validation
 from srpnode.core.control cimport events
 from srpnode.core.state cimport Fetch, Link, Packet, State
@@ -71,25 +71,38 @@ cdef inline void greet(State *s, Link *link) noexcept nogil:
         link.due_us = s.now.us + STEP_US
         validation.ask_unless_asked(s, p, True)
 
-cdef inline void continue_fetch(State *s) noexcept nogil:
-    cdef Fetch *f = &s.refill.fetch
-    cdef Link *link = f.link
-    cdef srp.Peer *p = links.peer_of(s, link)
+cdef inline void end_reading(State *s, srp.Peer *p) noexcept nogil:
+    cdef Link *link = s.refill.fetch.link
     cdef int64_t rest_us = min((s.now.us - link.since_us) // REST_PART, <int64_t>REST_MAX_US)
-    fetch.drain_queue(s, p)
-    if fetch.is_complete(s) and link.skipped != 0:
+    if not fetch.is_complete(s):
+        link.due_us = s.now.us + rest_us
+    elif link.skipped != 0:
         link.is_lossy = True
         link.due_us = s.now.us + max(rest_us, <int64_t>REST_SKIPPED_US)
-        f.link = NULL
-    elif fetch.is_complete(s):
-        link.stage = links.FETCHED
-        f.link = NULL
-        events.log(s, events.CACHE_SYNCED, 0, p.endpoint, p.id)
-    elif not links.is_fetchable(s, link) or s.now.us - f.advanced_us >= links.STALLED_US:
-        link.due_us = s.now.us + rest_us
-        f.link = NULL
     else:
+        link.stage = links.FETCHED
+        events.log(s, events.CACHE_SYNCED, 0, p.endpoint, p.id)
+    s.refill.fetch.link = NULL
+
+cdef inline bint has_stalled(State *s, const Fetch *f) noexcept nogil:
+    return not links.is_fetchable(s, f.link) or s.now.us - f.advanced_us >= links.STALLED_US
+
+cdef inline void continue_fetch(State *s) noexcept nogil:
+    cdef Fetch *f = &s.refill.fetch
+    cdef srp.Peer *p = links.peer_of(s, f.link)
+    if not f.reordering.is_running:
+        fetch.drain_queue(s, p)
+    if f.reordering.is_running:
+        reorder.step(s)
+        f.due_us = s.now.us + reorder.STEP_US
+        f.advanced_us += reorder.STEP_US  # this wait is no stall
+    elif not fetch.is_complete(s) and not has_stalled(s, f):
         fetch.begin_round(s, p)
+    elif f.reordering.is_needed:
+        reorder.begin(s)
+        f.due_us = s.now.us + reorder.STEP_US
+    else:
+        end_reading(s, p)
 
 cdef inline void begin_next_fetch(State *s) noexcept nogil:
     """Turns to the source that has waited longest."""

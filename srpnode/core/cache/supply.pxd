@@ -28,8 +28,8 @@ cdef enum:
 
 # What a Cursor means to us.
 ctypedef struct Position:
-    uint32_t order              # changes with a restart, and whenever the cache is reordered
-    uint32_t until              # the serial number of the first packet that is too new
+    uint32_t order              # changes with a restart, and with the reservations
+    uint32_t until_s            # later arrivals are too new; reorder.pxd changes serial numbers
     uint32_t stage
     uint32_t at                 # MEMBERS: connected peers left. PACKETS: the last entry, or NONE
     uint32_t detail             # MEMBERS: memberships done. PACKETS: that entry's serial number
@@ -42,12 +42,11 @@ cdef inline void read_cursor(const State *s, const Cursor *cursor, Position *to)
     cdef uint32_t peers = s.peers.live_count if applications.are_configured(s) else 0
     srp.memcpy(to, cursor, sizeof(Position))
     if to.order != order or not MEMBERS <= to.stage <= END:
-        to[0] = Position(order, s.cache.serial, MEMBERS, peers, 0)
+        to[0] = Position(order, s.now.s, MEMBERS, peers, 0)
     elif to.stage == MEMBERS and to.at > peers:
         to.at = peers
         to.detail = 0
-    elif to.stage == PACKETS and (to.at >= s.cache.high or not srp.store_holds(&s.cache, to.at)
-                                  or s.cache.entry[to.at].serial != to.detail):
+    elif to.stage == PACKETS and not srp.store_is_in_place(&s.cache, to.at, to.detail):
         to.at = srp.NONE
 
 cdef inline uint32_t list_members(State *s, Position *walk, Served *out) noexcept nogil:
@@ -83,7 +82,7 @@ cdef inline uint32_t list_packets(const State *s, const uint8_t *token, Position
             walk.stage = END
             break
         walk.detail = s.cache.entry[walk.at].serial
-        if <int>(walk.detail - walk.until) < 0:
+        if <int>(s.cache.entry[walk.at].arrived_s - walk.until_s) <= 0:
             listings.describe(s, token, walk.at, &out[count])
             count += 1
         if count == listings.ITEMS_MAX:

@@ -54,6 +54,10 @@ SILENT_REMEDY = (
     "check its [[peer]] entry, that it runs, and both firewalls; "
     "a stateless firewall must also admit UDP from that server's source ports 3511 and 3512"
 )
+CACHE_REMEDY = (
+    "raise that setting or use history, if clients miss events; "
+    "give linked servers the same cache.max_bytes"
+)
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
@@ -100,7 +104,7 @@ KINDS = {
     "backup_failed": (WARNING, backup.REMEDY),
     "memory_short": (WARNING, MEMORY_REMEDY),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
-    "cache_full": (WARNING, "raise that setting or use history, if clients miss events"),
+    "cache_full": (WARNING, CACHE_REMEDY),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
     "restart_pending": (WARNING, "systemctl restart srpnode"),
     "reload_pending": (WARNING, "run `srpnode check`, then systemctl reload srpnode"),

@@ -1,0 +1,48 @@
+"""Moves live packets, which have arrived during a refill, behind the older, fetched ones.
+
+The cache appends each packet and evicts from the front, so the live packets would leave too early.
+A pass walks through the cache in steps, while the fetch waits. It runs at the end of a reading, and
+earlier if a full cache is about to evict a live packet.
+"""
+from libc.stdint cimport int32_t, uint32_t
+
+from srpnode.core cimport srp
+from srpnode.core.state cimport Reordering, State
+
+cdef enum:
+    STEP_US = 1000
+    STEP_LOOKS = 1024
+    LOOKS_PER_FETCHED = 64      # bounds the early passes, which do not help against a flood
+
+cdef inline bint is_live(const State *s, uint32_t entry) noexcept nogil:
+    return <int32_t>(s.cache.entry[entry].arrived_s - s.refill.fetch.reordering.live_since_s) >= 0
+
+cdef inline void begin(State *s) noexcept nogil:
+    cdef Reordering *r = &s.refill.fetch.reordering
+    r.is_needed = False
+    r.is_running = True
+    r.pause = s.cache.held // LOOKS_PER_FETCHED + 1
+    r.until = s.cache.serial
+    r.last = srp.NONE
+
+cdef inline void note_fetched(State *s, bint is_taken) noexcept nogil:
+    cdef Reordering *r = &s.refill.fetch.reordering
+    r.is_needed |= is_taken
+    if r.pause != 0:
+        r.pause -= 1
+
+cdef inline void step(State *s) noexcept nogil:
+    cdef Reordering *r = &s.refill.fetch.reordering
+    cdef uint32_t _, entry
+    if not srp.store_is_in_place(&s.cache, r.last, r.last_serial):
+        r.last = srp.NONE
+    for _ in range(STEP_LOOKS):
+        entry = srp.store_walk(&s.cache, r.last)
+        if entry == srp.NONE:
+            r.is_running = False
+            return
+        if is_live(s, entry) and <int32_t>(s.cache.entry[entry].serial - r.until) < 0:
+            srp.store_append_again(&s.cache, entry)
+        else:
+            r.last = entry
+            r.last_serial = s.cache.entry[entry].serial
