@@ -20,7 +20,7 @@
     X(self_named)         /* the sender claims the node's own peer ID */                           \
     X(name_taken)         /* the sender claims the peer ID of another validated endpoint */        \
     X(name_unvalidated)   /* the sender claims a peer ID that no pong has confirmed */             \
-    X(forged)             /* the packet lacks the cookie that its sender used before */            \
+    X(forged)             /* the packet lacks its sender's usual cookie, or a refill's nonce */    \
     X(pong_unasked)       /* the pong matches no ping */                                           \
     X(peers_full)         /* the peer table is full */                                             \
     X(peers_address)      /* above `peers_per_address` */                                          \
@@ -44,7 +44,7 @@
     X(attempts_full)      /* too many concurrent connection attempts */                            \
     X(no_destination)     /* stream packet for an unknown peer */                                  \
     X(no_route)           /* query response without a return route */                              \
-    X(summary)            /* sync packet with an invalid cache summary or keep-alive */            \
+    X(summary)            /* sync packet with an invalid cache summary, listing or keep-alive */   \
     X(sync_work)          /* the CPU budget for cache summaries is exhausted */                    \
     X(sync_jobs)          /* above `sync_jobs` */                                                  \
     X(sync_summaries)     /* above `sync_summaries_per_minute` */                                  \

@@ -479,11 +479,11 @@ ctypedef struct Item:
     uint8_t left_s[4]           # 0: it has expired
     uint8_t payer[4]            # a keyed hash of the address; 0: unknown
 
-# A listed packet that we lack.
+# A packet of a listing that we lack.
 ctypedef struct Slot:
     Item item
-    uint32_t listed_s
-    bint is_awaited
+    uint32_t queued_s
+    bint is_missing             # its copy has yet to come
     uint8_t wish                # its place in the last request, from 1; 0: none
     uint8_t losses              # of its copies
     uint32_t size               # 0: the source no longer has it, or we have refused it
@@ -497,7 +497,8 @@ ctypedef struct Link:
     int64_t since_us            # in this stage
     int64_t due_us              # its next greeting or reading
     uint32_t packets            # that our cache has taken from it
-    uint32_t listed             # in the present reading
+    uint8_t nonce[8]            # the secret of its last reading
+    uint32_t items              # in the listings of the present reading
     uint32_t held               # in its cache
     uint32_t skipped            # in the present reading, because the link loses all their copies
     bint is_lossy               # a whole reading has ended with skipped packets
@@ -514,10 +515,9 @@ ctypedef struct Reordering:
 
 ctypedef struct Fetch:
     Link *link                  # NULL: we are reading no cache
-    uint8_t token[8]
     Cursor cursor
-    bint is_listed              # the cursor is at the end
-    uint32_t first              # the ticket of the oldest slot in the queue
+    bint is_at_end              # no listing follows the cursor
+    uint32_t first              # the number of the oldest slot in the queue
     uint32_t count
     uint32_t window             # copies that a request may ask for
     uint32_t missing            # of the last request
@@ -534,7 +534,7 @@ ctypedef struct Refill:
     Fetch fetch
     Slot *slot                  # the queue of the fetch, a ring
     bint is_unfinished          # a source has yet to be read …
-    bint is_awaited             # … and others still wait for it (links.is_awaited)
+    bint has_priority           # … and other work still waits for it (links.has_priority)
     int64_t active_us           # the last progress, or the last new source
     int64_t gained_us           # the last fetched packet; 0: none
     uint32_t retained           # the number of fetched packets that had expired

@@ -7,15 +7,16 @@ import pytest
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.daemon.node.applications import pack_settings
-from srpnode.daemon.node.links import Stage
+from srpnode.daemon.node.refill import Outcome
 from srpnode.daemon.state.cache_records import FORGETTING
-from tests.support.core.linked import Network, id_at
+from tests.support.core.linked import Network
 from tests.support.core.world import CLUSTER, SUB, named
 
 HOUR, DAY = 3_600, 86_400
 WEEK = Application("cluster", cache_retention="7d")
 OTHER = named("other")
 MARK_SUPPLIES = 8
+FETCHED, COMPARED = (Outcome.DONE, True), (Outcome.DONE, False)
 
 
 def linked(*applications, count=2, net=None, **settings):
@@ -50,6 +51,10 @@ def newcomer_gets(net, server, number=1, seconds=40):
     member.join(server.endpoints[0])
     net.run(seconds)
     return member.got()
+
+
+def outcomes(server):
+    return {(link.outcome, link.uses_listings) for link in server.links()}
 
 
 def among(ids, wanted):
@@ -503,7 +508,7 @@ def test_a_source_may_reorder_its_cache():
     ids += net.fill([a], 10, cluster_id=OTHER)
     b.reboot(0)
     net.run(2.5)
-    b.command(node.REMOVE_BOOTSTRAP, node.pack_bootstrap(*a.endpoints[1], id_at(a.endpoints[1])))
+    b.unlink(a.endpoints[1])
     a.command(node.APPLICATIONS, pack_settings([Application("cluster", cache_bytes=8_000_000)]))
     b.wait_until_ready(60)
     assert b.missing(ids) == [0, 0]
@@ -565,11 +570,11 @@ def test_a_released_server_is_compared_with_and_fetched_after_its_upgrade():
     _, a, b = linked(net=net)
     ids = net.fill([a, b], 900)
     reboot_in_turn(b)
-    assert ({link.stage for link in b.links()}, b.missing(ids)) == ({Stage.COMPARED}, [0, 0])
+    assert (outcomes(b), b.missing(ids)) == ({COMPARED}, [0, 0])
 
     net.alter = unchanged
     net.run(40)
-    assert {link.stage for link in b.links()} == {Stage.FETCHED}
+    assert outcomes(b) == {FETCHED}
 
 
 def test_silence_does_not_mean_a_released_server():
@@ -577,7 +582,7 @@ def test_silence_does_not_mean_a_released_server():
     net.loss = 1
     b.reboot()
     net.run(1000)
-    assert {link.stage for link in b.links()} == {Stage.UNHEARD}
+    assert not any(link.has_responded for link in b.links())
 
 
 def test_silence_after_the_first_pong_does_not_end_the_wait():
@@ -587,7 +592,7 @@ def test_silence_after_the_first_pong_does_not_end_the_wait():
     net.run(1.045)
     net.loss = 1
     net.run(70)
-    assert Stage.GREETING in {link.stage for link in b.links()}
+    assert (Outcome.WAITING, True) in outcomes(b)
     net.loss = 0.01
     b.wait_until_ready()
     assert b.missing(ids) == [0, 0]
@@ -614,4 +619,4 @@ def test_a_server_that_lists_us_late_is_fetched_then():
     assert 0 < min(b.missing(ids)) < 3000
     a.link(b)
     b.wait_until_ready()
-    assert ({link.stage for link in b.links()}, b.missing(ids)) == ({Stage.FETCHED}, [0, 0])
+    assert (outcomes(b), b.missing(ids)) == ({FETCHED}, [0, 0])

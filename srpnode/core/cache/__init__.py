@@ -41,10 +41,8 @@ A refill gets the caches of the linked servers (refill.pxd)
                 lacked has come or is gone (fetch.pxd, merge.pxd). A server that supplies no
                 listings compares summaries instead, and we guess the end (guesses.pxd).
 
-    `cache_syncing` clears when the refills of both our identities have ended, or after 15 minutes
-    (daemon/node/refill.py), and a further link does not bring it back. From then on, summaries
-    repair what the link loses. A client's offer of its own packets to a restarted node is a
-    resupply (sync.pxd).
+    daemon/node/refill.py decides when the server is ready. From then on, summaries repair what the
+    link loses. A client's offer of its own packets to a restarted node is a resupply (sync.pxd).
 
 access/__init__.py has the rates of each. The other files:
 

@@ -25,8 +25,8 @@ cdef enum:
     GROWTH = 8                  # of the window in each round; each missing copy lowers it by one
     LOSSES_MAX = 16             # copies of one packet, in responses whose end has arrived
 
-cdef inline Slot *slot_at(const State *s, uint32_t ticket) noexcept nogil:
-    return &s.refill.slot[ticket % FETCH_SLOTS]
+cdef inline Slot *slot_at(const State *s, uint32_t number) noexcept nogil:
+    return &s.refill.slot[number % FETCH_SLOTS]
 
 cdef inline void begin(State *s, Link *link) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
@@ -35,17 +35,17 @@ cdef inline void begin(State *s, Link *link) noexcept nogil:
     words[1] = link.peer
     words[2] = state.draw(s)
     srp.memset(f, 0, sizeof(Fetch))
-    pages.put64(f.token, srp.mac(&s.me.secret, words, sizeof(words)))
+    pages.put64(link.nonce, srp.mac(&s.me.secret, words, sizeof(words)))
     f.link = link
-    f.first = srp.get32(f.token)
+    f.first = srp.get32(link.nonce)
     f.advanced_us = s.now.us
     f.is_answered = True
     f.reordering.live_since_s = s.now.s - links.refill_age_s(s, link)
-    link.listed = 0
+    link.items = 0
     link.skipped = 0
 
 cdef inline bint is_complete(const State *s) noexcept nogil:
-    return s.refill.fetch.is_listed and s.refill.fetch.count == 0
+    return s.refill.fetch.is_at_end and s.refill.fetch.count == 0
 
 # --- asking ---
 
@@ -70,8 +70,8 @@ cdef inline uint32_t write_wishes(const State *s, Wish *out) noexcept nogil:
     for i in range(f.count):
         slot = slot_at(s, f.first + i)
         slot.wish = 0
-        if count < f.window and slot.is_awaited:
-            srp.put32(out[count].ticket, f.first + i)
+        if count < f.window and slot.is_missing:
+            srp.put32(out[count].number, f.first + i)
             out[count].name = slot.item.name
             count += 1
             slot.wish = <uint8_t>count
@@ -89,7 +89,7 @@ cdef inline void begin_round(State *s, srp.Peer *p) noexcept nogil:
     f.is_answered = False
     f.asked_us = s.now.us
     f.due_us = s.now.us + validation.timeout_us(p)
-    srp.memcpy(request.token, f.token, sizeof(f.token))
+    srp.memcpy(request.nonce, f.link.nonce, sizeof(f.link.nonce))
     request.round = f.round
     request.listings = (FETCH_SLOTS - f.count) // listings.ITEMS_MAX
     request.cursor = f.cursor
@@ -99,7 +99,7 @@ cdef inline void drain_queue(State *s, srp.Peer *p) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
     cdef Slot *slot
     cdef bint is_taken
-    while f.count != 0 and not slot_at(s, f.first).is_awaited:
+    while f.count != 0 and not slot_at(s, f.first).is_missing:
         slot = slot_at(s, f.first)
         is_taken = merge.take(s, p, slot)
         if f.reordering.is_running:
@@ -118,11 +118,10 @@ cdef inline bint is_from_source(const State *s, const Packet *packet) noexcept n
     cdef const Link *link = s.refill.fetch.link
     return link != NULL and link.peer == srp.handle_of(&s.peers, packet.sender)
 
-cdef inline bint has_token(const State *s, const Packet *packet) noexcept nogil:
+cdef inline bint has_nonce(const Link *link, const Packet *packet) noexcept nogil:
     cdef srp.Span message = packet.frame.field[srp.MESSAGE]
-    cdef const Fetch *f = &s.refill.fetch
-    return message.len >= sizeof(f.token) \
-        and srp.memcmp(packet.data + message.at, f.token, sizeof(f.token)) == 0
+    return message.len >= sizeof(link.nonce) \
+        and srp.memcmp(packet.data + message.at, link.nonce, sizeof(link.nonce)) == 0
 
 cdef inline void note_progress(State *s, const srp.Peer *p) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
@@ -135,19 +134,20 @@ cdef inline Slot *find_slot(const State *s, const Packet *copy) noexcept nogil:
     """The slot that waits for a copy, or NULL."""
     cdef const Fetch *f = &s.refill.fetch
     cdef Slot *slot
-    if not is_from_source(s, copy) or (copy.frame.hops - f.first) & listings.TICKET_MASK >= f.count:
+    if not is_from_source(s, copy) or (copy.frame.hops - f.first) & listings.NUMBER_MASK >= f.count:
         return NULL
     slot = slot_at(s, copy.frame.hops)
-    if not has_token(s, copy) and listings.check_of(f.token, copy.data, copy.frame.size) \
+    if not has_nonce(f.link, copy) \
+            and listings.check_of(f.link.nonce, copy.data, copy.frame.size) \
             != srp.get32(slot.item.name.check):
         return NULL
-    return slot if slot.is_awaited else NULL
+    return slot if slot.is_missing else NULL
 
 cdef inline Slot *settle(State *s, const Packet *copy) noexcept nogil:
     """Ends the wait for a copy, even if we refuse it. Returns its slot, or NULL if none waits."""
     cdef Slot *slot = find_slot(s, copy)
     if slot != NULL:
-        slot.is_awaited = False
+        slot.is_missing = False
         s.refill.fetch.missing -= s.refill.fetch.missing != 0
         note_progress(s, copy.sender)
     return slot
@@ -156,7 +156,7 @@ cdef inline void on_copy(State *s, const Packet *copy) noexcept nogil:
     cdef Slot *slot = settle(s, copy)
     if slot == NULL:
         state.drop(s, counters.DROP_DUPLICATE)
-    elif not has_token(s, copy):
+    elif not has_nonce(s.refill.fetch.link, copy):
         slot.size = copy.frame.size
         srp.memcpy(slot.data, copy.data, slot.size)
         slot.data[srp.TYPE_OFFSET] = srp.PUBLISH
@@ -164,16 +164,16 @@ cdef inline void on_copy(State *s, const Packet *copy) noexcept nogil:
 
 cdef inline void queue_if_wanted(State *s, const Item *item) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
-    cdef uint32_t entry = listings.find(s, f.token, &item.name)
+    cdef uint32_t entry = listings.find(s, f.link.nonce, &item.name)
     cdef Slot *slot = slot_at(s, f.first + f.count)
-    f.link.listed += 1
+    f.link.items += 1
     if entry == srp.NONE or merge.has_lost_its_age(s, entry, srp.get32(item.age_s)):
         slot.item = item[0]
-        slot.listed_s = s.now.s
+        slot.queued_s = s.now.s
         slot.size = 0
         slot.wish = 0
         slot.losses = 0
-        slot.is_awaited = True
+        slot.is_missing = True
         f.count += 1
 
 cdef inline bint take_records(State *s, const Listing *listing, uint32_t size) noexcept nogil:
@@ -196,11 +196,11 @@ cdef inline void count_losses(State *s, const srp.Peer *p, uint8_t copies) noexc
     cdef uint32_t i
     for i in range(f.count):
         slot = slot_at(s, f.first + i)
-        if not slot.is_awaited or not 0 < slot.wish <= copies:
+        if not slot.is_missing or not 0 < slot.wish <= copies:
             continue
         slot.losses += 1
         if slot.losses == LOSSES_MAX:
-            slot.is_awaited = False
+            slot.is_missing = False
             f.link.skipped += 1
             note_progress(s, p)
 
@@ -208,16 +208,31 @@ cdef inline bint is_next(const Fetch *f, const Listing *listing) noexcept nogil:
     return srp.memcmp(&listing.cursor, &f.cursor, sizeof(Cursor)) == 0 \
         and srp.memcmp(&listing.next, &f.cursor, sizeof(Cursor)) != 0
 
+cdef inline bint is_expected_listing(State *s, const Packet *packet) noexcept nogil:
+    """Counts the reason if it is not."""
+    cdef const Link *link = links.find(s, packet.sender)
+    cdef srp.Span message = packet.frame.field[srp.MESSAGE]
+    if message.len < sizeof(Listing):
+        state.drop(s, counters.DROP_SUMMARY)
+    elif link != NULL and pages.get64(packet.data + message.at) == 0:  # it answers stop_pushes()
+        state.drop(s, counters.DROP_DUPLICATE)
+    elif link == NULL or not has_nonce(link, packet):
+        state.drop(s, counters.DROP_FORGED)
+    elif link != s.refill.fetch.link:  # its reading has ended
+        state.drop(s, counters.DROP_DUPLICATE)
+    else:
+        return True
+    return False
+
 cdef inline void on_listing(State *s, const Packet *packet) noexcept nogil:
     cdef srp.Span message = packet.frame.field[srp.MESSAGE]
     cdef const Listing *listing = <const Listing *>(packet.data + message.at)
     cdef Fetch *f = &s.refill.fetch
-    if message.len < sizeof(Listing) or not is_from_source(s, packet) or not has_token(s, packet):
-        state.drop(s, counters.DROP_DUPLICATE)
+    if not is_expected_listing(s, packet):
         return
     if is_next(f, listing) and take_records(s, listing, message.len - sizeof(Listing)):
         f.cursor = listing.next
-        f.is_listed = listing.flags & listings.ENDS_CACHE != 0
+        f.is_at_end = listing.flags & listings.ENDS_CACHE != 0
         f.link.held = srp.get32(listing.held)
         note_progress(s, packet.sender)
     if listing.flags & listings.ENDS_RESPONSE and listing.round == f.round and not f.is_answered:

@@ -1,8 +1,7 @@
 """Guesses when a node that only compares summaries has sent us its cache.
 
-    COMPARED    A release from 0.3.0 to 0.12.0 has reported the end of a comparison (sync.finish),
-                or the ping of an older one or of a reference peer has the hash of our cache.
-    ASSUMED     Few packets have arrived for a while.
+A node is synced when a release from 0.3.0 to 0.12.0 has reported the end of a comparison
+(sync.finish), or when the ping of an older one or of a reference peer has the hash of our cache.
 """
 from libc.stdint cimport uint64_t
 
@@ -23,16 +22,15 @@ cdef inline bint is_needed_for(const State *s, const srp.Peer *p) noexcept nogil
     link = links.find(s, p)
     return link == NULL or not link.supplies
 
-cdef inline void review(State *s, Link *link) noexcept nogil:
-    """Ends the stage COMPARING if it can. All links share one timer."""
+cdef inline bint watch_arrivals(State *s) noexcept nogil:
+    """Returns whether few packets have arrived for a while. All links share one timer."""
     cdef uint64_t inserted = s.counter[counters.CACHE_INSERTED]
-    if links.peer_of(s, link).is_synced:
-        link.stage = links.COMPARED
-    elif 0 != s.refill.quiet_us <= s.now.us:
-        link.stage = links.ASSUMED
-    elif s.refill.quiet_us == 0 or inserted >= s.refill.inserted + PROGRESS_PACKETS:
+    if 0 != s.refill.quiet_us <= s.now.us:
+        return True
+    if s.refill.quiet_us == 0 or inserted >= s.refill.inserted + PROGRESS_PACKETS:
         s.refill.inserted = inserted
         s.refill.quiet_us = s.now.us + s.keep_alive_us + PATIENCE_US
+    return False
 
 cdef inline void note_synced(State *s, srp.Peer *p) noexcept nogil:
     p.is_synced = True

@@ -1,9 +1,9 @@
 """The table of the remote identities whose caches we want, and what waits for them.
 
-refill.pxd has the stages of a link, and changes them. A sibling has no link, because it starts
-with us.
+refill.pxd explains the stages of a link, and only that file changes them. A sibling has no link,
+because it starts with us.
 """
-from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
+from libc.stdint cimport int64_t, uint32_t
 
 from srpnode.core cimport srp, state
 from srpnode.core.contact cimport validation
@@ -11,7 +11,7 @@ from srpnode.core.state cimport Link, State
 
 cdef enum:
     STARTING_US = 10000000      # the daemon has found the peer IDs of live servers by then
-    STALLED_US = 10000000       # a fetch without progress for so long gives way
+    STALLED_US = 10000000       # a reading without progress for so long is abandoned
     LONGEST_US = 900000000      # nothing waits longer for a refill
 
 # Link.stage
@@ -23,15 +23,6 @@ cdef enum:
     COMPARING
     COMPARED
     ASSUMED
-
-# A row of the command LINKS. daemon/node/links.py unpacks it.
-ctypedef struct View:
-    uint8_t peer_id[32]
-    uint32_t stage
-    uint32_t packets
-    uint32_t listed
-    uint32_t held
-    uint32_t skipped
 
 cdef inline srp.Peer *peer_of(const State *s, const Link *link) noexcept nogil:
     """NULL once the link has been removed."""
@@ -51,6 +42,7 @@ cdef inline void add(State *s, const srp.Peer *p) noexcept nogil:
         i += 1
     s.refill.high = max(s.refill.high, i + 1)
     s.refill.link[i].peer = srp.handle_of(&s.peers, p)
+    s.refill.link[i].since_us = s.now.us
 
 cdef inline void remove(State *s, const srp.Peer *p) noexcept nogil:
     cdef Link *link = find(s, p)
@@ -60,21 +52,8 @@ cdef inline void remove(State *s, const srp.Peer *p) noexcept nogil:
         s.refill.fetch.link = NULL
     srp.memset(link, 0, sizeof(Link))
 
-cdef inline int32_t view(const State *s, View *rows, uint32_t capacity) noexcept nogil:
-    """Returns the number of rows."""
-    cdef const Link *link
-    cdef uint32_t i, count = 0
-    for i in range(s.refill.high):
-        link = &s.refill.link[i]
-        if link.peer != 0 and count < capacity:
-            srp.copy_id(rows[count].peer_id, peer_of(s, link).id)
-            rows[count].stage = link.stage
-            rows[count].packets = link.packets
-            rows[count].listed = link.listed
-            rows[count].held = link.held
-            rows[count].skipped = link.skipped
-            count += 1
-    return <int32_t>count
+cdef inline bint is_overdue(const State *s, const Link *link) noexcept nogil:
+    return s.now.us - link.since_us >= LONGEST_US
 
 # --- what waits ---
 
@@ -84,11 +63,12 @@ cdef inline bint is_fetchable(State *s, const Link *link) noexcept nogil:
 cdef inline bint is_unread(const Link *link) noexcept nogil:
     return link.stage in (GREETING, FETCHING)
 
-cdef inline bint is_awaited(const State *s, const Link *link) noexcept nogil:
-    return is_unread(link) and not link.is_lossy and s.now.us - link.since_us < LONGEST_US
+cdef inline bint has_priority(const State *s, const Link *link) noexcept nogil:
+    """Whether summaries and new members wait for this link's cache."""
+    return is_unread(link) and not link.is_lossy and not is_overdue(s, link)
 
 cdef inline bint is_advancing(const State *s) noexcept nogil:
-    return s.refill.is_awaited and s.now.us - s.refill.active_us < STALLED_US
+    return s.refill.has_priority and s.now.us - s.refill.active_us < STALLED_US
 
 cdef inline bint is_gaining(const State *s) noexcept nogil:
     return s.refill.is_unfinished and s.now.us - s.refill.gained_us < STALLED_US
@@ -101,8 +81,8 @@ cdef inline uint32_t refill_age_s(const State *s, const Link *link) noexcept nog
     return <uint32_t>(age_us // state.SECOND_US) + 1
 
 cdef inline bint may_bring_packets(const State *s) noexcept nogil:
-    """Whether a refill is awaited, or may be about to start."""
-    return s.refill.is_awaited or s.now.us - s.me.started_us < STARTING_US
+    """Whether a refill has priority, or may be about to start."""
+    return s.refill.has_priority or s.now.us - s.me.started_us < STARTING_US
 
 cdef inline bint may_bring_late_packets(const State *s) noexcept nogil:
     """Whether a source is unread, or may have been out of reach since our start."""
@@ -120,4 +100,4 @@ cdef inline bint holds_summaries(const State *s, const srp.Peer *p) noexcept nog
     link = find(s, p)
     if link == NULL or link.stage == FETCHED:
         return is_advancing(s)
-    return is_awaited(s, link)
+    return has_priority(s, link)

@@ -1,9 +1,9 @@
 """The packets with which one server fetches the cache of another. All are sync packets.
 
     request   a Request with the source's cookie, and a Wish for each packet that the fetcher lacks
-    copy      one for each wish: the cached datagram, with another type and a ticket in its hops.
-              A datagram can be full, so there is no room for a label. If the source no longer has
-              the packet, the copy has only the ticket, and the token as its message.
+    copy      one for each wish: the cached datagram, with another type and the wish's number in its
+              hops. A datagram can be full, so there is no room for a label. If the source no longer
+              has the packet, the copy has only that number, and the nonce as its message.
     listing   a Listing, and then Items or retention.Served records. One or more follow the copies.
 
 Numbers are in network byte order. Times are differences, so the clocks need not agree.
@@ -18,9 +18,9 @@ cdef enum:
     LISTINGS_MAX = 5            # of a response
     ITEMS_MAX = 48              # of a listing
     SERVED_MAX = 24
-    # The first byte of a copy's hops has this bit and the packet's own hops. The ticket follows.
+    # The first byte of a copy's hops has this bit and the packet's own hops. The number follows.
     COPY_BIT = 0x80
-    TICKET_MASK = 0xffffff
+    NUMBER_MASK = 0xffffff
 
 # Listing.flags
 cdef enum:
@@ -29,17 +29,17 @@ cdef enum:
     HAS_SERVED = 4
 
 ctypedef struct Request:
-    uint8_t token[8]            # the fetcher's secret for this reading
+    uint8_t nonce[8]            # the fetcher's secret for this reading
     uint8_t round
     uint8_t listings            # with 0, the response has one listing without items
     Cursor cursor
 
 ctypedef struct Wish:
-    uint8_t ticket[4]
+    uint8_t number[4]           # of the fetcher's slot
     Name name
 
 ctypedef struct Listing:
-    uint8_t token[8]
+    uint8_t nonce[8]
     uint8_t round
     uint8_t flags
     uint8_t copies              # in this response
@@ -50,33 +50,33 @@ ctypedef struct Listing:
 cdef inline bint is_copy(const Packet *packet) noexcept nogil:
     return packet.frame.type == srp.SYNC and packet.data[srp.HOPS_OFFSET] & COPY_BIT
 
-cdef inline uint32_t check_of(const uint8_t *token, const uint8_t *data,
+cdef inline uint32_t check_of(const uint8_t *nonce, const uint8_t *data,
                               uint32_t size) noexcept nogil:
-    """Tells packets with the same packetId apart. Nobody without the token can predict it."""
+    """Tells packets with the same packetId apart. Nobody without the nonce can predict it."""
     cdef srp.Key key
-    key.k0 = srp.get32(token)
-    key.k1 = srp.get32(token + 4)
+    key.k0 = srp.get32(nonce)
+    key.k1 = srp.get32(nonce + 4)
     return <uint32_t>srp.mac(&key, data + srp.FIELDS_OFFSET, size - srp.FIELDS_OFFSET) \
         ^ srp.get32(data + srp.INDEX_OFFSET)
 
-cdef inline uint32_t check_of_entry(const State *s, const uint8_t *token,
+cdef inline uint32_t check_of_entry(const State *s, const uint8_t *nonce,
                                     uint32_t entry) noexcept nogil:
     cdef uint8_t data[srp.DATAGRAM_MAX]
     cdef uint32_t size = srp.store_copy(&s.cache, entry, data)
-    return check_of(token, data, size)
+    return check_of(nonce, data, size)
 
-cdef inline uint32_t find(const State *s, const uint8_t *token, const Name *name) noexcept nogil:
+cdef inline uint32_t find(const State *s, const uint8_t *nonce, const Name *name) noexcept nogil:
     """The entry that holds the packet with this name, or NONE."""
     cdef uint32_t entry = s.cache.chain[srp.get32(name.id) >> (32 - s.cache.bits)]
     while entry != srp.NONE:
         if srp.store_holds(&s.cache, entry) \
                 and srp.get32(s.cache.entry[entry].id) == srp.get32(name.id) \
-                and check_of_entry(s, token, entry) == srp.get32(name.check):
+                and check_of_entry(s, nonce, entry) == srp.get32(name.check):
             break
         entry = srp.store_next(&s.cache, entry)
     return entry
 
-cdef inline void describe(const State *s, const uint8_t *token, uint32_t entry,
+cdef inline void describe(const State *s, const uint8_t *nonce, uint32_t entry,
                           Item *item) noexcept nogil:
     cdef const srp.Entry *e = &s.cache.entry[entry]
     cdef uint32_t payer = srp.store_payer(&s.cache, entry)
@@ -84,7 +84,7 @@ cdef inline void describe(const State *s, const uint8_t *token, uint32_t entry,
     if payer != srp.UNKNOWN_ADDRESS:
         payer = <uint32_t>srp.mac(&s.me.secret, &payer, sizeof(payer))
     srp.memcpy(item.name.id, e.id, sizeof(item.name.id))
-    srp.put32(item.name.check, check_of_entry(s, token, entry))
+    srp.put32(item.name.check, check_of_entry(s, nonce, entry))
     srp.put32(item.age_s, s.now.s - e.arrived_s)
     srp.put32(item.left_s, 0 if has_expired else e.expires_s - s.now.s)
     srp.put32(item.payer, payer)

@@ -22,7 +22,7 @@ cdef enum:
     SAME_AGE_S = 5              # two servers get a live packet within this time
 
 cdef inline uint32_t expiry_s(const Slot *slot) noexcept nogil:
-    return slot.listed_s + srp.get32(slot.item.left_s)
+    return slot.queued_s + srp.get32(slot.item.left_s)
 
 cdef inline bint is_younger(const State *s, uint32_t entry, uint32_t age_s,
                             int32_t by_s) noexcept nogil:
@@ -76,7 +76,7 @@ cdef inline bint take(State *s, srp.Peer *source, Slot *slot) noexcept nogil:
     cdef Packet packet
     cdef Lifetime life
     cdef uint32_t age_s, payer = srp.get32(slot.item.payer)
-    life.arrived_s = slot.listed_s - srp.get32(slot.item.age_s)
+    life.arrived_s = slot.queued_s - srp.get32(slot.item.age_s)
     life.expires_s = expiry_s(slot)
     age_s = s.now.s - life.arrived_s
     if not cache_records.read_publish(s, &packet, source, slot.data, slot.size) \

@@ -2,16 +2,23 @@
 
 The pongs of that identity decide how. Silence decides nothing.
 
-    UNHEARD     It has not responded yet.
-    GREETING    It supplies its cache, but has yet to validate us as one of its [[peer]].
-    FETCHING    It does both. We read such identities one after another (fetch.pxd). A reading that
-                stalls, or has skipped a packet, gives way to the others and later starts over.
-    FETCHED     We have read it to the end. This is final.
-    COMPARING   It is a release before 0.13.0 or a reference peer, or it does not list us. Summaries
-                bring its packets, and guesses.pxd ends the wait with COMPARED or ASSUMED. A later
-                pong may still lead to FETCHING.
+    stage       outcome   meaning
+    UNHEARD     waiting   It has not responded yet.
+    GREETING    waiting   It supplies its cache, but has yet to validate us as one of its [[peer]].
+    FETCHING    waiting   It does both. We read such identities one after another (fetch.pxd). After
+                          ten seconds without progress we turn to the next, and later read this one
+                          from its start. We also repeat a reading that has skipped a packet.
+    FETCHED     done      We have read it to the end, and no packet is missing. This is final.
+    COMPARING   waiting   It is a release before 0.13.0 or a reference peer, or we are none of its
+                          [[peer]], so summaries bring its packets. In this stage and the next two,
+                          a later pong may still lead to FETCHING.
+    COMPARED    done      It has reported the end of a comparison, or has the hash of our cache.
+    ASSUMED     guessed   It has done neither, but few packets have arrived for a while.
+
+After 15 minutes in one stage, "waiting" becomes "overdue", and the work continues.
+daemon/node/refill.py turns the outcomes into readiness.
 """
-from libc.stdint cimport int64_t, uint8_t, uint32_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport counters, srp, state
 from srpnode.core.access cimport verdicts
@@ -29,6 +36,44 @@ cdef enum:
     REST_PART = 8               # a stalled source rests for this part of the time so far …
     REST_MAX_US = 300000000     # … up to this
     REST_SKIPPED_US = 60000000  # least rest after a reading that has skipped a packet
+
+# A row of the command LINKS. daemon/node/refill.py unpacks it.
+ctypedef struct Report:
+    uint8_t peer_id[32]
+    char outcome                # the first letter of its name
+    uint8_t has_responded
+    uint8_t uses_listings
+    uint32_t packets
+    uint32_t items
+    uint32_t held
+    uint32_t skipped
+
+cdef inline char outcome_of(const State *s, const Link *link) noexcept nogil:
+    if link.stage in (links.FETCHED, links.COMPARED):
+        return b"d"
+    if link.stage == links.ASSUMED:
+        return b"g"
+    if links.is_overdue(s, link):
+        return b"o"
+    return b"w"
+
+cdef inline int32_t report(const State *s, Report *rows, uint32_t capacity) noexcept nogil:
+    """Returns the number of rows."""
+    cdef const Link *link
+    cdef uint32_t i, count = 0
+    for i in range(s.refill.high):
+        link = &s.refill.link[i]
+        if link.peer != 0 and count < capacity:
+            srp.copy_id(rows[count].peer_id, links.peer_of(s, link).id)
+            rows[count].outcome = outcome_of(s, link)
+            rows[count].has_responded = link.stage != links.UNHEARD
+            rows[count].uses_listings = links.is_unread(link) or link.stage == links.FETCHED
+            rows[count].packets = link.packets
+            rows[count].items = link.items
+            rows[count].held = link.held
+            rows[count].skipped = link.skipped
+            count += 1
+    return <int32_t>count
 
 cdef inline void enter(State *s, Link *link, uint32_t stage) noexcept nogil:
     if not s.refill.is_unfinished:
@@ -117,22 +162,28 @@ cdef inline void begin_next_fetch(State *s) noexcept nogil:
         fetch.begin(s, chosen)
         fetch.begin_round(s, links.peer_of(s, chosen))
 
+cdef inline void review_comparison(State *s, Link *link) noexcept nogil:
+    if links.peer_of(s, link).is_synced:
+        link.stage = links.COMPARED
+    elif guesses.watch_arrivals(s):
+        link.stage = links.ASSUMED
+
 cdef inline bint review_links(State *s) noexcept nogil:
     """Returns whether any link has a timer."""
     cdef Link *link
     cdef uint32_t i
     cdef bint has_timer = False
     s.refill.is_unfinished = False
-    s.refill.is_awaited = False
+    s.refill.has_priority = False
     for i in range(s.refill.high):
         link = &s.refill.link[i]
         if link.stage == links.GREETING:
             greet(s, link)
         elif link.stage == links.COMPARING:
-            guesses.review(s, link)
+            review_comparison(s, link)
         has_timer |= link.stage in (links.GREETING, links.FETCHING, links.COMPARING)
         s.refill.is_unfinished |= links.is_unread(link)
-        s.refill.is_awaited |= links.is_awaited(s, link)
+        s.refill.has_priority |= links.has_priority(s, link)
     return has_timer
 
 cdef inline int64_t work_on_links(State *s) noexcept nogil:

@@ -72,7 +72,7 @@ cdef inline uint32_t list_members(State *s, Position *walk, Served *out) noexcep
         walk.at = srp.NONE
     return count
 
-cdef inline uint32_t list_packets(const State *s, const uint8_t *token, Position *walk,
+cdef inline uint32_t list_packets(const State *s, const uint8_t *nonce, Position *walk,
                                   Item *out) noexcept nogil:
     """Returns their number."""
     cdef uint32_t _, count = 0
@@ -83,7 +83,7 @@ cdef inline uint32_t list_packets(const State *s, const uint8_t *token, Position
             break
         walk.detail = s.cache.entry[walk.at].serial
         if <int>(s.cache.entry[walk.at].arrived_s - walk.until_s) <= 0:
-            listings.describe(s, token, walk.at, &out[count])
+            listings.describe(s, nonce, walk.at, &out[count])
             count += 1
         if count == listings.ITEMS_MAX:
             break
@@ -108,10 +108,10 @@ cdef inline bint send_copy(State *s, srp.Peer *p, const Request *request,
     if at == NULL or not allow_datagram(s, p, pages.PACKET_WORK) \
             or not rate.take(s, &p.sent, &s.limits.introducer_per_minute, 1, rate.HALF):
         return False
-    entry = listings.find(s, request.token, &wish.name)
+    entry = listings.find(s, request.nonce, &wish.name)
     if entry == srp.NONE:
         output.start(&w, srp.SYNC)
-        output.set_field(&w, srp.MESSAGE, request.token, sizeof(request.token))
+        output.set_field(&w, srp.MESSAGE, request.nonce, sizeof(request.nonce))
         size = srp.encode(&w.draft, at, srp.DATAGRAM_MAX)
     else:
         size = srp.store_copy(&s.cache, entry, at)
@@ -119,14 +119,14 @@ cdef inline bint send_copy(State *s, srp.Peer *p, const Request *request,
         s.counter[counters.SYNC_PACKETS] += 1
         traffic.count_cached(s, p, size)
     at[srp.TYPE_OFFSET] = srp.SYNC
-    srp.memcpy(at + srp.HOPS_OFFSET, wish.ticket, sizeof(wish.ticket))
+    srp.memcpy(at + srp.HOPS_OFFSET, wish.number, sizeof(wish.number))
     at[srp.HOPS_OFFSET] = <uint8_t>(listings.COPY_BIT | hops)
     return output.send(s, p, at, size, output.BULK)
 
 cdef inline uint32_t fill(State *s, Listing *listing, Position *walk) noexcept nogil:
     """Writes the next records behind a listing. Returns their size."""
     if walk.stage == PACKETS:
-        return sizeof(Item) * list_packets(s, listing.token, walk, <Item *>(listing + 1))
+        return sizeof(Item) * list_packets(s, listing.nonce, walk, <Item *>(listing + 1))
     listing.flags |= listings.HAS_SERVED
     return sizeof(Served) * list_members(s, walk, <Served *>(listing + 1))
 
@@ -138,7 +138,7 @@ cdef inline void send_listings(State *s, srp.Peer *p, const Request *request,
     cdef Position walk
     cdef output.Writer w
     read_cursor(s, &request.cursor, &walk)
-    srp.memcpy(listing.token, request.token, sizeof(listing.token))
+    srp.memcpy(listing.nonce, request.nonce, sizeof(listing.nonce))
     srp.put32(listing.held, s.cache.held)
     listing.round = request.round
     listing.copies = copies

@@ -49,7 +49,7 @@ cdef enum:
     EXPORT_SERVED = 148         # see cache_records.pxd
     MEMBERSHIPS = 149           # MembershipsQuestion; the number of memberships
     PAIR = 150                  # PairQuestion; 1: both peers are known
-    LINKS = 151                 # room for a links.View of each; their number
+    LINKS = 151                 # room for a refill.Report of each; their number
 
 cdef enum:
     PEERS_AT_ONCE = 64

@@ -4,7 +4,7 @@ from libc.stdint cimport int32_t, uint8_t, uint32_t
 from srpnode.core cimport ipv6, membership, output, srp, state, stream
 from srpnode.core.access cimport admission, applications, token_check
 from srpnode.core.access.applications cimport Setting, Usage
-from srpnode.core.cache cimport cache_records, forget, links, publish, query
+from srpnode.core.cache cimport cache_records, forget, publish, query, refill
 from srpnode.core.client cimport confirmation, custody, lan, parting, paths, rebinding
 from srpnode.core.client cimport subscriptions
 from srpnode.core.contact cimport bootstrap, reflection, validation
@@ -166,7 +166,7 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
     elif kind == commands.FORGET and size == sizeof(forget.Question):
         return forget.forget_some(s, <forget.Question *>data)
     elif kind == commands.LINKS:
-        return links.view(s, <links.View *>data, size // sizeof(links.View))
+        return refill.report(s, <refill.Report *>data, size // sizeof(refill.Report))
     elif kind == commands.EXPORT_CACHE:
         return cache_records.export_records(s, <uint8_t *>data, size)
     elif kind == commands.EXPORT_SERVED:

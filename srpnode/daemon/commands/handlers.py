@@ -47,7 +47,7 @@ class Commands:
         """The commands by name."""
         return {
             "info": lambda _request: self.identities.entries(),
-            "links": lambda _request: self.identities.links(),
+            "links": lambda _request: self.identities.describe_federation(),
             "status": lambda _request: self.status(),
             "peers": self.peers,
             "explain": self.explain,

@@ -35,7 +35,7 @@ SLACK_S = 0.1  # a loop reads its clock once for a batch of datagrams
 class Remote(NamedTuple):
     """One identity that a [[peer]] stands for.
 
-    state: found, self, silent, wrong_id, unresolved, or excess if the table is full
+    state: connecting, found, self, silent, wrong_id, unresolved, or excess if the table is full
     peer_id: the pinned or last reported ID; "" if the core cannot use this endpoint
     """
 
@@ -186,6 +186,20 @@ class Federation:
         if plan != self._plan:
             self._plan = plan
             self._changed.set()
+
+    def list_remotes(self, peers: list[Peer]) -> list[Remote]:
+        """`remotes`, and as "connecting" those of any [[peer]] that no round has covered yet."""
+        surveyed = self.surveyed  # read first, because the thread writes it last
+        remotes = self.remotes
+        if surveyed is None:
+            return [at._replace(state="connecting") for at in remotes]
+        added = replace(self._plan, peers=[peer for peer in peers if peer not in surveyed])
+        known = {(at.host, at.port) for at in remotes}
+        return remotes + [
+            at._replace(state="connecting")
+            for at in Survey().remotes(added)
+            if at.state != "self" and (at.host, at.port) not in known
+        ]
 
     def _run(self) -> None:
         retry_s = RETRY_S

@@ -87,14 +87,14 @@ class Identities:
         for worker in self.workers:
             worker.set_remotes({at.peer_id: (at.address, at.port) for at in remotes if at.peer_id})
         with contextlib.suppress(OperatorError):  # the watchdog reports it
-            views = [worker.cache_sources() for worker in self.workers]
-            self.refill.observe(time.monotonic(), list(self.each_remote()), views)
+            tables = [worker.cache_sources() for worker in self.workers]
+            self.refill.observe(list(self.each_remote()), tables)
 
     def each_remote(self) -> Iterator[RemoteStatus]:
         """The identities that [[peer]] stands for, each with its state."""
         assert self._federation
-        for remote in self._federation.remotes:
-            state = "connecting" if self._federation.surveyed is None else remote.state
+        for remote in self._federation.list_remotes(self.config.peer):
+            state = remote.state
             contact = {worker.contact(remote.peer_id) for worker in self.workers}
             if state in ("found", "silent") and "up" in contact:
                 state = "up"
@@ -109,7 +109,7 @@ class Identities:
             )
             yield {**row, "mistake": mistake} if (mistake := self._find_mistake(remote)) else row
 
-    def links(self) -> dict[str, Any]:
+    def describe_federation(self) -> dict[str, Any]:
         """The [[peer]] tables in use, and their identities, which lag behind a reload."""
         assert self._federation
         return {

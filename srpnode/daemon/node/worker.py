@@ -17,7 +17,7 @@ from srpnode.core.node import Node
 from srpnode.daemon.node import federation, info
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
-from srpnode.daemon.node.links import VIEW, Link, Stage, unpack_links
+from srpnode.daemon.node.refill import REPORT, Link, unpack_links
 from srpnode.daemon.node.losses import Losses
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.state import cache_records
@@ -225,11 +225,11 @@ class Worker:
         """The remote identities that have responded, or still may. Raises OperatorError."""
         if not self._remotes:
             return {}
-        count, answer = self._ask(node.LINKS, size=len(self._remotes) * VIEW.size)
+        count, answer = self._ask(node.LINKS, size=len(self._remotes) * REPORT.size)
         return {
             peer_id: link
             for peer_id, link in unpack_links(answer, count).items()
-            if link.stage != Stage.UNHEARD or self.contact(peer_id) != "silent"
+            if link.has_responded or self.contact(peer_id) != "silent"
         }
 
     def set_applications(self, applications: list[Application]) -> None:

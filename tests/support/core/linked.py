@@ -11,7 +11,7 @@ import random
 
 from srpnode.core import codec, node
 from srpnode.daemon.node.applications import pack_settings
-from srpnode.daemon.node.links import VIEW, unpack_links
+from srpnode.daemon.node.refill import REPORT, judge, unpack_links
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.handover import read_cache, write_cache
 from srpnode.net.stepper import Stepper
@@ -70,7 +70,7 @@ class Identity:
         return result, bytes(answer)
 
     def links(self):
-        count, answer = self.command(node.LINKS, bytes(8 * VIEW.size))
+        count, answer = self.command(node.LINKS, bytes(64 * REPORT.size))
         return unpack_links(answer, count)
 
     def records(self):
@@ -89,7 +89,7 @@ class Server:
         self.net, self.address = net, address
         self.applications, self.settings = applications, settings
         self.endpoints = [(address, port) for port in PORTS]
-        self.others = []
+        self.remotes = []
         self.boot()
 
     def boot(self):
@@ -121,9 +121,13 @@ class Server:
         self.boot()
 
     def link(self, *others):
-        self.others += others
-        for at in (at for other in self.others for at in other.endpoints):
+        self.remotes += (at for other in others for at in other.endpoints)
+        for at in self.remotes:
             self.command(node.ADD_BOOTSTRAP, node.pack_bootstrap(*at, id_at(at)))
+
+    def unlink(self, at):
+        self.remotes.remove(at)
+        self.command(node.REMOVE_BOOTSTRAP, node.pack_bootstrap(*at, id_at(at)))
 
     def command(self, kind, data):
         for identity in self.identities:
@@ -133,10 +137,13 @@ class Server:
         return [link for identity in self.identities for link in identity.links().values()]
 
     def is_ready(self):
-        links = self.links()
-        return bool(links) and all(link.has_ended() for link in links)
+        remotes = [
+            {"address": at[0], "peerId": id_at(at).hex(), "state": "up"} for at in self.remotes
+        ]
+        tables = [identity.links() for identity in self.identities]
+        return not judge(remotes, tables, was_filled=False).is_delayed
 
-    def wait_until_ready(self, limit_s=900):
+    def wait_until_ready(self, limit_s=800):
         """Returns how many seconds that took."""
         for tenths in range(10 * limit_s):
             if self.is_ready():
