@@ -47,22 +47,23 @@ cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
     """Returns False if the packet has to give way (counted), or to wait for a reordering."""
     cdef srp.Arrival arrival
     cdef uint32_t victim
-    cdef bint is_victim_younger, is_victim_live
+    cdef bint is_victim_live
     publish.describe_arrival(s, packet, payer, &arrival)
     arrival.expires_s = life.expires_s
     while True:
         victim = srp.store_victim(&s.cache, &arrival)
         if victim == srp.NONE or victim == srp.REFUSED:
             return True
-        is_victim_younger = is_younger(s, victim, s.now.s - life.arrived_s, SAME_AGE_S)
-        is_victim_live = is_victim_younger and reorder.is_live(s, victim)
+        is_victim_live = reorder.is_live(s, victim)
         if is_victim_live and s.refill.fetch.reordering.pause == 0:
             reorder.begin(s)
             return False
         s.counter[counters.CACHE_EJECTED] += 1
-        if is_victim_live and srp.store_room_of(&s.cache, victim) != arrival.room:
+        if not is_younger(s, victim, s.now.s - life.arrived_s, SAME_AGE_S):
+            srp.store_forget(&s.cache, victim)
+        elif is_victim_live and srp.store_room_of(&s.cache, victim) != arrival.room:
             srp.store_remove(&s.cache, victim)  # without its ID, a repair can bring it back
-        elif not is_victim_younger or srp.store_outweighs(&s.cache, victim, arrival.room):
+        elif srp.store_outweighs(&s.cache, victim, arrival.room):
             srp.store_forget(&s.cache, victim)
         else:
             break
