@@ -2,7 +2,8 @@
 
 The clients, their rooms and their events stay the same. The servers are either groups of one, with
 each room at a random group as in docs/server/federation.md, or one federation. There each client
-lists two servers, as a URL does.
+lists two servers, as a URL does. Each identity has its own address here, so the others take it for a
+server, and send more copies than bench.link counts.
 """
 
 import random
@@ -11,6 +12,7 @@ from statistics import mean
 from typing import NamedTuple
 
 from srpnode.core import codec
+from srpnode.core.node import ADD_BOOTSTRAP, pack_bootstrap
 from srpnode.sim import scenario
 from srpnode.sim.cores import introducer_settings, peer_settings
 from srpnode.sim.experiment import CLUSTER, INTRODUCERS, PEERS, links_of, us
@@ -51,12 +53,15 @@ class Site:
 
     def start_group(self, group: list[Server]) -> None:
         settings = introducer_settings(DEFAULTS["introducers"])
-        hosts = [host for server in group for host in server]
-        for host in hosts:
-            others = self._list([other for other in hosts if other != host])
-            address = self.world.endpoint(host)[0]
-            identity = self._identities[host]
-            self.world.start(host, identity, indexed_peers=others, address=address, **settings)
+        for server in group:
+            remotes = self._list([host for other in group if other != server for host in other])
+            for host in server:
+                siblings = self._list(server)
+                address = self.world.endpoint(host)[0]
+                keys = self._identities[host]
+                self.world.start(host, keys, indexed_peers=siblings, address=address, **settings)
+                for remote in remotes:
+                    self.world.command(host, ADD_BOOTSTRAP, pack_bootstrap(*remote))
 
     def start_room(self, number: int, group: list[Server], dice: random.Random) -> None:
         room = codec.sha256(b"room %d" % number)

@@ -69,6 +69,7 @@ ifeq ($(ARGS),)
 	python -m bench.websocket
 	python -m bench.handover
 	python -m bench.refill
+	python -m bench.link
 	python -m bench.delivery
 	python -m bench.memory
 	python -m bench.pages stream

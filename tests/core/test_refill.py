@@ -167,6 +167,37 @@ def test_older_packets_evict_none_of_a_burst_that_only_the_rebooted_server_has()
     assert [among(at.held(), burst) for at in b.identities] == [burst, burst]
 
 
+@pytest.mark.parametrize("burst", [0, 100])
+@pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.full)])
+def test_packets_that_are_published_during_a_rolling_reboot_leave_last(count, burst):
+    net, *servers = linked(count=count, cache_max_bytes=2_000_000)
+    old = net.fill(servers, 5000)
+    live = start_traffic(net, subcluster_id=SUB)
+    for server in servers:
+        server.reboot()
+        net.run(2)
+        live += net.publish(server.endpoints, burst)
+        server.wait_until_ready()
+    published = list(live)
+    net.run(70)
+
+    net.fill(servers, len(among(servers[0].identities[0].held(), old)) - 20)
+
+    assert [server.missing(published) for server in servers] == [[0, 0]] * count
+
+
+def test_packets_from_before_a_late_link_move_behind_the_fetched_ones():
+    net, a, b = linked(cache_max_bytes=500_000)
+    old = net.fill([a, b], 1100)
+    net.loss = 1
+    b.reboot()
+    early = net.fill([b], 50)
+    net.run(100)
+    net.loss = 0.01
+    b.wait_until_ready()
+    assert b.missing(old[-900:] + early) == [0, 0]
+
+
 def test_a_flood_during_the_refill_loses_its_own_oldest_packets():
     net, a, b = linked(cache_max_bytes=500_000)
     quiet = net.fill([a, b], 400)
@@ -272,6 +303,73 @@ def test_a_smaller_cache_ends_with_the_newest_packets():
     b.settings["cache_max_bytes"] = 300_000
     reboot_in_turn(b)
     assert b.missing(ids[-500:]) == [0, 0]
+
+
+def unequal_caches(ratio, rooms=1):
+    """Both are full. The smaller one holds 625 packets."""
+    net = Network()
+    large, small = (net.add_server(cache_max_bytes=500_000 * each) for each in (ratio, 1))
+    net.link_all()
+    ids = []
+    for number in range(130 * ratio):
+        room = number % rooms
+        ids += net.fill([large, small], 5, size=554, subcluster_id=named(str(room)))
+        net.run(6)
+    return net, large, small, ids
+
+
+@pytest.mark.parametrize("action", ["restart", "reboot"])
+@pytest.mark.parametrize(("ratio", "rooms"), [(2, 1), (3, 1), (2, 5)])
+def test_a_smaller_cache_keeps_its_newest_packets_through_later_comparisons(ratio, rooms, action):
+    net, _, small, ids = unequal_caches(ratio, rooms)
+
+    getattr(small, action)()
+    ids += net.fill([small], 10, subcluster_id=named("0"))
+    net.run(1500)
+
+    assert small.missing(ids[-500:]) == [0, 0]
+
+
+def test_a_refill_that_never_ends_becomes_overdue_and_leaves_older_packets_in_place():
+    net, a, b = linked()
+    net.fill([a, b], 1, size=1024, sig=OTHER * 2)
+    net.alter = lambda _source, _to, data: data if len(data) < 1250 else None
+    b.reboot()
+    net.run(850)
+    assert not b.is_ready()
+    net.run(60)
+    assert (b.is_ready(), outcomes(b)) == (True, {(Outcome.OVERDUE, True)})
+    older = net.fill([a, b], 5)
+    net.run(1000)
+
+    net.alter = lambda _source, _to, data: None if data[4] == codec.PUBLISH else data
+    net.run(400)
+
+    assert (outcomes(b), b.identities[0].held()[:5]) == ({FETCHED}, older)
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        (lambda message: message, "drop_duplicate"),
+        (lambda message: message[:20], "drop_summary"),
+        (lambda message: b"guessed!" + message[8:], "drop_forged"),
+    ],
+    ids=["late", "short", "forged"],
+)
+def test_a_useless_listing_is_counted_by_its_reason(change, reason):
+    net, crossed = Network(), []
+    net.alter = lambda *datagram: crossed.append(datagram) or datagram[2]
+    linked(net=net)
+    frames = [(source, to, codec.decode(data)) for source, to, data in crossed]
+    source, to, listing = next(each for each in reversed(frames) if each[2]["usr1"] == b"\7")
+    before = net.servers[to[0]].count(reason)
+    assert net.servers[to[0]].count("drop_forged") == 0
+
+    fields = {"clock": listing["clock"], "usr1": b"\7", "message": change(listing["message"])}
+    net.deliver(source, to, codec.encode(codec.SYNC, **fields))
+
+    assert net.servers[to[0]].count(reason) == before + 1
 
 
 @pytest.mark.parametrize(

@@ -84,6 +84,18 @@ async def test_a_server_is_not_ready_until_it_has_the_cache(make_node):
     assert cached(b) == 600
 
 
+def test_a_server_is_not_ready_from_the_reload_that_adds_its_first_link(make_node):
+    a, b = make_node(), make_node()
+    start(a, [b], keep_alive_s=10)
+    start(b, [], keep_alive_s=10)
+    b.write(f'[[peer]]\naddress = "127.0.0.1:{a.ports[0]}"', top="keep_alive = 10")
+
+    control.ask(b.config, "reload")
+
+    assert "cache_syncing" in b.http("/readyz?strict")[1]
+    eventually(lambda: "cache_syncing" not in conditions(b), "the refill")
+
+
 def test_a_one_sided_list_and_a_copied_key_are_conditions(make_node):
     a, b, clone = make_node(), make_node(), make_node()
     start(a, [])

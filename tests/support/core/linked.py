@@ -27,12 +27,17 @@ def id_at(endpoint):
     return named(f"node {endpoint}")
 
 
+def make_core(**settings):
+    core = node.Node(**settings)
+    return core, Stepper(core)
+
+
 class Identity:
     def __init__(self, server, port):
         self.net, self.address, self.booted_us = server.net, server.address, server.booted_us
         self.endpoint = server.address, port
         self.due_us = None
-        self.node = node.Node(
+        self.node, self.stepper = server.make_core(
             peer_id=id_at(self.endpoint),
             seed=self.net.random.randbytes(32),
             address=number(server.address),
@@ -41,7 +46,6 @@ class Identity:
             indexed_peers=[(*at, id_at(at)) for at in server.endpoints],
             **TABLES | server.settings,
         )
-        self.stepper = Stepper(self.node)
         self.command(node.APPLICATIONS, pack_settings(server.applications))
 
     def step(self, action, *arguments):
@@ -88,7 +92,8 @@ class Server:
     def __init__(self, net, address, applications, settings):
         self.net, self.address = net, address
         self.applications, self.settings = applications, settings
-        self.endpoints = [(address, port) for port in PORTS]
+        self.make_core = settings.pop("make_core", make_core)
+        self.endpoints = [(address, port) for port in settings.pop("ports", PORTS)]
         self.remotes = []
         self.boot()
 
@@ -98,13 +103,13 @@ class Server:
 
     def restart(self):
         """As `systemctl restart`, which hands the caches over."""
-        files = [io.BytesIO() for _ in PORTS]
+        files = [io.BytesIO() for _ in self.endpoints]
         for identity, file in zip(self.identities, files, strict=True):
             write_cache(identity.node, file)
         self._start(files)
 
     def _start(self, files):
-        self.identities = [Identity(self, port) for port in PORTS]
+        self.identities = [Identity(self, port) for _, port in self.endpoints]
         for identity, file in zip(self.identities, files, strict=False):
             assert read_cache(identity.node, file)[1] == ""
         self.net.hosts |= {identity.endpoint: identity for identity in self.identities}

@@ -10,7 +10,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Literal, Self
 
-from srpnode.core.node import Node
+from srpnode.core.node import ADD_BOOTSTRAP, Node, pack_bootstrap
 from srpnode.net.stepper import Stepper
 from tests.support.lab.model.outcome import Journal, Run
 from tests.support.lab.model.populations import Population
@@ -32,6 +32,7 @@ class Cores:
     def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
         self.nodes.clear()
         self._steppers.clear()
+        identities = [(at["address"], at["port"], bytes.fromhex(at["peerId"])) for at in entries]
         for own in entries:
             peer_id = bytes.fromhex(own["peerId"])
             core = Node(
@@ -42,13 +43,11 @@ class Cores:
                 probe_port=own["probePort"],
                 mono_us=mono_us,
                 wall_ms=wall_ms,
-                indexed_peers=[
-                    (other["address"], other["port"], bytes.fromhex(other["peerId"]))
-                    for other in entries
-                    if other is not own
-                ],
+                indexed_peers=[at for at in identities if at[0] == own["address"]],
                 **self._settings,
             )
+            for remote in (at for at in identities if at[0] != own["address"]):
+                core.run_command(ADD_BOOTSTRAP, bytearray(pack_bootstrap(*remote)))
             self.nodes.append(core)
             self._steppers.append(Stepper(core))
 
