@@ -508,6 +508,7 @@ ctypedef struct Reordering:
     uint32_t live_since_s       # a packet is live if it has arrived since then
     bint is_needed              # the cache has taken a fetched packet since the last pass
     bint is_running
+    bint has_run                # in this reading
     uint32_t pause              # fetched packets until a full cache may start another pass
     uint32_t until              # the serial number of the first packet that this pass leaves alone
     uint32_t last               # the last entry that has stayed in its place, or NONE …

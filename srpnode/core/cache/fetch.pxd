@@ -99,11 +99,11 @@ cdef inline void drain_queue(State *s, srp.Peer *p) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
     cdef Slot *slot
     cdef bint is_taken
-    while f.count != 0 and not slot_at(s, f.first).is_missing:
+    while f.count != 0 and not slot_at(s, f.first).is_missing and not f.reordering.is_running:
         slot = slot_at(s, f.first)
         is_taken = merge.take(s, p, slot)
         if f.reordering.is_running:
-            return
+            return  # the packet waits for it
         reorder.note_fetched(s, is_taken)
         if is_taken:
             f.link.packets += 1

@@ -55,8 +55,7 @@ cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
         if victim == srp.NONE or victim == srp.REFUSED:
             return True
         is_victim_live = reorder.is_live(s, victim)
-        if is_victim_live and s.refill.fetch.reordering.pause == 0:
-            reorder.begin(s)
+        if is_victim_live and reorder.begin_unless_paused(s):
             return False
         s.counter[counters.CACHE_EJECTED] += 1
         if not is_younger(s, victim, s.now.s - life.arrived_s, SAME_AGE_S):

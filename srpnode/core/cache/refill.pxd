@@ -135,8 +135,7 @@ cdef inline bint has_stalled(State *s, const Fetch *f) noexcept nogil:
 cdef inline void continue_fetch(State *s) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
     cdef srp.Peer *p = links.peer_of(s, f.link)
-    if not f.reordering.is_running:
-        fetch.drain_queue(s, p)
+    fetch.drain_queue(s, p)
     if f.reordering.is_running:
         reorder.step(s)
         f.due_us = s.now.us + reorder.STEP_US

@@ -1,18 +1,21 @@
 """Moves live packets, which have arrived during a refill, behind the older, fetched ones.
 
 The cache appends each packet and evicts from the front, so the live packets would leave too early.
-A pass walks through the cache in steps, while the fetch waits. It runs at the end of a reading, and
-earlier if a full cache is about to evict a live packet.
+A pass walks through the cache in steps, while the fetch waits. It runs
+
+* halfway through a reading, because live traffic starts to evict shortly before its end,
+* when a fetched packet is about to evict a live one (merge.pxd), and
+* at the end of a reading (refill.pxd).
 """
 from libc.stdint cimport int32_t, uint32_t
 
 from srpnode.core cimport srp
-from srpnode.core.state cimport Reordering, State
+from srpnode.core.state cimport Link, Reordering, State
 
 cdef enum:
     STEP_US = 1000
     STEP_LOOKS = 1024
-    LOOKS_PER_FETCHED = 64      # bounds the early passes, which do not help against a flood
+    LOOKS_PER_FETCHED = 64      # bounds the passes before evictions, which a flood would repeat
 
 cdef inline bint is_live(const State *s, uint32_t entry) noexcept nogil:
     return <int32_t>(s.cache.entry[entry].arrived_s - s.refill.fetch.reordering.live_since_s) >= 0
@@ -21,15 +24,26 @@ cdef inline void begin(State *s) noexcept nogil:
     cdef Reordering *r = &s.refill.fetch.reordering
     r.is_needed = False
     r.is_running = True
-    r.pause = s.cache.held // LOOKS_PER_FETCHED + 1
+    r.has_run = True
     r.until = s.cache.serial
     r.last = srp.NONE
 
+cdef inline bint begin_unless_paused(State *s) noexcept nogil:
+    """Returns whether a pass has begun."""
+    if s.refill.fetch.reordering.pause != 0:
+        return False
+    s.refill.fetch.reordering.pause = s.cache.held // LOOKS_PER_FETCHED + 1
+    begin(s)
+    return True
+
 cdef inline void note_fetched(State *s, bint is_taken) noexcept nogil:
     cdef Reordering *r = &s.refill.fetch.reordering
+    cdef const Link *link = s.refill.fetch.link
     r.is_needed |= is_taken
     if r.pause != 0:
         r.pause -= 1
+    if r.is_needed and not r.has_run and link.items >= link.held // 2:
+        begin(s)
 
 cdef inline void step(State *s) noexcept nogil:
     cdef Reordering *r = &s.refill.fetch.reordering
