@@ -1,7 +1,8 @@
 """Simulates the traffic between linked servers: python -m bench.link
 
 The cores run in virtual time, on links with a round trip of 60 ms and 1 % loss. Each new packet
-either evicts another one from a full cache, or replaces one that expires.
+either evicts another one from a full cache, or replaces one that expires. A packet is late
+at each identity that still lacks it after two to four minutes.
 """
 
 from tests.support.core.link_traffic import FULL_CACHE_BYTES, measure_traffic
@@ -12,7 +13,7 @@ CACHES = {"evicted": {"cache_max_bytes": FULL_CACHE_BYTES}, "expired": {"cache_t
 
 
 def main() -> None:
-    print("| servers | identities reached | old packets | bytes per published byte | missing |")
+    print("| servers | identities reached | old packets | bytes per published byte | late |")
     print("|---:|---:|---|---:|---:|")
     for servers, reached in CASES:
         for name, settings in CACHES.items():

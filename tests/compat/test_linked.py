@@ -47,12 +47,14 @@ def released():
 
 @pytest.mark.parametrize(("count", "most"), [(2, 7), (3, 12)])
 def test_the_links_lose_no_packet_and_carry_less_than_between_releases(released, count, most):
+    """The release leaves more to summaries, whose pauses grow to 384 s."""
     net = Network()
-    net.add_server(cache_max_bytes=FULL_CACHE_BYTES, make_core=released)
+    net.add_server(cache_max_bytes=2_000_000, make_core=released)
     for _ in range(count - 1):
-        net.add_server(cache_max_bytes=FULL_CACHE_BYTES)
+        net.add_server(cache_max_bytes=2_000_000)
+    net.fill(net.servers.values(), 2500, size=554)
 
-    traffic = measure_traffic(net)
+    traffic = measure_traffic(net, repair_s=600)
 
     assert traffic.ratio <= most
     assert traffic.missing == 0

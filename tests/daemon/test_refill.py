@@ -72,9 +72,7 @@ def test_a_server_is_awaited_from_the_moment_that_it_responds():
     assert watch.refill.describe([remote("a", "connecting")])["delays_readiness"]
 
 
-@pytest.mark.parametrize(
-    ("link", "waits"), [(WHOLE, False), (COMPARED, False), (GUESSED, True)]
-)
+@pytest.mark.parametrize(("link", "waits"), [(WHOLE, False), (COMPARED, False), (GUESSED, True)])
 def test_a_server_that_has_had_a_whole_cache_stays_ready_in_later_refills(link, waits):
     watch = Watch()
     watch.see([remote("a")], {"a": link})

@@ -17,9 +17,9 @@ from srpnode.core.node import Node
 from srpnode.daemon.node import federation, info
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
-from srpnode.daemon.node.refill import REPORT, Link, unpack_links
 from srpnode.daemon.node.losses import Losses
 from srpnode.daemon.node.peer_table import PeerTable
+from srpnode.daemon.node.refill import REPORT, Link, unpack_links
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import FORGETTING, CacheRecord
 from srpnode.daemon.state.identity import Identity

@@ -8,7 +8,7 @@ from tests.support.core.linked import Network
 PACKET_BYTES = 733
 MESSAGE_BYTES = 554
 FULL_CACHE_BYTES = 800_000  # fills up during the warm-up
-WARM_UP_S, MEASURED_S, REPAIR_S = 600, 1200, 120
+WARM_UP_S, MEASURED_S = 600, 1200
 
 
 class Traffic(NamedTuple):
@@ -16,7 +16,7 @@ class Traffic(NamedTuple):
     missing: int  # packets that an identity lacked after the time for repairs
 
 
-def measure_traffic(net: Network, reached: int = 2) -> Traffic:
+def measure_traffic(net: Network, reached: int = 2, repair_s: int = 120) -> Traffic:
     """Links all servers, and gives two packets a second to `reached` random identities each."""
     servers = list(net.servers.values())
     endpoints = [at for server in servers for at in server.endpoints]
@@ -32,8 +32,8 @@ def measure_traffic(net: Network, reached: int = 2) -> Traffic:
     net.run(WARM_UP_S)
     net.link_bytes = 0
     missing = 0
-    for _ in range(MEASURED_S // REPAIR_S):
-        recent = ids[-2 * REPAIR_S :]
-        net.run(REPAIR_S)
+    for _ in range(MEASURED_S // repair_s):
+        recent = ids[-2 * repair_s :]
+        net.run(repair_s)
         missing += sum(sum(server.missing(recent)) for server in servers)
     return Traffic(net.link_bytes / (2 * MEASURED_S * PACKET_BYTES), missing)
