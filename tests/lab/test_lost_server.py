@@ -7,6 +7,7 @@ import asyncio
 import itertools
 import json
 import re
+import shutil
 import textwrap
 import time
 
@@ -50,6 +51,13 @@ async def wait_for_entries(scene, server):
     status, text = await scene.command(server, "info", "--json", "--linked", "-c", server.config)
     assert status == 0
     return sorted(json.loads(text), key=lambda entry: entry["address"])
+
+
+async def lose(scene, server, loses_keys):
+    server.node.process.kill()
+    await server.node.process.wait()
+    if loses_keys:
+        shutil.rmtree(scene.folder / server.name)
 
 
 async def bring_back(scene, server):
@@ -115,11 +123,19 @@ async def wait_for_newcomer(applications, version):
     print(f"a newcomer of {version} has the older event after {time.monotonic() - since:.1f} s")
 
 
-async def lose_in_turn(scene, servers):
+async def wait_for_new_pair(applications, version, room):
+    since = time.monotonic()
+    with applications.run(version, room, TICKS) as a, applications.run(version, room, TICKS) as b:
+        await eventually_async(lambda: a.find("hello") and b.find("hello"), "their greetings")
+        print(f"two newcomers of {version} are ready after {time.monotonic() - since:.1f} s")
+        await eventually_async(lambda: a.find("tick") and b.find("tick"), "direct messages")
+        print(f"they talk after {time.monotonic() - since:.1f} s")
+
+
+async def lose_in_turn(scene, servers, loses_keys=False):
     """Yields while only the second server runs, and again while only the first runs."""
     for server in servers:
-        server.node.process.kill()
-        await server.node.process.wait()
+        await lose(scene, server, loses_keys)
         yield
         if server is servers[0]:
             await bring_back(scene, server)
@@ -145,6 +161,26 @@ async def test_all_kinds_of_peer_outlive_each_server():
             await asyncio.gather(wait_for_ticks(outputs), wait_for_talkers(talkers), *newcomers)
 
 
+@asynchronous
+async def test_socket_peers_use_a_server_that_returns_with_new_keys():
+    """Our own clients take no part, because they refuse another ID than their entry's."""
+    async with Scene() as scene:
+        (first, second), entries = await start_servers(scene)
+        applications = Applications(scene, entries)
+        outputs = [applications.start_ticking(each, room=each) for each in VERSIONS * 2]
+        await wait_for_ticks(outputs)
+
+        await lose(scene, first, loses_keys=True)
+        await bring_back(scene, first)
+        for version in VERSIONS:
+            await wait_for_new_pair(applications, version, f"{version} with both")
+
+        await lose(scene, second, loses_keys=True)
+        await wait_for_ticks(outputs)
+        for version in VERSIONS:
+            await wait_for_new_pair(applications, version, f"{version} with the first")
+
+
 @needs_runtime
 @asynchronous
 async def test_the_real_runtime_outlives_each_server(tmp_path):
@@ -157,5 +193,5 @@ async def test_the_real_runtime_outlives_each_server(tmp_path):
         ]
         await wait_for_ticks(outputs)
 
-        async for _ in lose_in_turn(scene, servers):
+        async for _ in lose_in_turn(scene, servers, loses_keys=True):
             await wait_for_ticks(outputs)
