@@ -22,6 +22,7 @@ NAME_PREFIX = "srpnode "
 T = TypeVar("T")
 
 logger = logging.getLogger("srpnode")
+_callers: dict[object, asyncio.Task[Any] | None] = {}  # who awaits each task of isolated()
 
 
 class Tasks:
@@ -65,13 +66,19 @@ class Tasks:
 
 async def isolated(work: Awaitable[T]) -> T:
     """Awaits foreign code in a task of its own. Cancelling the caller cancels that task too."""
-    return await asyncio.ensure_future(work)
+    task = asyncio.ensure_future(work)
+    _callers[task] = asyncio.current_task()
+    try:
+        return await task
+    finally:
+        _callers.pop(task, None)
 
 
-def forget_cancellations() -> None:
+async def forget_cancellations() -> None:
     """Clears the marks of the cancellations that foreign code has caught in the calling task."""
     task = asyncio.current_task()
     while task and task.cancelling():
+        await asyncio.sleep(0)  # raises a cancellation that is still pending
         task.uncancel()
 
 
@@ -86,7 +93,8 @@ async def in_thread(work: Callable[..., T], *arguments: object) -> T:
 
 async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
     """Cancels all tasks but the calling one, and waits for their end."""
-    others = set(tasks) - {asyncio.current_task()}
+    current = asyncio.current_task()
+    others = set(tasks) - {current, _callers.get(current)}  # a token function may call close()
     for task in others:
         task.cancel()
     ended = asyncio.gather(*others, return_exceptions=True)

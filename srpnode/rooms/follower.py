@@ -10,7 +10,7 @@ from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.errors import HistoryError
 from srpnode.rooms.event import Names
 from srpnode.rooms.gaps import Gaps, OnGap
-from srpnode.rooms.listener import Callback, ListenerTask
+from srpnode.rooms.listener import Callback, call_logged, start_logged
 from srpnode.rooms.lookback import Moment
 from srpnode.rooms.reader import Batch, Gap, Reader
 from srpnode.rooms.records import Records
@@ -26,14 +26,14 @@ class Follower:
         self._records = records
         self._names = names
         self._gaps = Gaps(records.archive, "on", names, skips=False)
-        self._task: ListenerTask | None = None
+        self._task: asyncio.Task[None] | None = None
         self._is_calling = False
         self._is_stopped = False
 
     def start(self, after: str | Moment, callback: Callback, on_gap: OnGap) -> None:
         self._gaps.skips = on_gap == "skip" or (on_gap is None and isinstance(after, Moment))
         work = self._follow(after, callback, on_gap if callable(on_gap) else _log_gap)
-        self._task = ListenerTask(self._gaps.label, work)
+        self._task = start_logged(self._gaps.label, work)
 
     def stop(self) -> None:
         """A running callback goes on, since it may be our caller."""
@@ -78,10 +78,9 @@ class Follower:
                 self._gaps.note_handled(event, batch)
 
     async def _call(self, callback: Callback, argument: object) -> None:
-        assert self._task
         if not self._is_stopped:
             self._is_calling = True
-            await self._task.call(callback, argument)
+            await call_logged(self._gaps.label, callback, argument)
             self._is_calling = False
 
     async def _persist(self, work: Callable[[], Awaitable[T]]) -> T:

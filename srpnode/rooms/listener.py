@@ -17,6 +17,11 @@ Remover = Callable[[], None]
 
 WAITING_MAX = 4096
 NOTE = "while handling the event "
+SHUTDOWN_S = 5.0  # an event loop that outlives a cancellation by this time was not shutting down
+CANCELLED = (
+    "the task of %s was cancelled during its callback, so later calls may be missing. A timeout "
+    "can cause that on Python 3.11.2: let the callback await its requests in asyncio.create_task()"
+)
 
 logger = logging.getLogger("srpnode")
 
@@ -53,40 +58,31 @@ async def call(callback: Callback, *arguments: object) -> Any:
         raise
 
 
-class ListenerTask:
-    """Runs the work of a listener, and logs its failure. It starts after its creator has returned.
+async def call_logged(label: str, callback: Callback, *arguments: object) -> None:
+    """Logs a failure, so that the listener goes on. A cancellation ends the task."""
+    try:
+        await call(callback, *arguments)
+    except (Exception, asyncio.CancelledError) as error:
+        task = asyncio.current_task()
+        if isinstance(error, asyncio.CancelledError) and task and task.cancelling():
+            # This may be a timeout that looks like a shutdown; see peer/tasks.py.
+            task.get_loop().call_later(SHUTDOWN_S, logger.warning, CANCELLED, label)
+            raise
+        logger.exception("the callback of %s failed", label)
+    await forget_cancellations()
 
-    A callback runs in the worker, and may leave it marked as cancelling; see peer/tasks.py. The
-    guard runs no foreign code, so only its cancellation means a shutdown, as in asyncio.run().
-    """
 
-    def __init__(self, label: str, work: Coroutine[Any, Any, None]) -> None:
-        self._label = label
-        self._worker = asyncio.Task(work)  # never eager
-        self._guard = asyncio.Task(self._report_failure())
+def start_logged(label: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    """Starts the lasting task of a listener, and logs its failure."""
 
-    def cancel(self) -> None:
-        self._guard.cancel()
-        self._worker.cancel()
+    def report(task: asyncio.Task[None]) -> None:
+        error = None if task.cancelled() else task.exception()
+        if error and not isinstance(error, SystemExit | KeyboardInterrupt):
+            logger.error("%s has stopped: please report this", label, exc_info=error)
 
-    async def call(self, callback: Callback, *arguments: object) -> None:
-        """For use in the work. Logs a callback's failure, so that the listener goes on."""
-        try:
-            await call(callback, *arguments)
-        except (Exception, asyncio.CancelledError) as error:
-            if isinstance(error, asyncio.CancelledError) and self._guard.cancelling():
-                raise
-            logger.exception("the callback of %s failed", self._label)
-        if self._worker.cancelling() and not self._guard.cancelling():
-            forget_cancellations()
-
-    async def _report_failure(self) -> None:
-        if not self._worker.done():
-            await asyncio.wait([self._worker])
-        if self._worker.cancelled():
-            logger.error("%s has stopped, because other code cancelled its task", self._label)
-        elif error := self._worker.exception():
-            logger.error("%s has stopped: please report this", self._label, exc_info=error)
+    task = asyncio.Task(work)  # never eager, so our caller returns first
+    task.add_done_callback(report)
+    return task
 
 
 class Listener:
@@ -102,7 +98,7 @@ class Listener:
         self._label = label
         self._callback = callback
         self._waiting: deque[tuple[object, ...]] = deque(maxlen=waiting_max)
-        self._task: ListenerTask | None = None
+        self._task: asyncio.Task[None] | None = None
 
     def post(self, *arguments: object) -> None:
         if len(self._waiting) == self._waiting.maxlen:
@@ -112,7 +108,7 @@ class Listener:
             self.dropped += 1
         self._waiting.append(arguments)
         if self._task is None:
-            self._task = ListenerTask(self._label, self._run())
+            self._task = asyncio.Task(self._run())  # never eager, so it runs after our caller
 
     def replace(self, *arguments: object) -> None:
         """Like post(), for a value that outdates the waiting ones."""
@@ -124,9 +120,8 @@ class Listener:
         self._waiting.clear()
 
     async def _run(self) -> None:
-        assert self._task
         try:
             while self._waiting:
-                await self._task.call(self._callback, *self._waiting.popleft())
+                await call_logged(self._label, self._callback, *self._waiting.popleft())
         finally:
             self._task = None

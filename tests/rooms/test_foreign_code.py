@@ -1,7 +1,8 @@
-"""Neither a library nor a callback ends a background task, as srpnode/peer/tasks.py explains."""
+"""No library or callback ends a background task silently, as srpnode/peer/tasks.py explains."""
 
 import asyncio
 import contextlib
+import sys
 
 import pytest
 
@@ -47,11 +48,24 @@ async def test_a_timeout_in_one_call_of_a_listener_does_not_affect_the_next(worl
     assert handled == [0, 1, 2]
 
 
+@pytest.mark.parametrize("method", ["on", "on_value"])
 @simulated
-async def test_on_logs_a_timeout_that_has_become_a_cancellation_and_goes_on(world, caplog):
+async def test_a_timeout_that_becomes_a_cancellation_is_logged(world, method, caplog):
     room = await join(world)
 
-    room.on("said", lambda _: time_out_both_ways())
+    getattr(room, method)("said", lambda _: time_out_both_ways())
+    await room.send("said")
+    await asyncio.sleep(10)
+
+    is_affected = sys.version_info < (3, 11, 3)
+    assert f"{method}('said') {'was cancelled' if is_affected else 'failed'}" in caplog.text
+
+
+@simulated
+async def test_on_outlasts_an_outage_after_a_timeout_in_its_callback(world, caplog):
+    room = await join(world)
+
+    room.on("said", lambda _: time_out_like_aiohttp())
     await room.send("said")
     async with outage(world):
         await asyncio.sleep(35)
@@ -61,21 +75,40 @@ async def test_on_logs_a_timeout_that_has_become_a_cancellation_and_goes_on(worl
     assert caplog.text.count("the callback of on(") == 2
 
 
+@pytest.mark.parametrize("work_s", [0, 60], ids=["idle", "busy"])
 @simulated
-async def test_on_value_shows_the_version_that_waited_behind_such_a_timeout(world):
-    room, seen = await join(world), []
-    await room.set_value("count", 1)
+async def test_cancelling_only_the_task_of_on_ends_it(world, work_s, caplog):
+    room, tasks = await join(world), asyncio.Queue()
 
-    async def show(value):
-        seen.append(value.data)
-        await time_out_both_ways()
+    async def handle(_):
+        tasks.put_nowait(asyncio.current_task())
+        await asyncio.sleep(work_s)
 
-    room.on_value("count", show)
+    room.on("said", handle)
+    await room.send("said")
+    task = await tasks.get()
     await asyncio.sleep(1)
-    await room.set_value("count", 2)
+    task.cancel()
+    await asyncio.sleep(1)
+
+    assert task.cancelled()
+    assert "on(" not in caplog.text
+
+
+@simulated
+async def test_a_callback_can_cancel_its_own_task(world):
+    room, tasks = await join(world), []
+    await send_all(room, "said", range(2))
+
+    async def shut_down(_):
+        await asyncio.sleep(1)
+        tasks.append(asyncio.current_task())
+        tasks[-1].cancel()
+
+    room.on("said", shut_down, after="start")
     await asyncio.sleep(10)
 
-    assert seen == [1, 2]
+    assert [task.cancelled() for task in tasks] == [True]
 
 
 @simulated

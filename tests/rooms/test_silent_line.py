@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 
 import aiohttp
 import pytest
@@ -95,3 +96,36 @@ async def test_a_token_function_whose_request_times_out_is_called_again(site, mo
         await line.restore_after(3)
 
         await eventually_async(lambda: tokens, "a token")
+
+
+@asynchronous
+async def test_a_token_function_keeps_its_context_variables_for_the_next_attempt(site):
+    attempt, seen = contextvars.ContextVar("attempt"), []
+    attempt.set(1)
+
+    async def fetch_token():
+        seen.append(attempt.get())
+        attempt.set(attempt.get() + 1)
+        raise TimeoutError
+
+    async with join(site.url, "chat", create_secret(), token=fetch_token, start_offline=True):
+        await eventually_async(lambda: len(seen) >= 2, "a second attempt")
+
+    assert seen[:2] == [1, 2]
+    assert attempt.get() == 1
+
+
+@asynchronous
+async def test_a_token_function_can_give_up_and_close_its_room(site):
+    joined, closed = asyncio.Event(), asyncio.Event()
+
+    async def give_up():
+        await joined.wait()
+        await room.close()
+        closed.set()
+        raise TimeoutError
+
+    room = await join(site.url, "chat", create_secret(), token=give_up, start_offline=True)
+    joined.set()
+
+    await eventually_async(closed.is_set, "the end of close()")

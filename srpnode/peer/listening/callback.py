@@ -253,7 +253,7 @@ class CallQueue(Backlog):
                     self._runner.jobs.retract(job, error)
                 logger.exception("the callback for %r failed, and is called again", self._event)
                 receipt.has_failed = True
-            forget_cancellations()
+            await forget_cancellations()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await closing.wait()

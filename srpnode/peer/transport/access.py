@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
 import logging
 import math
@@ -44,6 +45,7 @@ class Access:
         """Raises ValueError for a malformed token."""
         given = options["token"]
         self._source: Source | None = given if callable(given) else None
+        self._context = contextvars.copy_context()  # shared by all calls of the token function
         self.token = None if given is None or self._source else tokens.read(given)
         self.is_awaited = self._source is not None
         self.is_away = False
@@ -217,7 +219,9 @@ class Access:
         self._is_back = False
         try:
             async with asyncio.timeout(CALLBACK_S):
-                text = source()
+                text = self._context.run(source)
+                if asyncio.iscoroutine(text):
+                    text = asyncio.create_task(text, context=self._context)
                 token = tokens.read(await isolated(text) if inspect.isawaitable(text) else text)
         except Exception as error:
             self._failure = error

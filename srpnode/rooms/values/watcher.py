@@ -14,7 +14,7 @@ from srpnode.core.logwire import START, Listed, position
 from srpnode.peer.delivery.log.archive import Page
 from srpnode.peer.delivery.log.retries import always, is_transient
 from srpnode.peer.errors import HistoryError
-from srpnode.rooms.listener import Callback, Listener, ListenerTask
+from srpnode.rooms.listener import Callback, Listener, start_logged
 from srpnode.rooms.values.copy import ValueCopy
 from srpnode.rooms.values.layout import UnreadableValueError
 from srpnode.rooms.values.register import DAY_S, Reading, Register
@@ -32,7 +32,7 @@ class Watcher:
         self._shown: tuple[bytes | None, ...] | None = None  # the bytes of the record, if any
         self._head = START  # of the last reading that was shown
         self._is_null = False
-        self._task = ListenerTask(self._label, self._run())
+        self._task = start_logged(self._label, self._run())
 
     def stop(self) -> None:
         self._task.cancel()
