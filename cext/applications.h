@@ -27,14 +27,27 @@ typedef struct srp_application {
 
 typedef struct srp_applications {
     uint32_t count;     /* slots 1 to count are in use */
-    uint8_t index[256]; /* slots, by open addressing. Only the operator adds keys: no secret hash */
+    uint8_t index[256]; /* slots, by open addressing */
     srp_application slot[SRP_APPLICATION_SLOTS];
 } srp_applications;
+
+/* A hash for the IDs that the operator lists, which therefore needs no secret. It covers all bytes,
+ * because IDs such as com.example.chat differ only in a few. size: a multiple of 8 */
+static inline uint32_t srp_hash_listed_id(const uint8_t *id, uint32_t size, uint32_t bits)
+{
+    uint64_t sum = 0, word;
+#pragma GCC unroll 4
+    for (uint32_t at = 0; at < size; at += 8) {
+        memcpy(&word, id + at, 8);
+        sum += word;
+    }
+    return (uint32_t)(sum * 0x9e3779b97f4a7c15u >> (64 - bits));
+}
 
 /* The index cell that holds this cluster, or the free cell where it belongs. */
 static inline uint8_t srp_application_cell(const srp_applications *t, const uint8_t id[32])
 {
-    uint8_t cell = id[0] ^ id[31];
+    uint8_t cell = (uint8_t)srp_hash_listed_id(id, 32, 8);
     while (t->index[cell] != SRP_OTHER && memcmp(t->slot[t->index[cell]].cluster_id, id, 32) != 0)
         cell++;
     return cell;

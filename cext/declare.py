@@ -15,6 +15,7 @@ HEADERS = (
     "digest",
     "tokens",
     "table",
+    "ranges",
     "peers",
     "applications",
     "shares",

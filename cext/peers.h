@@ -93,6 +93,7 @@ typedef struct srp_peer {
     bool has_join_key : 1;  /* one of its joins had the field "key" (faults.pxd) */
     bool is_refused : 1;    /* the rules refused the cluster of its last join (token_check.pxd) */
     bool is_unlisted : 1;   /* new rules list none of its memberships (token_check.pxd) */
+    bool is_sibling : 1;    /* another identity of this process, at a local address */
 } srp_peer;
 
 typedef struct srp_member {

@@ -43,7 +43,7 @@ BELOW = {
     "transfer": {"peer"},
     "gateway": {"process", "config", "net", "core"},
     "daemon": {"process", "config", "net", "core"},
-    "process": {"config", "net"},
+    "process": {"config", "net", "core"},
     "peer": {"quic", "net", "core"},
     "quic": {"net", "core"},
     "sim": {"config", "core"},

@@ -322,10 +322,13 @@ def _warn_of_http(validator: Validator, config: Config) -> None:
 
 def _check_access(validator: Validator, access: Access) -> None:
     """Refuses too many rules, and clusters that are both allowed and denied."""
-    for name in ("prefixes", "clusters"):
+    for name, most, remedy in (
+        ("prefixes", schema.PREFIXES_MAX, schema.LONG_LIST_REMEDY),
+        ("clusters", schema.RULES_MAX, "list fewer, or use access tokens"),
+    ):
         rules = getattr(access, f"allow_{name}") + getattr(access, f"deny_{name}")
-        if len(rules) > schema.RULES_MAX:
-            reason = f"more than {schema.RULES_MAX} allowed and denied {name} together"
+        if len(rules) > most:
+            reason = f"more than {most} allowed and denied {name} together; {remedy}"
             kind = "deny" if getattr(access, f"deny_{name}") else "allow"
             validator.report(("access", f"{kind}_{name}"), reason)
     for cluster in set(access.allow_clusters) & set(access.deny_clusters):

@@ -17,7 +17,10 @@ DEFAULT_WEB_STATUS = "/run/srpnode-web/status.json"
 DEFAULT_HTTP_STATE_DIR = "/var/lib/srpnode-http"
 DEFAULT_HTTP_STATUS = "/run/srpnode-http/status.json"
 LISTEN_MAX = 16  # identities of one process: each is a thread
-RULES_MAX = 256  # prefixes or clusters, in the core
+RULES_MAX = 256  # clusters or open prefixes, in the core
+PREFIXES_MAX = 10_000  # allowed and denied together
+ADDRESS_BLOCKS_MAX = 5_000  # besides those
+LONG_LIST_REMEDY = "put a longer list of addresses into an nftables set"
 
 
 def size(default: int, low: int, high: int) -> Any:

@@ -6,17 +6,18 @@ import struct
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from srpnode.core import node
+from srpnode.core import ranges
 from srpnode.core.tokens import Token
 
 ISSUERS_MAX = 16
 CLUSTERS_MAX = 64
 ADDRESSES_MAX = 64
 REVOKED_MAX = 16_384
+OPEN_EDGES = 516
 ISSUER = struct.Struct("=8sQ32s52sI")
 ACCESS_SETTINGS = struct.Struct(
     f"=8I8s64s{16 * ADDRESSES_MAX}s{32 * CLUSTERS_MAX}s"
-    f"{ISSUER.size * ISSUERS_MAX}s{8 * REVOKED_MAX}s"
+    f"{ISSUER.size * ISSUERS_MAX}s{8 * REVOKED_MAX}sQ{ranges.EDGE.size * OPEN_EDGES}s"
 )
 TOKEN = struct.Struct("=II32s64s")
 
@@ -68,6 +69,9 @@ class AccessSettings:
         if len(revoked) > REVOKED_MAX or len(self.issuers) > ISSUERS_MAX or len(self.secrets) > 2:
             raise ValueError("too many revocations, issuers or secrets")
         prefixes = [(str(net.network_address), net.prefixlen, True) for net in self.open_prefixes]
+        closed = ranges.find_refused(prefixes, default_allow=False)
+        if len(closed) > OPEN_EDGES:
+            raise ValueError("too many open prefixes")
         return ACCESS_SETTINGS.pack(
             self.requires_token,
             self.requires_secret,
@@ -83,7 +87,9 @@ class AccessSettings:
             b"".join(clusters),
             b"".join(_pack_issuer(issuer, clusters) for issuer in self.issuers),
             self.pack_revoked(),
-        ) + node.pack_rules(prefixes, default_allow=False)
+            len(closed),
+            ranges.pack(closed),
+        )
 
 
 def pack_token(token: Token | None, *, is_awaited: bool = False) -> bytes:

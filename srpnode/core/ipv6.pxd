@@ -51,9 +51,3 @@ cdef inline srp.Endpoint own(const State *s) noexcept nogil:
     at.addr = s.me.address
     srp.memcpy(at.addr6, s.me.address6, 16)
     return at
-
-cdef inline bint is_in_prefix(const uint8_t *address, const uint8_t *prefix,
-                              uint32_t bits) noexcept nogil:
-    cdef uint32_t whole = bits // 8
-    return srp.memcmp(address, prefix, whole) == 0 \
-        and (bits % 8 == 0 or (address[whole] ^ prefix[whole]) >> (8 - bits % 8) == 0)

@@ -13,7 +13,7 @@ call the system: all memory is allocated at construction, and random numbers com
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, membership, output, receive, selection, srp, state, stream
-from srpnode.core.access cimport admission, permissions
+from srpnode.core.access cimport admission, cluster_rules
 from srpnode.core.cache cimport backfill, publish, refill, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
 from srpnode.core.contact cimport bootstrap, ping, reflection
@@ -22,7 +22,7 @@ from srpnode.core.meeting cimport faults, join, lookup, policy
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob, Traffic
 
-from srpnode.core import addresses, tokens
+from srpnode.core import addresses, ranges, tokens
 
 include "limits.pxi"
 
@@ -49,6 +49,7 @@ cdef struct Sizes:
     uint32_t attempts
     uint32_t subclusters
     uint32_t unsent
+    uint32_t prefixes           # that the command RULES may have
     uint32_t checks_access      # 1: takes the command ACCESS_SETTINGS
 
 # (default, least, most). 0: derived from Limits.
@@ -63,6 +64,7 @@ cdef dict SIZES = {
     "attempts": (0, 0, 65536),
     "subclusters": (0, 0, state.ROOMS_MAX),
     "unsent": (0, 0, 65536),
+    "prefixes": (16, 0, 1 << 20),
     "checks_access": (0, 0, 1),
 }
 
@@ -156,6 +158,8 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     s.subscriptions.item = <Subscription *>take(&at, sizeof(Subscription) * <size_t>n.subclusters)
     s.publish.unsent_capacity = n.unsent
     s.publish.unsent = <uint8_t *>take(&at, 32 * <size_t>n.unsent)
+    s.denied.capacity = 2 * (n.prefixes + 2)  # see ranges.find_refused()
+    s.denied.edge = <srp.Edge *>take(&at, sizeof(srp.Edge) * <size_t>s.denied.capacity)
     if not s.is_client:
         take_tags(s, &at, 3 * max(capacity + n.spare_peers, n.clusters // 2) + 16)
         s.refill.link = <state.Link *>take(&at, sizeof(state.Link) * <size_t>n.spare_peers)
@@ -253,7 +257,6 @@ cdef void begin(State *s, srp.Now now) noexcept nogil:
     s.heartbeat.paced_us = s.now.us - s.keep_alive_us
     s.due_us[state.BACKFILL] = NEVER_US
     backfill.begin_rounds(s)
-    s.rules.default_allow = True
     admission.start(s)
 
 
@@ -262,8 +265,8 @@ cdef class Node:
 
     peer_id, seed: 32 bytes each. address: the advertised IPv4 address as a number, host byte order
     (0: not known yet, then joins are not stamped). nat_type 0: discover it. peers: (address,
-    port, peer_id) of other indexed peers. A node fetches the caches of those that ADD_BOOTSTRAP
-    adds later.
+    port, peer_id) of a client's bootstrap nodes, or of a node's siblings, which no prefix rule
+    refuses. ADD_BOOTSTRAP adds the identities of other servers, whose caches a node fetches.
     is_client: it serves an application, so its events are packets and members. The events of a node
     are what an operator wants to know.
     limits: SIZES, and the keys of [limits] in srpnode.toml that belong to a core. Tables keep their
@@ -337,7 +340,8 @@ cdef class Node:
         if p == NULL:
             raise ValueError(
                 "two peers with one address and port, or one peer_id: " + peer_id.hex())
-        selection.add(&self.state.selection.siblings, p)
+        if not self.state.is_client:
+            bootstrap.mark_sibling(self.state, p)
         return 0
 
     def counters(self):
@@ -602,29 +606,18 @@ def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_
     cdef uint32_t i
     srp.memset(&rules, 0, sizeof(Rules))
     clusters = [*denied, *clusters]
-    check_range("rules of a kind", max(len(prefixes), len(clusters)), 0, state.RULES_MAX)
-    rules.default_allow = default_allow
+    check_range("cluster rules", len(clusters), 0, state.RULES_MAX)
     rules.clusters_allow = clusters_allow
-    rules.prefixes = <uint32_t>len(prefixes)
     rules.clusters = <uint32_t>len(clusters)
-    for i, (address, length, allow) in enumerate(prefixes):
-        packed = addresses.pack(address)
-        check_range("length of a prefix", length, 0, 8 * len(packed))
-        rules.is_ipv6[i] = len(packed) == 16
-        if rules.is_ipv6[i]:
-            rules.mask[i] = length
-            srp.memcpy(rules.addr6[i], <const char *>packed, 16)
-        else:
-            rules.mask[i] = (0xffffffff << (32 - length)) & 0xffffffff
-            rules.addr[i] = address_number(address) & rules.mask[i]
-        rules.allow[i] = bool(allow)
     for i, cluster in enumerate(clusters):
-        rules.cluster_is_short[i] = len(cluster) == permissions.SHORT_ID_BYTES
+        rules.cluster_is_short[i] = len(cluster) == cluster_rules.SHORT_ID_BYTES
         if not rules.cluster_is_short[i]:
             check_range("bytes of a cluster id", len(cluster), 32, 32)
         rules.cluster_allow[i] = clusters_allow and i >= len(denied)
         srp.memcpy(rules.cluster[i], <const uint8_t *>(<bytes>cluster), len(cluster))
-    return (<char *>&rules)[:sizeof(rules)]
+    cluster_rules.write_index(&rules)
+    edges = ranges.find_refused(prefixes, default_allow)
+    return (<char *>&rules)[:sizeof(rules)] + ranges.pack(edges)
 
 
 def pack_peers_question(bytes peer_id=b"", str address="", uint16_t port=0, bint only_count=False,

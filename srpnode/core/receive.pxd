@@ -41,7 +41,7 @@ cdef inline bint is_refused_unread(State *s, const Packet *packet) noexcept nogi
             s.counter[counters.SELF_TESTS] += 1
         else:
             state.drop(s, counters.DROP_OWN_SOURCE)
-    elif not permissions.is_prefix_allowed(&s.rules, source):
+    elif permissions.is_source_denied(s, source):
         state.drop(s, counters.DROP_DENIED_PREFIX)
         if s.access.settings != NULL and s.access.settings.is_exhausted:
             verdicts.report_quota(s, packet, REPLY_FACTOR * <int64_t>packet.size)
@@ -116,9 +116,11 @@ cdef inline void note_life(State *s, const Packet *packet) noexcept nogil:
     if is_from_endpoint_of_sender(packet):
         packet.sender.last_update_us = s.now.us
 
+cdef inline bint needs_cluster(const State *s, const Packet *packet) noexcept nogil:
+    """Without rules, the cluster of a relayed stream does not matter."""
+    return packet.frame.type != srp.STREAM or s.access.checks_streams
+
 cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
-    if packet.frame.type == srp.STREAM and not s.access.checks_streams:
-        return True  # without rules, a relayed stream needs no cluster hashes
     if permissions.check_cluster(s, packet):
         return True
     if packet.frame.type == srp.JOIN:
@@ -280,7 +282,7 @@ cdef inline void receive(State *s, Packet *packet, const Prefetch *known) noexce
         packet.source.local = 0
     find_sender(s, packet, known)
     if not admit_sender(s, packet, known.endpoint) \
-            or not admit_cluster(s, packet) \
+            or (needs_cluster(s, packet) and not admit_cluster(s, packet)) \
             or not read_message(s, packet):
         volume.exempt_outsider(s, packet.sender, packet.size)
         return

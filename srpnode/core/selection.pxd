@@ -577,7 +577,7 @@ cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) 
     cdef const srp.Peer *avoided = NULL
     cdef srp.Peer *remote
     cdef uint32_t i
-    cdef bint is_from_sibling = has(siblings, siblings.count, sender)
+    cdef bint is_from_sibling = sender != NULL and sender.is_sibling
     if is_from_sibling:
         avoided = draw_remote(s, NULL)  # one server has the packet, but we cannot tell which
     elif sender != NULL and sender.flags & srp.PEER_INDEXED:

@@ -21,7 +21,10 @@ cdef enum:
     WATCHED_MAX = 64            # bootstrap nodes of an application
     SUBNETS = 4                 # local addresses that are offered as candidates
     INNER_SUBNETS = 256
-    RULES_MAX = 256             # prefixes, and also clusters
+    RULES_MAX = 256             # clusters, and also open prefixes
+    RULE_CELL_BITS = 11
+    RULE_CELLS = 1 << RULE_CELL_BITS
+    OPEN_EDGES = 516            # that RULES_MAX prefixes can have (ranges.py)
 
 # Work that no datagram starts. Each task says when it wants to run again.
 cdef enum:
@@ -594,20 +597,21 @@ ctypedef struct Heartbeat:
     uint32_t typical_uptime_ms  # moving mean of the uptimes in pongs
     int64_t heard_us            # time of the last datagram of a validated peer
 
-# Access rules, as pack_rules() writes them.
+# Cluster rules. pack_rules() writes them, followed by the edges of the refused addresses.
 ctypedef struct Rules:
-    uint32_t prefixes
-    uint32_t default_allow
     uint32_t clusters
     uint32_t clusters_allow     # 1: serves the listed clusters only; 0: serves all others
-    uint32_t addr[RULES_MAX]
-    uint32_t mask[RULES_MAX]
-    uint8_t is_ipv6[RULES_MAX]  # then `mask` is the length of the prefix in `addr6`
-    uint8_t addr6[RULES_MAX][16]
-    uint8_t allow[RULES_MAX]
+    uint32_t short_rules
+    uint16_t index[RULE_CELLS]  # access/cluster_rules.pxd
     uint8_t cluster[RULES_MAX][32]
     uint8_t cluster_is_short[RULES_MAX]
     uint8_t cluster_allow[RULES_MAX]
+
+# A set of addresses (ranges.py).
+ctypedef struct Ranges:
+    uint32_t edges
+    uint32_t capacity
+    srp.Edge *edge
 
 # Issuer, AccessSettings and Token are as access_settings.py packs them.
 ctypedef struct Issuer:
@@ -632,7 +636,8 @@ ctypedef struct AccessSettings:
     uint8_t cluster[64][32]
     Issuer issuer[16]
     uint64_t revoked[16384]     # hashes of subjects, sorted
-    Rules open                  # prefixes that need no token
+    uint64_t closed_edges
+    srp.Edge closed[OPEN_EDGES]  # the addresses outside open_prefixes
 
 ctypedef struct Token:
     uint32_t size               # of the claims; 0: we have no token
@@ -701,6 +706,7 @@ ctypedef struct State:
     PongForm pong
     Heartbeat heartbeat
     Access access
+    Ranges denied
     Rules rules
     uint64_t counter[256]
     srp.Applications applications

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from srpnode import __version__
 from srpnode.config.load import Loaded, source
 from srpnode.config.schema import Config
-from srpnode.daemon.commands import control, http_server
+from srpnode.daemon.commands import control, cut_links, http_server
 from srpnode.daemon.commands.handlers import Commands
 from srpnode.daemon.commands.reload import Reloader
 from srpnode.daemon.commands.stream_server import StreamServer
@@ -152,6 +152,7 @@ class Daemon:
         config = self._identities.config
         facts = self._collector.collect()
         state_files = self._policy.volume, self._policy.blocks, self._histories
+        silent = {at["address"] for at in facts["federation"] if at["state"] == "silent"}
         signs = Signs(
             stalled=self._stalled,
             pending=list(self._reloader.conditions(facts["processes"])),
@@ -159,6 +160,7 @@ class Daemon:
             missing_history=self._histories.judge(history_of(facts["http"])),
             is_unsaved=any(each.is_unsaved for each in state_files),
             client_addresses=self._collector.sample_clients(bool(self._stalled)),
+            cut_links=cut_links.find_remedies(config, self._policy.blocks, silent),
         )
         conditions = self._health.conditions(facts, config, signs)
         advice = advise(facts, config)

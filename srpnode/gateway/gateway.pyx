@@ -4,7 +4,6 @@ import os
 import socket
 
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
-from libc.string cimport memcpy
 
 cdef extern from "counts.h" nogil:
     enum:
@@ -27,15 +26,9 @@ cdef extern from "session.h" nogil:
     uint32_t web_sessions_count()
 
 cdef extern from "access.h" nogil:
-    enum:
-        WEB_RULES_MAX
-    struct in6_addr:
+    ctypedef struct srp_edge:
         pass
-    ctypedef struct web_rule:
-        in6_addr network
-        uint8_t prefix_bits
-        bint allow
-    void web_access_set(const web_rule *rules, uint32_t count, bint allow_others)
+    void web_access_set(const srp_edge *edges, uint32_t count)
 
 cdef extern from "admission.h" nogil:
     void web_admission_set(bint requires_token, bint is_exhausted, int64_t mark_ms)
@@ -78,6 +71,8 @@ cdef extern from "loop.h" nogil:
     void web_serve(int wake_fd, uint32_t timeout_ms)
     void web_stop()
 
+cdef bytes denied_edges  # access.c points into them
+
 
 def make_certificate():
     """A new key with its certificate, as PEM text."""
@@ -112,16 +107,12 @@ def start(bytes pem, *, int udp_fd, int tcp_fd, uint16_t session_port, uint32_t 
     return fingerprint[:32]
 
 
-def set_rules(rules, bint allow_others):
-    """Applies (network of 16 bytes, prefix length, is allowed) to new and running sessions."""
-    cdef web_rule known[WEB_RULES_MAX]
-    cdef uint32_t count = 0
-    for network, prefix_bits, allow in rules[:WEB_RULES_MAX]:
-        memcpy(&known[count].network, <const char *>network, sizeof(in6_addr))
-        known[count].prefix_bits = prefix_bits
-        known[count].allow = allow
-        count += 1
-    web_access_set(known, count, allow_others)
+def set_denied(bytes edges not None):
+    """Refuses new and running sessions in these ranges, as ranges.pack() packs them."""
+    global denied_edges
+    cdef uint32_t count = <uint32_t>(len(edges) // sizeof(srp_edge))
+    denied_edges = edges
+    web_access_set(<const srp_edge *><const char *>edges, count)
     web_sessions_end_denied()
 
 

@@ -4,10 +4,11 @@ from collections import Counter
 
 from srpnode.config.applications import OTHER
 from srpnode.config.schema import Access, Config
+from srpnode.core import ranges
 from srpnode.gateway import gateway
 from srpnode.process import journal
-from srpnode.process.access_rules import Terms, configured_terms, prefix_rules, read_terms
-from srpnode.process.gateway import IPV4_MAPPED, access_path, read_access
+from srpnode.process.access_rules import Terms, configured_terms, find_denied, read_terms
+from srpnode.process.gateway import access_path, read_access
 from srpnode.process.journal import Journal
 
 # A client pings at its own keep-alive interval, and a hidden page only once a minute.
@@ -58,10 +59,5 @@ class Rules:
         self._terms = terms
 
     def _apply(self, access: Access) -> None:
-        rules = []
-        for network, allow in prefix_rules(access):
-            padding = IPV4_MAPPED if network.version == 4 else b""
-            bits = 8 * len(padding) + network.prefixlen
-            rules.append((padding + network.network_address.packed, bits, allow))
-        gateway.set_rules(rules, not access.allow_prefixes)
+        gateway.set_denied(ranges.pack(find_denied(access)))
         self._access = access

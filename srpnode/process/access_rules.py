@@ -1,10 +1,10 @@
 """What gateway and HTTP service enforce for the node. The access file (gateway.py) carries it."""
 
-from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple, TypedDict
 
 from srpnode.config.applications import cluster_id, effective_access
 from srpnode.config.schema import Access, Config
+from srpnode.core import ranges
 from srpnode.process import exchange
 from srpnode.process.gateway import access_path
 
@@ -50,12 +50,21 @@ def read_terms(config: Config) -> Terms:
 
     Raises OSError or ValueError.
     """
-    published = exchange.load(access_path(config), _Published)
+    published = exchange.load_cached(access_path(config), _Published)
     return configured_terms(config)._replace(**published)
 
 
-def prefix_rules(access: Access) -> list[tuple[IPv4Network | IPv6Network, bool]]:
-    """Networks, and whether each is allowed. The first match decides, so denied ones come first."""
-    rules = [(text, False) for text in access.deny_prefixes]
-    rules += [(text, True) for text in access.allow_prefixes]
-    return [(ip_network(text), allow) for text, allow in rules]
+def prefix_rules(denied: list[str], allowed: list[str]) -> list[ranges.Rule]:
+    """The first matching rule decides, so the denied prefixes come first. Raises ValueError."""
+    rules = []
+    for prefixes, is_allowed in ((denied, False), (allowed, True)):
+        for prefix in prefixes:
+            address, length = prefix.split("/")
+            rules.append((address, int(length), is_allowed))
+    return rules
+
+
+def find_denied(access: Access) -> list[int]:
+    """The ranges of the addresses that the prefix rules refuse. Raises ValueError."""
+    rules = prefix_rules(access.deny_prefixes, access.allow_prefixes)
+    return ranges.find_refused(rules, default_allow=not access.allow_prefixes)

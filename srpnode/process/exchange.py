@@ -22,7 +22,7 @@ from srpnode.process.journal import Journal
 from srpnode.terminal import printable
 
 OLDEST_S = 5.0  # gateway and HTTP service write their status twice a second
-FILE_MAX = 1_000_000  # bytes
+FILE_MAX = 2_000_000  # bytes; the access file takes about half of that when all its lists are full
 NUMBER_MAX = 2**53
 TEXT_MAX = 2_000  # characters; the rest is cut off
 
@@ -99,6 +99,19 @@ def read(path: str, shape: type[Record]) -> Record | None:
 def load(path: str, shape: type[Record]) -> Record:
     """Reads a JSON file. Keys that the shape lacks are left out. Raises OSError or ValueError."""
     return decode(read_bytes(path)[0], shape)
+
+
+def load_cached(path: str, shape: type[Record]) -> Record:
+    """Like load(), but parses a file only when it has changed. Do not modify the result."""
+    found = os.lstat(path)
+    version = found.st_ino, found.st_size, found.st_ctime_ns
+    record: Record = _load_version(path, typing.cast(Any, shape), version)
+    return record
+
+
+@functools.lru_cache(maxsize=2)  # the access file is read in two shapes
+def _load_version(path: str, shape: Any, _version: object) -> Any:
+    return load(path, shape)
 
 
 def decode(data: bytes, shape: type[Record]) -> Record:

@@ -56,7 +56,7 @@ def write_access(config: Config, access: Access, terms: Figures) -> None:
 
 def read_access(config: Config) -> Access:
     """The published prefix rules. Raises OSError or ValueError."""
-    content = exchange.load(access_path(config), _PrefixRules)
+    content = exchange.load_cached(access_path(config), _PrefixRules)
     if content["version"] != ACCESS_VERSION:
         raise ValueError("unknown version")
     return Access(allow_prefixes=content["allow"], deny_prefixes=content["deny"])

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode.config import issuers
-from srpnode.config.schema import Config, Listen, advertised_port
+from srpnode.config.schema import Config, Listen
 from srpnode.net.netlink import is_up
 from srpnode.net.routes import OUTSIDE6, Address, source_towards
 from srpnode.process import own_names
@@ -82,19 +82,21 @@ class Snapshot:
         own = self._own(listen)
         return seen if seen and is_private(own) and not is_private(seen) else own
 
-    def for_siblings(self, listen: Listen) -> str:
-        """The address at which the other identities of this process reach `listen.port`."""
-        may_move = own_names.is_name(listen.advertise.partition(":")[0])
-        if may_move or advertised_port(listen) != listen.port:
-            return self._own(listen)
-        return self.advertised(listen)
-
     def _own(self, listen: Listen) -> str:
         """The bound address, else the source address of the default route, else any that is up."""
         if listen.address != "0.0.0.0":
             return listen.address
         usable = (item.address for item in self.addresses if item.up and item.address != LOOPBACK)
         return self.outside or next(usable, LOOPBACK)
+
+
+def sibling_address(own: Listen, sibling: Listen) -> str:
+    """The address at which an identity reaches another of this process, and gets its datagrams.
+
+    It is never the advertised address, which may belong to a NAT or move to another machine.
+    """
+    bound = (listen.address for listen in (sibling, own) if listen.address != "0.0.0.0")
+    return next(bound, LOOPBACK)
 
 
 def bound_ipv6(listen: Listen) -> str:

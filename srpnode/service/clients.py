@@ -9,7 +9,8 @@ from aiohttp import web
 
 from srpnode import parse
 from srpnode.config.schema import Access, Http
-from srpnode.process.access_rules import prefix_rules
+from srpnode.core import ranges
+from srpnode.process.access_rules import find_denied
 from srpnode.service.counts import RefusedError
 
 Address = IPv4Address | IPv6Address
@@ -51,8 +52,7 @@ class Clients:
         """Replaces limits and rules."""
         self._http = http
         self._proxies = [ip_network(text) for text in http.trusted_proxies]
-        self._rules = prefix_rules(access)
-        self._allow_others = not access.allow_prefixes
+        self._denied = find_denied(access)
 
     def is_proxy(self, address: Address) -> bool:
         """Whether http.trusted_proxies has this address."""
@@ -60,8 +60,7 @@ class Clients:
 
     def is_allowed(self, address: Address) -> bool:
         """Whether the access rules accept this address."""
-        verdicts = (allow for network, allow in self._rules if address in network)
-        return next(verdicts, self._allow_others)
+        return not ranges.contains(self._denied, str(address))
 
     def identify(self, source: Address, request: web.BaseRequest) -> tuple[Address, bool]:
         """The last hop that is no trusted proxy, and whether it claims to forward for others.

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from srpnode.core import codec
+from srpnode.config.schema import RULES_MAX, Access, Application
+from srpnode.core import codec, node
+from srpnode.daemon.node.applications import pack_settings
+from srpnode.daemon.node.rules import CORE_PREFIXES, pack_rules
 from tests.support.core import inside
 from tests.support.core.world import MAIN, START_MS, START_US, Peer, World, named, number
 
@@ -20,9 +23,10 @@ class Size:
     peers: int
     packets: int  # of about a kilobyte; 0: the cache is empty
     cache_bytes: int = 16_000_000
+    lists: str = ""  # a key of FULL_LISTS
 
     def __str__(self) -> str:
-        return f"{self.peers} peers, {self.packets} packets"
+        return f"{self.peers} peers, {self.packets} packets {self.lists}"
 
 
 SMALL = [Size(1, 0), Size(1000, 0), Size(1000, 1000)]
@@ -43,6 +47,29 @@ def peer_at(i: int, count: int) -> Peer:
     return Peer(text, 9000, peer_id=address.to_bytes(4, "little") + b"\1" * 28, cluster=cluster)
 
 
+def similar_ids(count):
+    """Cluster IDs as applications write them, which differ only in the middle."""
+    return [(b"com.example.app%d" % i).ljust(32, b"\0").hex() for i in range(count)]
+
+
+SERVED = [peer_at(i, CLUSTERS).cluster.hex() for i in range(CLUSTERS)]
+FULL_LISTS = {
+    "rooms": {"deny_clusters": [named(str(i))[:8].hex() for i in range(RULES_MAX)]},
+    "clusters": {"allow_clusters": [*similar_ids(RULES_MAX - CLUSTERS), *SERVED]},
+    "applications": {"allow_clusters": [*similar_ids(63 - CLUSTERS), *SERVED]},
+}
+
+
+def fill_lists(world, lists):
+    """Adds as many prefixes as fit. They lie on both sides of the peers, and none can be merged."""
+    prefixes = [f"{10 + i % 2 * 3}.{i // 256}.{i % 256}.7/32" for i in range(CORE_PREFIXES - 1)]
+    access = Access(deny_prefixes=prefixes, **FULL_LISTS[lists])
+    world.node.run_command(node.RULES, bytearray(pack_rules(access, "127.64.0.0/10")))
+    if lists == "applications":
+        applications = [Application(each, cluster_id=each) for each in access.allow_clusters]
+        world.node.run_command(node.APPLICATIONS, bytearray(pack_settings(applications)))
+
+
 def world_of(size: Size) -> World:
     """A node with these numbers of peers and packets."""
     world = World(
@@ -56,7 +83,10 @@ def world_of(size: Size) -> World:
         cross_cluster_per_minute=0,
         control_per_minute=0,
         introductions=2,
+        prefixes=CORE_PREFIXES,
     )
+    if size.lists:
+        fill_lists(world, size.lists)
     made = inside.crowd(
         world.node, size.peers, FIRST, min(CLUSTERS, size.peers), START_US, START_MS
     )
@@ -117,7 +147,7 @@ def measure(size: Size, kinds: set[str] | None = None, samples: int = 2) -> dict
 
 
 if __name__ == "__main__":
-    for size in [*SMALL, *LARGE, *FULL]:
+    for size in [*SMALL, *LARGE, *FULL, *(Size(1000, 0, lists=name) for name in FULL_LISTS)]:
         print(
             f"{size!s:32}", "  ".join(f"{what} {cost:.0f}" for what, cost in measure(size).items())
         )

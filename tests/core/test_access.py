@@ -215,7 +215,9 @@ def test_a_confined_token_relays_only_to_peers_of_its_applications():
 
 def test_only_a_federated_gateway_learns_the_subject_of_an_introduced_peer():
     server = Peer("203.0.113.9")
-    world = private(siblings=(server,))
+    world = private(spare_peers=1)
+    world.node.ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*server.endpoint, server.peer_id))
+    world.peers[server.endpoint] = server
     world.advance(1)
     ann, page = Holder("192.0.2.1", token=mint()), Holder(server.address, 20_000, token=mint("bob"))
     world.send(world.connect(ann), ann.join())

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from tests.core.cost import FULL, Size, measure
+from tests.core.cost import FULL, FULL_LISTS, Size, measure
 from tests.support.core import inside
 from tests.support.core.world import CLUSTER, MAIN, Peer, World, named, number
 
@@ -62,6 +62,20 @@ def test_ejection_is_flat() -> None:
     for large in larger:
         assert large["publish"] <= 1.1 * small["publish"] + 200
         assert large["publish"] <= 2 * MOST["publish"]
+
+
+@pytest.mark.skipif(
+    os.environ.get("SRPNODE_SANITIZE") == "1",
+    reason="the sanitizer's own instructions would be counted",
+)
+@pytest.mark.parametrize("lists", FULL_LISTS)
+def test_full_access_lists_add_at_most_three_tenths(lists):
+    kinds = {"ping", "publish", "duplicate", "stream"}
+    without, full = costs(Size(1000, 0), kinds), costs(Size(1000, 0, lists=lists), kinds)
+
+    ratios = {kind: full[kind] / without[kind] for kind in kinds}
+
+    assert all(1 < ratio <= 1.3 for ratio in ratios.values()), ratios
 
 
 def test_a_join_in_a_small_cluster_costs_the_same_however_many_rooms_its_sender_has():

@@ -216,7 +216,7 @@ def test_a_large_table_of_peers_arrives_in_several_answers() -> None:
         (core.pack_limits, {"introductions": 2**64}, ValueError),
         (core.pack_rules, {"prefixes": [("198.51.100.0", -1, True)]}, ValueError),
         (core.pack_rules, {"prefixes": [("198.51.100.0", 33, True)]}, ValueError),
-        (core.pack_rules, {"prefixes": [("198.51.100.0", 24, True)] * 257}, ValueError),
+        (core.pack_rules, {"clusters": [bytes(32)] * 257}, ValueError),
         (core.pack_rules, {"clusters": [b"short"]}, ValueError),
         (core.pack_address, {"text": "1.2.3"}, ValueError),
         (core.pack_address, {"text": "1.2.3.999"}, ValueError),

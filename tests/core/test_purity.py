@@ -107,6 +107,8 @@ CONSTRUCTOR = {
     "lookup_count_sets",
     "node_take_tags",
     "admission_start",
+    "bootstrap_mark_sibling",
+    "cluster_rules_write_index",
     "node_begin",
     "node_derive_keys",
     "node_lay_out",

@@ -16,6 +16,7 @@ from srpnode.daemon.state.volume import THROTTLED_BYTES_PER_SECOND, Volume
 from srpnode.errors import OperatorError
 from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
+from tests.support.servers.lists import long_list, save_blocks
 
 JANUARY_S = 1_767_225_600.0  # 2026-01-01, UTC
 MONTH_S = 31 * 86_400.0
@@ -110,15 +111,33 @@ def test_blocks_expire_and_survive(tmp_path: Path, log: Journal, set_clock: SetC
             blocks.add("10.0.0.0/8", seconds)
 
 
-def test_blocks_are_bounded(tmp_path: Path, log: Journal) -> None:
-    blocks = Blocks(str(tmp_path), log)
-    for number in range(256):
-        blocks.add(f"10.0.{number}.0/24", 1000)
-    with pytest.raises(OperatorError, match="256 blocks already"):
+def saved_blocks(folder, log, blocked):
+    save_blocks(folder, blocked)
+    return Blocks(str(folder), log)
+
+
+def test_blocks_of_addresses_have_their_own_limit(tmp_path, log):
+    blocks = saved_blocks(tmp_path, log, long_list(4999))
+    blocks.add("10.0.0.0/24", 1000)
+
+    with pytest.raises(OperatorError, match=r"5000 blocks of addresses already.*nftables set"):
         blocks.add("10.1.0.0/24", 1000)
-    assert len(blocks.merged(Access()).deny_prefixes) == 256
+
+    blocks.add("10.0.0.0/24", 2000)
+    blocks.add("aa" * 32, 1000)
+    blocks.add("shop:a/b", 1000)
+    assert len(blocks.merged(Access(deny_prefixes=long_list(10_000, 1))).deny_prefixes) == 15_000
+
+
+def test_blocks_of_clusters_keep_their_limit(tmp_path, log):
+    blocks = saved_blocks(tmp_path, log, [f"{number:064x}" for number in range(256)])
+
+    with pytest.raises(OperatorError, match="256 blocks of clusters and users already"):
+        blocks.add("shop:eve", 1000)
     with pytest.raises(OperatorError, match="more than 256"):
-        blocks.merged(Access(deny_prefixes=["192.0.2.0/24"]))
+        blocks.merged(Access(deny_clusters=["aa" * 32]))
+
+    blocks.add("10.0.0.0/24", 1000)
 
 
 def test_a_blocked_cluster_leaves_the_allow_list(tmp_path: Path, log: Journal) -> None:
@@ -165,7 +184,8 @@ def test_an_exceeded_volume_narrows_what_the_cores_allow(tmp_path: Path, log: Jo
     config.limits.volume_action = "refuse"
     config.access.allow_prefixes = ["10.0.0.0/8"]
     access = policy.effective(config)[1]
-    assert (access.deny_prefixes, access.allow_prefixes) == (["0.0.0.0/0", "::/0"], [])
+    assert access.deny_prefixes == ["0.0.0.0/0", "::/0", "127.64.0.0/10"]
+    assert access.allow_prefixes == []
     assert config.access.allow_prefixes == ["10.0.0.0/8"]
     config.limits.volume_bytes_per_month = 0
     assert policy.update(config, 11)

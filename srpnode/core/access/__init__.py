@@ -1,6 +1,7 @@
 """Who is served, and how much.
 
     permissions.pxd    the addresses and clusters that rules, blocks and tokens allow
+    cluster_rules.pxd  the index in which it finds the rule for a cluster or room
     token_check.pxd    checks a token or the federation secret, in a peer's pong
     token_proof.pxd    the other end: proves ours
     verdicts.pxd       tells a client that it is admitted, or why it is refused

@@ -1,31 +1,24 @@
 """Which addresses and clusters we serve, by the operator's rules and by a peer's token."""
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, ipv6, membership, srp, state
-from srpnode.core.state cimport Packet, Rules, State
+from srpnode.core cimport counters, membership, srp, state
+from srpnode.core.access cimport cluster_rules
+from srpnode.core.state cimport Packet, State
 
-cdef enum:
-    SHORT_ID_BYTES = 8
 
-cdef inline bint is_prefix_allowed(const Rules *rules, const srp.Endpoint *at) noexcept nogil:
-    """Applies the first rule that matches the address."""
-    cdef uint32_t i
-    for i in range(rules.prefixes):
-        if rules.is_ipv6[i] != srp.is_ipv6(at.addr):
-            continue
-        if ipv6.is_in_prefix(at.addr6, rules.addr6[i], rules.mask[i]) if rules.is_ipv6[i] \
-                else (at.addr & rules.mask[i]) == rules.addr[i]:
-            return rules.allow[i]
-    return rules.default_allow
+cdef inline bint is_in_ranges(const srp.Edge *edge, uint32_t edges,
+                              const srp.Endpoint *at) noexcept nogil:
+    if srp.is_ipv6(at.addr):
+        return srp.is_in_ranges(edge, edges, srp.ipv6_edge(at.addr6))
+    return srp.is_in_ranges(edge, edges, srp.ipv4_edge(at.addr))
 
-cdef inline bint matches_cluster_rule(const State *s, const Packet *packet,
-                                      uint32_t i) noexcept nogil:
-    """A short rule also matches a subcluster, because the list of peers shows both kinds alike."""
-    cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
-    if not s.rules.cluster_is_short[i]:
-        return srp.is_same_id(s.rules.cluster[i], packet.named)
-    return srp.memcmp(s.rules.cluster[i], packet.named, SHORT_ID_BYTES) == 0 \
-        or (u.len == 32 and srp.memcmp(s.rules.cluster[i], packet.data + u.at, SHORT_ID_BYTES) == 0)
+cdef inline bint is_source_denied(State *s, const srp.Endpoint *source) noexcept nogil:
+    """Applies the prefix rules. They spare our siblings, but no other port of this machine."""
+    cdef const srp.Peer *p
+    if s.denied.edges == 0 or not is_in_ranges(s.denied.edge, s.denied.edges, source):
+        return False
+    p = srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, source[0]), source[0])
+    return p == NULL or not p.is_sibling
 
 cdef inline bint is_allowed_unless_listed(const State *s, const Packet *packet) noexcept nogil:
     """A token passes the list of allowed clusters, and so do the servers that relay its packets.
@@ -97,28 +90,49 @@ cdef inline bint allow_receiver(State *s, const Packet *stream) noexcept nogil:
         i += 1
     return False
 
-cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
-    """Sets the cluster hashes of a packet. Returns False (counted) if a rule refuses the cluster.
+cdef inline bint is_cluster_allowed(const State *s, const Packet *packet,
+                                    const uint8_t *cluster) noexcept nogil:
+    """Applies the cluster rules. cluster: the packet's ID, padded to 32 bytes"""
+    cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
+    cdef const uint8_t *room = packet.data + u.at if u.len == 32 else NULL
+    cdef uint32_t rule = cluster_rules.find(&s.rules, cluster, room)
+    if rule == cluster_rules.NO_RULE:
+        return is_allowed_unless_listed(s, packet)
+    return s.rules.cluster_allow[rule]
 
-    Pings, pongs and packets without a cluster ID belong to all.
-    """
-    cdef uint32_t i
-    cdef bint allowed
-    if packet.frame.type == srp.PING or packet.frame.type == srp.PONG:
-        return True
-    if packet.frame.type == srp.STREAM and not allow_receiver(s, packet):
-        state.drop(s, counters.DROP_DENIED_CLUSTER)
-        return False
-    membership.find_clusters(s, packet)
+cdef inline bint is_served(const State *s, const Packet *packet) noexcept nogil:
+    """Applies the cluster rules and the sender's token, after membership.find_clusters()."""
     if (s.rules.clusters == 0 and not s.access.confines) \
             or (packet.cluster == 0 and packet.frame.type != srp.PUBLISH):
         return True
-    allowed = is_allowed_unless_listed(s, packet)
-    for i in range(s.rules.clusters):
-        if packet.cluster != 0 and matches_cluster_rule(s, packet, i):
-            allowed = s.rules.cluster_allow[i]
-            break
-    allowed = allowed and not (s.access.confines and is_outside_issuer(s, packet.sender, packet))
+    if s.access.confines and is_outside_issuer(s, packet.sender, packet):
+        return False
+    if packet.cluster == 0:
+        return is_allowed_unless_listed(s, packet)
+    return is_cluster_allowed(s, packet, packet.named)
+
+cdef inline bint allow_stream(State *s, Packet *stream) noexcept nogil:
+    """The usual stream is judged without its cluster hashes, which cost more than the rules."""
+    cdef srp.Span c = stream.frame.field[srp.CLUSTER_ID]
+    if c.len == 32 and confinement_of(s, stream.sender) == 0:
+        return is_cluster_allowed(s, stream, stream.data + c.at)
+    membership.find_clusters(s, stream)
+    return allow_receiver(s, stream) and is_served(s, stream)
+
+cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
+    """Returns False (counted) if a rule refuses the cluster of a packet.
+
+    Sets its cluster hashes, unless it is a stream. Pings, pongs and packets without a cluster ID
+    belong to all.
+    """
+    cdef bint allowed
+    if packet.frame.type == srp.PING or packet.frame.type == srp.PONG:
+        return True
+    if packet.frame.type == srp.STREAM:
+        allowed = allow_stream(s, packet)
+    else:
+        membership.find_clusters(s, packet)
+        allowed = is_served(s, packet)
     if not allowed:
         state.drop(s, counters.DROP_DENIED_CLUSTER)
     return allowed

@@ -92,7 +92,8 @@ cdef inline bint admit_server(State *s, srp.Peer *p, const Packet *pong) noexcep
 cdef inline bint needs_token(State *s, const AccessSettings *settings,
                              const srp.Endpoint *at) noexcept nogil:
     return settings.requires_token \
-        and (state.is_browser(s, at.addr) or not permissions.is_prefix_allowed(&settings.open, at))
+        and (state.is_browser(s, at.addr)
+             or permissions.is_in_ranges(settings.closed, <uint32_t>settings.closed_edges, at))
 
 cdef inline uint8_t judge_without_token(State *s, const AccessSettings *settings,
                                         const srp.Endpoint *at) noexcept nogil:
@@ -322,13 +323,20 @@ cdef inline void review_peers(State *s, const state.Rules *rules) noexcept nogil
             p.is_refused = False
         at = p.due_next
 
-cdef inline void use_rules(State *s, const state.Rules *rules) noexcept nogil:
+cdef inline int32_t use_rules(State *s, const state.Rules *rules, uint32_t size) noexcept nogil:
+    """size: of the rules with the edges that follow them"""
+    cdef size_t edge_bytes = size - sizeof(state.Rules)
+    if edge_bytes % sizeof(srp.Edge) != 0 or edge_bytes > s.denied.capacity * sizeof(srp.Edge):
+        return -srp.EINVAL
+    srp.memcpy(s.denied.edge, rules + 1, edge_bytes)
+    s.denied.edges = <uint32_t>(edge_bytes // sizeof(srp.Edge))
     if allows_more(rules, &s.rules) or allows_more(&s.rules, rules):
         review_peers(s, rules)
     s.rules = rules[0]
     if rules.clusters != 0 or rules.clusters_allow:
         s.rejoin_before_s = s.now.s + 1  # only a join passes the new rules
     update_stream_checks(s)
+    return 0
 
 cdef inline int32_t configure(State *s, const AccessSettings *settings) noexcept nogil:
     """Replaces the settings, and removes the peers that they do not admit."""

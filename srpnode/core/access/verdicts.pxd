@@ -72,9 +72,11 @@ cdef inline void mark_pong(const State *s, const srp.Peer *p, uint8_t *packet_id
 cdef inline bint is_at_gateway(const State *s, const srp.Peer *p) noexcept nogil:
     """Whether the gateway of this server, or of a federated one, carries a peer's datagrams."""
     cdef uint32_t i
+    cdef const srp.Peer *server
     if p.endpoint.addr != s.me.address:
         for i in range(s.peers.indexed_count):
-            if srp.is_same_address(&s.peers.peer[s.peers.indexed[i]].endpoint, &p.endpoint):
+            server = &s.peers.peer[s.peers.indexed[i]]
+            if not server.is_sibling and srp.is_same_address(&server.endpoint, &p.endpoint):
                 return True
     return state.is_browser(s, p.endpoint.addr)
 

@@ -48,6 +48,12 @@ cdef inline srp.Peer *add(State *s, srp.Endpoint at, const uint8_t *peer_id) noe
         s.bootstrap.count += 1
     return p
 
+cdef inline void mark_sibling(State *s, srp.Peer *p) noexcept nogil:
+    """A sibling does not share the bandwidth of its address with the programs of this machine."""
+    p.is_sibling = True
+    p.address_hash = srp.endpoint_hash(&s.peers, p.endpoint)
+    selection.add(&s.selection.siblings, p)
+
 cdef inline int replace(State *s, srp.Endpoint at, const uint8_t *peer_id) noexcept nogil:
     """Adds a node at run time, in place of any peer with its endpoint or ID. 0, or -ENOSPC."""
     cdef srp.Peer *p = srp.peer_named(&s.peers, peer_id)

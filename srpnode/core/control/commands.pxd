@@ -12,7 +12,7 @@ cdef enum:
     PEERS = 100                 # PeersQuestion: reads a part of the peer table; 1: more follows
     LIMITS = 101                # Limits
     ADDRESS = 102               # uint32_t: the advertised address; or Endpoint, with the port
-    RULES = 103                 # Rules
+    RULES = 103                 # Rules, followed by edges
     EVENTS = 104                # room for events; number of bytes written
     GAUGES = 105                # Gauges
     GREET = 106                 # Endpoint of a saved peer: pings it; with two room ids, connects

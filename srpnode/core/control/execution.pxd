@@ -115,8 +115,8 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
     elif kind == commands.ADDRESS and size == sizeof(srp.Endpoint):
         s.me.address = (<srp.Endpoint *>data).addr
         s.me.port = (<srp.Endpoint *>data).port
-    elif kind == commands.RULES and size == sizeof(Rules):
-        token_check.use_rules(s, <Rules *>data)
+    elif kind == commands.RULES and size >= sizeof(Rules):
+        return token_check.use_rules(s, <Rules *>data, size)
     elif kind == commands.ACCESS_SETTINGS and size == sizeof(AccessSettings):
         return token_check.configure(s, <AccessSettings *>data)
     elif kind == commands.TOKEN and size == sizeof(Token):

@@ -299,8 +299,8 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     cdef srp.Message *m = &packet.message
     cdef uint32_t i
     cdef int outcome
-    cdef bint first_hand = m.rendezvous_address == packet.source.addr \
-        and m.rendezvous_port == packet.source.port
+    cdef bint first_hand = packet.sender.is_sibling \
+        or (m.rendezvous_address == packet.source.addr and m.rendezvous_port == packet.source.port)
     cdef uint32_t wanted = TO_MEMBERS if first_hand else TO_MEMBERS_AT_SECOND_HAND
     if s.me.address == 0 or srp.is_ipv6(s.me.address):
         return

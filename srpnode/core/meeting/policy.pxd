@@ -78,8 +78,9 @@ cdef inline int judge(State *s, const srp.Peer *joiner, const srp.Peer *other,
 
 cdef inline int judge_relay(const State *s, uint32_t joiner_address,
                             const srp.Peer *receiver) noexcept nogil:
-    """Whether a peer or server gets the join of our peer."""
-    return MEET if pairs.are_in_one_scope(s, joiner_address, receiver.endpoint.addr) else SCOPE
+    """Whether a peer or server gets the join of our peer. A sibling has our own scope."""
+    cdef uint32_t address = s.me.address if receiver.is_sibling else receiver.endpoint.addr
+    return MEET if pairs.are_in_one_scope(s, joiner_address, address) else SCOPE
 
 cdef inline int judge_responder(State *s, uint8_t joiner_nat_type, const srp.Peer *p,
                                 uint64_t room) noexcept nogil:

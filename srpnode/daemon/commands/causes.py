@@ -3,13 +3,13 @@
 Each list of causes begins with the likeliest one.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from ipaddress import ip_address, ip_network
 from typing import Any, NamedTuple
 
 from srpnode.config.schema import Config
 from srpnode.daemon.commands.whereabouts import Whereabouts
+from srpnode.daemon.node.rules import is_within, list_covering
 from srpnode.process.units import duration
 
 NOTES = "`journalctl SRPNODE_EVENT=note`"
@@ -48,6 +48,7 @@ class Setup:
     blocks: Sequence[dict[str, Any]] = ()  # as Blocks.rows() lists them
     is_over_quota: bool = False
     has_gateway_clients: bool = False
+    own_ids: Collection[str] = ()  # no rule refuses our own identities
 
     @property
     def is_linked(self) -> bool:
@@ -56,7 +57,9 @@ class Setup:
 
 def find_refusals(setup: Setup, peer: Whereabouts) -> list[Refusal]:
     """The rules that apply to a peer, whether or not the node has a record of it."""
-    found = [each for address in peer.addresses for each in _check_address(setup, address)]
+    if any(at.row["peerId"] in setup.own_ids for at in peer.sightings.values()):
+        return []
+    found = [each for address in peer.addresses for each in check_address(setup, address)]
     rooms = {each.prefix for at in peer.sightings.values() for each in at.rooms}
     found += find_denied(setup, list_clusters(peer), rooms)
     action = setup.config.limits.volume_action if setup.is_over_quota else ""
@@ -71,16 +74,19 @@ def list_clusters(peer: Whereabouts) -> set[str]:
     return {each.prefix for at in peer.sightings.values() for each in at.clusters}
 
 
-def _check_address(setup: Setup, address: str) -> Iterator[Refusal]:
+def check_address(setup: Setup, address: str) -> Iterator[Refusal]:
+    """The blocks and prefix rules that refuse an address."""
     access = setup.config.access
+    sessions = setup.config.web.network
+    covering = list_covering(address, sessions)
     for block in setup.blocks:
-        if _is_in(address, [block["what"]]):
+        if block["what"] in covering:
             yield _describe_block(block, is_total=True)
     for prefix in access.deny_prefixes:
-        if _is_in(address, [prefix]):
+        if prefix in covering:
             yield Refusal("denied", f"access.deny_prefixes refuses {prefix}", EDIT_ACCESS)
-    allowed = [*access.allow_prefixes, setup.config.web.network]  # the gateway checks its own
-    if access.allow_prefixes and not _is_in(address, allowed):
+    is_unlisted = access.allow_prefixes and covering.isdisjoint(access.allow_prefixes)
+    if is_unlisted and not is_within(address, sessions):
         yield Refusal("denied", f"access.allow_prefixes does not include {address}", EDIT_ACCESS)
 
 
@@ -109,20 +115,11 @@ def _describe_block(block: dict[str, Any], is_total: bool) -> Refusal:
     return Refusal("blocked", fact, f"`srpnode unblock {block['what']}` ends that.", is_total)
 
 
-def _is_in(address: str, prefixes: Iterable[str]) -> bool:
-    for prefix in prefixes:
-        try:
-            if ip_address(address) in ip_network(prefix):
-                return True
-        except ValueError:  # a block may also name a cluster or a subject
-            continue
-    return False
-
-
 def list_unknown(setup: Setup, address: str) -> list[str]:
     """Why no identity knows a peer. `address` is empty if the operator has named an ID."""
     access = setup.config.access
-    is_open = bool(address) and _is_in(address, access.open_prefixes)
+    covering = list_covering(address, setup.config.web.network) if address else frozenset()
+    is_open = not covering.isdisjoint(access.open_prefixes)
     needs_token = access.require_token and not is_open
     has_address_rules = bool(setup.blocks or access.deny_prefixes or access.allow_prefixes)
     has_history = any(each.history != "off" for each in setup.config.application)

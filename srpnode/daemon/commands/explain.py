@@ -39,7 +39,7 @@ def explain(
 ) -> dict[str, Any]:
     """The answer about one peer or two. Raises OperatorError."""
     setup = setup or Setup()
-    peers = [locate(tables, query) for query in queries]
+    peers = [locate(tables, query, setup.own_ids) for query in queries]
     answer: dict[str, Any] = {"peers": [_describe(peer, tables, setup) for peer in peers]}
     if len(peers) == 2:
         answer["pair"] = _describe_pair(peers[0], peers[1], setup)

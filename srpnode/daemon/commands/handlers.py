@@ -5,9 +5,11 @@ import itertools
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from ipaddress import ip_network
 from typing import Any
 
 from srpnode.compat import OLD_PEER_KEYS, add_aliases
+from srpnode.daemon.commands import cut_links
 from srpnode.daemon.commands.causes import Setup
 from srpnode.daemon.commands.control import Command
 from srpnode.daemon.commands.explain import explain
@@ -15,7 +17,8 @@ from srpnode.daemon.commands.reload import Reloader
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.purges import Purges
-from srpnode.daemon.state.blocks import ID_KEYS, find_target, is_short_id, is_subject
+from srpnode.daemon.node.rules import list_covering
+from srpnode.daemon.state.blocks import ID_KEYS, find_target, is_prefix, is_short_id, is_subject
 from srpnode.daemon.status import Status
 from srpnode.errors import OperatorError
 from srpnode.process import gateway, history_clients, journal
@@ -27,6 +30,7 @@ ONLY_PREFIX = (
     "is only the start of an ID, so this blocks every cluster and room whose ID begins with it; "
     "give all 64 digits to block one cluster"
 )
+WITHOUT_SUBNET = ("::", "64:ff9b:")  # loopback and NAT64: their /64 is not the network of one host
 UNSAVED = "this cannot be saved, so a restart would undo it; check space and owner of state_dir"
 
 
@@ -76,6 +80,7 @@ class Commands:
             self.policy.blocks.rows(),
             is_over_quota=self.policy.volume.exceeded,
             has_gateway_clients=bool(web and web["sessions"]),
+            own_ids=[worker.key.peer_id.hex() for worker in self.identities.workers],
         )
         return explain(self.identities.peer_tables(), queries, setup)
 
@@ -132,8 +137,20 @@ class Commands:
         except OperatorError:
             self.policy.blocks.remove(row["what"])
             raise
-        warnings = [f"{row['what']} {ONLY_PREFIX}"] if is_short_id(row["what"]) else []
+        warnings = self._review_block(row["what"])
         return self._report_block(row, f"is blocked for {row['seconds']:.0f} s", *warnings)
+
+    def _review_block(self, what: str) -> Iterator[str]:
+        """Warns of a block that refuses more, or less, than the operator may expect."""
+        if is_short_id(what):
+            yield f"{what} {ONLY_PREFIX}"
+        if is_prefix(what) and what.endswith("/128") and not what.startswith(WITHOUT_SUBNET):
+            subnet = ip_network(what).supernet(new_prefix=64)
+            yield f"an IPv6 host can change its address within its /64; consider blocking {subnet}"
+        config = self.identities.config
+        linked = self.identities.linked_addresses()
+        cut = [at for at in linked if what in list_covering(at, config.web.network)]
+        yield from cut_links.list_warnings(config, self.policy.blocks, cut)
 
     def unblock(self, request: dict[str, Any]) -> dict[str, Any]:
         """Ends a block before its time."""
@@ -144,7 +161,7 @@ class Commands:
     def _report_block(self, row: dict[str, Any], change: str, *warnings: str) -> dict[str, Any]:
         """Logs a change of the blocks. Returns the response to the command."""
         what = row["what"]
-        if "/" in what and not is_subject(what) and self.log.addresses.form != "full":
+        if is_prefix(what) and self.log.addresses.form != "full":
             what = self.log.addresses.show(what.partition("/")[0])
         self.log.write(journal.BLOCK, f"{what} {change}")
         if self.policy.blocks.is_unsaved:

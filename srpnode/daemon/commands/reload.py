@@ -14,6 +14,7 @@ import copy
 from dataclasses import dataclass, replace
 
 from srpnode.config import load as configuration
+from srpnode.daemon.commands import cut_links
 from srpnode.daemon.health.collector import Collector
 from srpnode.daemon.health.history import Found
 from srpnode.daemon.health.pending_config import Edits
@@ -72,8 +73,17 @@ class Reloader:
         if restart:
             text += f"; needs a restart: {', '.join(restart)}"
         self.log.write(journal.RELOADED, text)
-        warnings = {"warnings": [*loaded.warnings]} if loaded.warnings else {}
-        return {"applied": applied, "restart": restart, **warnings}
+        answer = {"applied": applied, "restart": restart}
+        warnings = [*loaded.warnings, *self._log_cut_links()]
+        return answer | {"warnings": warnings} if warnings else answer
+
+    def _log_cut_links(self) -> list[str]:
+        """Warns of the linked servers that the rules refuse. Returns the warnings."""
+        linked = self.identities.linked_addresses()
+        warnings = cut_links.list_warnings(self.identities.config, self.policy.blocks, linked)
+        for warning in warnings:
+            self.log.write(journal.CONFIGURATION, warning)
+        return warnings
 
     def _take_over(self, loaded: configuration.Loaded) -> list[str]:
         """Applies the new configuration. Returns the keys that it changed."""

@@ -3,7 +3,7 @@
 import ipaddress
 import itertools
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
 from srpnode import parse
@@ -47,11 +47,13 @@ class Whereabouts:
         return [address for address in dict.fromkeys([self.address, *seen]) if address]
 
 
-def locate(tables: Sequence[PeerTable], query: str) -> Whereabouts:
+def locate(tables: Sequence[PeerTable], query: str, own_ids: Collection[str] = ()) -> Whereabouts:
     """`query` is an address, perhaps with a port, or the start of an ID. Raises OperatorError."""
     found = Whereabouts(query.strip().lower())
     id_prefix, found.address, port = _read_query(found.query)
     rows = [row for table in tables for row in _search(table, id_prefix, found.address, port)]
+    if found.address and not port:  # the identities share their address with local programs
+        rows = [row for row in rows if row["peerId"] not in own_ids]
     asked = _prefer_responsive(rows)
     peer_ids = {id_of(row) for row in asked}
     if len(peer_ids) > 1:

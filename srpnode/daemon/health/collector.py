@@ -58,7 +58,7 @@ class Collector:
                 "used": self.policy.volume.used,
                 "quota": config.limits.volume_bytes_per_month,
             },
-            "blocks": len(self.policy.blocks.rows()),
+            "blocks": self.policy.blocks.count(),
             "web": web,
             "http": http,
             "federation": remotes,

@@ -52,7 +52,8 @@ UNLISTED_REMEDY = (
 )
 SILENT_REMEDY = (
     "check its [[peer]] entry, that it runs, and both firewalls; "
-    "a stateless firewall must also admit UDP from that server's source ports 3511 and 3512"
+    "a stateless firewall must also admit UDP from that server's source ports 3511 and 3512; "
+    "if it is gone for good, remove it from [[peer]] and reload"
 )
 CACHE_REMEDY = (
     "raise that setting or use history, if clients miss events; "
@@ -146,6 +147,7 @@ class Signs:
     missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed
     client_addresses: Sequence[str] = ()  # a sample
+    cut_links: dict[str, str] = field(default_factory=dict)  # remedies, by the refused address
 
 
 @dataclass
@@ -160,7 +162,7 @@ class Health:
         """The active conditions, critical ones first."""
         found = [
             *_quota(status, config),
-            *find_link_faults(status["federation"]),
+            *_links(status["federation"], signs.cut_links),
             *_identities(status, config),
         ]
         found += _addresses(status, config, signs.client_addresses)
@@ -242,6 +244,14 @@ def _unserved_history(status: Facts) -> Found:
     is_ignoring = status["http"] and not status["http"]["history"] and not part["reloading"]
     if applications and (part["state"] == "off" or is_ignoring):
         yield "history_unserved", f"no HTTP service stores the history of {', '.join(applications)}"
+
+
+def _links(remotes: list[RemoteStatus], cut_links: dict[str, str]) -> Found:
+    """While one of our own rules refuses a server, no other remedy helps."""
+    for row in remotes:
+        remedy = cut_links.get(row["address"])
+        for name, text, *_ in find_link_faults([row]):
+            yield (name, text, remedy) if remedy else (name, text)
 
 
 def find_link_faults(remotes: list[RemoteStatus]) -> Found:

@@ -201,6 +201,10 @@ class Federation:
             if at.state != "self" and (at.host, at.port) not in known
         ]
 
+    def preview(self, peers: list[Peer]) -> list[Remote]:
+        """What these tables stand for, as far as earlier rounds have shown."""
+        return self._survey.remotes(replace(self._plan, peers=peers))
+
     def _run(self) -> None:
         retry_s = RETRY_S
         while not self._stopped:

@@ -15,6 +15,7 @@ from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.refill import Refill
 from srpnode.daemon.node.refusals import log_refusal
+from srpnode.daemon.node.rules import pack_rules
 from srpnode.daemon.node.worker import Start, Worker
 from srpnode.daemon.state import issuers
 from srpnode.daemon.state.handover import Handover
@@ -48,11 +49,12 @@ class Identities:
 
     def start(self, keys: list[Identity], addresses: Snapshot, inherited: Inherited) -> None:
         """Makes and starts all workers. Raises OperatorError."""
-        policy = self._policy.effective(self.config)
+        limits, access = self._policy.effective(self.config)
+        rules = pack_rules(access, self.config.web.network)
         configured = issuers.load_access_settings(self.config)
         self.access_settings = self._complete(configured, self.config)
         self._tell_gateway(self.config)
-        start = Start(self.config, keys, addresses, inherited, policy, self.access_settings)
+        start = Start(self.config, keys, addresses, inherited, limits, rules, self.access_settings)
         for position in range(len(keys)):
             self.workers.append(Worker(start, position))
         self.handover.restore({worker.name: worker.node for worker in self.workers})
@@ -118,6 +120,12 @@ class Identities:
             "remotes": list(self.each_remote()),
         }
 
+    def linked_addresses(self) -> set[str]:
+        """The addresses of other servers. A name that a reload has just added has none yet."""
+        assert self._federation
+        remotes = self._federation.preview(self.config.peer)
+        return {at.address for at in remotes if at.address and at.state != "self"}
+
     def _find_mistake(self, remote: Remote) -> str:
         """A responder with our peer ID but another uptime has a copy of our key."""
         assert self._federation
@@ -147,11 +155,12 @@ class Identities:
         """Gives all cores the present limits and rules. Raises OperatorError."""
         if obstacle := find_reload_obstacle(self.config, config):
             raise OperatorError(f"application: {obstacle}; restart instead of reloading")
-        policy = self._policy.effective(config)
+        limits, access = self._policy.effective(config)
+        rules = pack_rules(access, config.web.network)
         self.access_settings = self._complete(settings or self.access_settings, config)
         for worker in self.workers:
             worker.set_access_settings(self.access_settings)
-            worker.apply(policy)
+            worker.apply(limits, rules)
             worker.set_applications(config.application)
         self._tell_gateway(config)
 

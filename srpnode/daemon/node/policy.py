@@ -31,7 +31,7 @@ class Policy:
             wanted = config.limits.bandwidth_out_bytes_per_second or THROTTLED_BYTES_PER_SECOND
             limits.bandwidth_out_bytes_per_second = min(wanted, THROTTLED_BYTES_PER_SECOND)
         if self.volume.exceeded and config.limits.volume_action == "refuse":
-            access.deny_prefixes = list(EVERYBODY)
+            access.deny_prefixes = [*EVERYBODY, config.web.network]  # wider rules spare that one
             access.allow_prefixes = []
         return limits, access
 

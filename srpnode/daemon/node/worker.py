@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode.config.keys import entries
-from srpnode.config.schema import Access, Application, Config, Limits, advertised_port
+from srpnode.config.schema import Application, Config, Limits, advertised_port
 from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.core.node import Node
@@ -20,6 +20,7 @@ from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
 from srpnode.daemon.node.losses import Losses
 from srpnode.daemon.node.peer_table import PeerTable
 from srpnode.daemon.node.refill import REPORT, Link, unpack_links
+from srpnode.daemon.node.rules import CORE_PREFIXES
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import FORGETTING, CacheRecord
 from srpnode.daemon.state.identity import Identity
@@ -30,13 +31,13 @@ from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
 from srpnode.net.sockets import Inherited
 from srpnode.process import systemd
-from srpnode.process.access_rules import prefix_rules
 from srpnode.process.interfaces import (
     Snapshot,
     advertised_ipv6,
     all_ipv6,
     bound_ipv6,
     is_private,
+    sibling_address,
 )
 
 COMMAND_TIMEOUT_S = 1.0
@@ -56,7 +57,8 @@ class Start:
     keys: list[Identity]
     addresses: Snapshot
     inherited: Inherited
-    policy: tuple[Limits, Access]
+    limits: Limits
+    rules: bytes  # from pack_rules()
     access_settings: AccessSettings
 
 
@@ -74,7 +76,7 @@ class Worker:
         self._only_address = ""
         self._floating = ""  # the advertised address, if the kernel would send from another one
         self._siblings = [
-            (start.addresses.for_siblings(listen), listen.port, key.peer_id)
+            (sibling_address(self.listen, listen), listen.port, key.peer_id)
             for listen, key in zip(start.config.listen, start.keys, strict=True)
             if key is not self.key and self.listen.nat == "static"
         ]
@@ -124,7 +126,6 @@ class Worker:
 
     def _make_node(self, start: Start) -> Node:
         config = start.config
-        (limits, access) = start.policy
         self.started_s = now_ns() / 1e9  # the uptime in its pongs counts from here
         return Node(
             peer_id=self.key.peer_id,
@@ -143,9 +144,10 @@ class Worker:
             spare_peers=federation.capacity(config),
             checks_access=1,
             cache_ttl=config.cache.ttl,
-            rules=_pack_rules(access, self._browsers),
+            prefixes=CORE_PREFIXES,
+            rules=start.rules,
             browsers=(int(self._browsers.network_address), int(self._browsers.netmask)),
-            **_core_limits(limits),
+            **_core_limits(start.limits),
         )
 
     def start(self) -> None:
@@ -171,11 +173,10 @@ class Worker:
         garbage = counters["drop_magic"] + counters["drop_short"]
         return self.filter.update(Counts(udp["in_datagrams"], garbage, udp["in_kernel_drops"]))
 
-    def apply(self, policy: tuple[Limits, Access]) -> None:
+    def apply(self, limits: Limits, rules: bytes) -> None:
         """Gives the running core other limits and rules. Raises OperatorError."""
-        limits, access = policy
         self._ask(node.LIMITS, node.pack_limits(**_core_limits(limits, restart=False)))
-        self._ask(node.RULES, _pack_rules(access, self._browsers))
+        self._ask(node.RULES, rules)
 
     def set_access_settings(self, settings: AccessSettings) -> None:
         """Applies access settings; a change visits every peer. Raises OperatorError."""
@@ -191,8 +192,9 @@ class Worker:
         if not settings.issuers and not settings.secrets:
             return []
         chosen = self.advertised, self.listen.address, advertised_ipv6(self.listen)
+        inner = (address for address, _, _ in self._siblings)
         local = (item.address for item in self._addresses.addresses)
-        return [*filter(None, dict.fromkeys((*chosen, *local, *all_ipv6())))]
+        return [*filter(None, dict.fromkeys((*chosen, *inner, *local, *all_ipv6())))]
 
     def finding(self, peer_id: str) -> str:
         """The mistake that the pongs of a remote identity reveal, or ""."""
@@ -350,9 +352,6 @@ class Worker:
         for peer_id, endpoint in self._remotes.items():
             verdict, _ = self._findings.get(peer_id, ("", 0.0))
             self.greet(*endpoint, known_as="" if verdict == "unlisted" else views.get(peer_id, ""))
-        for address, port, _peer_id in self._siblings:
-            if address == self._floating:
-                self.greet(address, port, known_as=address)
 
     def greet(self, address: str, port: int, known_as: str = "") -> None:
         """Has the core ping an endpoint, which validates it. Raises OperatorError.
@@ -435,17 +434,3 @@ def _core_limits(table: Limits, *, restart: bool = True) -> dict[str, Any]:
         for entry in entries(Limits)
         if entry.known and entry.known.core and (restart or not entry.known.restart)
     }
-
-
-def _pack_rules(access: Access, browsers: ipaddress.IPv4Network) -> bytes:
-    """[access] for the core. It allows all browsers, because the gateway checks them."""
-    networks = list(prefix_rules(access))
-    if access.allow_prefixes:
-        networks.append((browsers, True))
-    return node.pack_rules(
-        prefixes=[(str(net.network_address), net.prefixlen, allow) for net, allow in networks],
-        default_allow=not access.allow_prefixes,
-        clusters=[bytes.fromhex(cluster) for cluster in access.allow_clusters],
-        denied=[bytes.fromhex(cluster) for cluster in access.deny_clusters],
-        clusters_allow=bool(access.allow_clusters),
-    )

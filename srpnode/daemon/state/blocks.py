@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from srpnode import parse
-from srpnode.config.schema import RULES_MAX, Access
+from srpnode.config.schema import ADDRESS_BLOCKS_MAX, LONG_LIST_REMEDY, RULES_MAX, Access
 from srpnode.config.values import ID_PATTERN
 from srpnode.core import tokens
 from srpnode.core.access_settings import Issuer
@@ -17,6 +17,8 @@ from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
 
 DURATION_MAX_S = 366 * 86_400.0
+SUBJECT = re.compile(f"{tokens.NAME}:(?!//).+")
+IPV6 = re.compile(r"[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,}(%\w+)?(/[0-9]+)?")
 ID_KEYS = ("clusters", "clusterIds", "roomIds")  # of a peer's row; the first has both kinds
 
 
@@ -38,12 +40,23 @@ class Blocks:
         what = canonical(what)
         if not 0 < duration_s <= DURATION_MAX_S:
             raise OperatorError(f"a block lasts up to {DURATION_MAX_S:.0f} seconds")
+        self._check_room(what)
         self.expire()
-        if len(self._blocks) >= RULES_MAX and what not in self._blocks:
-            raise OperatorError(f"there are {RULES_MAX} blocks already")
         self._blocks[what] = time.time() + duration_s
         self._file.write(self._blocks)
         return {"what": what, "seconds": duration_s, "until": self._blocks[what]}
+
+    def _check_room(self, what: str) -> None:
+        """Addresses have a limit of their own. Raises OperatorError."""
+        now_s = time.time()
+        others = [each for each, end_s in self._blocks.items() if each != what and end_s > now_s]
+        addresses = sum(map(is_prefix, others))
+        if is_prefix(what) and addresses >= ADDRESS_BLOCKS_MAX:
+            problem = f"there are {ADDRESS_BLOCKS_MAX} blocks of addresses already"
+            raise OperatorError(f"{problem}; unblock some, or {LONG_LIST_REMEDY}")
+        if not is_prefix(what) and len(others) - addresses >= RULES_MAX:
+            problem = f"there are {RULES_MAX} blocks of clusters and users already"
+            raise OperatorError(f"{problem}; unblock some")
 
     def remove(self, what: str) -> str:
         """Ends a block. Returns what was blocked. Raises OperatorError when there is none."""
@@ -65,18 +78,23 @@ class Blocks:
 
     def expire(self) -> bool:
         """Removes blocks that have ended. Returns whether there were any."""
-        over = [what for what, until_s in self._blocks.items() if until_s <= time.time()]
+        now_s = time.time()
+        over = [what for what, until_s in self._blocks.items() if until_s <= now_s]
         for what in over:
             del self._blocks[what]
         if over:
             self._file.write(self._blocks)
         return bool(over)
 
-    def rows(self) -> list[dict[str, Any]]:
+    def count(self) -> int:
+        return len(self._blocks)
+
+    def rows(self, among: Collection[str] | None = None) -> list[dict[str, Any]]:
         """Blocks in the order of their end: {"what", "seconds" until then}."""
+        chosen = self._blocks if among is None else self._blocks.keys() & among
         return [
-            {"what": what, "seconds": round(until_s - time.time(), 1)}
-            for what, until_s in sorted(self._blocks.items(), key=lambda item: item[1])
+            {"what": what, "seconds": round(self._blocks[what] - time.time(), 1)}
+            for what in sorted(chosen, key=self._blocks.__getitem__)
         ]
 
     def merged(self, access: Access, has_issuers: bool = False) -> Access:
@@ -95,8 +113,12 @@ class Blocks:
 
 def is_subject(what: str) -> bool:
     """Whether this is ISSUER:USER, and does not look like an IPv6 address or prefix."""
-    is_ipv6 = re.fullmatch(r"[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,}(%\w+)?(/[0-9]+)?", what)
-    return not is_ipv6 and bool(re.fullmatch(f"{tokens.NAME}:(?!//).+", what))
+    return bool(SUBJECT.fullmatch(what)) and not IPV6.fullmatch(what)
+
+
+def is_prefix(what: str) -> bool:
+    """Whether a canonical block names addresses."""
+    return "/" in what and not is_subject(what)
 
 
 def is_short_id(what: str) -> bool:
@@ -117,16 +139,18 @@ def merge(access: Access, blocked: Collection[str], has_issuers: bool = False) -
     excludes_rest = allowed and not (has_issuers or access.require_token)  # tokens pass the list
     if is_crowded and excludes_rest and all(len(name) == 64 for name in (*allowed, *denied)):
         denied = {*sorted(denied)[: RULES_MAX - len(allowed)]}
-    merged = dataclasses.replace(
+    if len(allowed) + len(denied) > RULES_MAX:
+        problem = f"[access] and blocks together are more than {RULES_MAX} rules for clusters"
+        raise OperatorError(f"{problem}; list or block fewer")
+    if len(prefixes) > ADDRESS_BLOCKS_MAX:  # only an edited file has so many
+        problem = f"blocks.json has more than {ADDRESS_BLOCKS_MAX} addresses"
+        raise OperatorError(f"{problem}; {LONG_LIST_REMEDY}")
+    return dataclasses.replace(
         access,
         allow_clusters=allowed,
         deny_clusters=sorted(denied),
-        deny_prefixes=sorted({*access.deny_prefixes, *prefixes}),
+        deny_prefixes=[*access.deny_prefixes, *prefixes],
     )
-    prefix_rules = len(merged.allow_prefixes) + len(merged.deny_prefixes)
-    if max(prefix_rules, len(allowed) + len(denied)) > RULES_MAX:
-        raise OperatorError(f"[access] and blocks together are more than {RULES_MAX} rules")
-    return merged
 
 
 def canonical(what: str) -> str:
