@@ -73,7 +73,7 @@ class Document:
         old, new = self.values.get(where), value if isinstance(value, list) else [value]
         if isinstance(old, str) and (isinstance(value, list) or where[0] in LISTS_AS_TEXT):
             old = [old]
-        has_omission = isinstance(old, list) and any(item not in new for item in old)
+        has_omission = isinstance(old, list) and not {*map(repr, old)} <= {*map(repr, new)}
         return has_omission or (*where, 0) in self.places
 
     def remove(self, where: Where) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from srpnode import parse
+from srpnode.config.schema import LONG_LIST_REMEDY
 from srpnode.errors import OperatorError
 
 Where = tuple[str | int, ...]  # ("limits", "peers") or ("listen", 0, "port")
@@ -93,7 +94,10 @@ def _split(name: str, text: str) -> Iterator[tuple[int, str]]:
             problem = f"more than {DOTS_MAX} dots; shorten the key, or put the value in quotes"
             raise OperatorError(f"{name}:{line}: file: {problem}")
         if items > ITEMS_MAX:
-            raise OperatorError(f"{name}:{line}: file: more than {ITEMS_MAX} keys and list items")
+            problem = f"more than {ITEMS_MAX} keys and list items"
+            if "_prefixes" in text:
+                problem += f"; move other keys to a drop-in, or {LONG_LIST_REMEDY}"
+            raise OperatorError(f"{name}:{line}: file: {problem}")
     if statement := "".join(parts).strip():
         yield start, statement
 
