@@ -95,8 +95,12 @@ def sibling_address(own: Listen, sibling: Listen) -> str:
 
     It is never the advertised address, which may belong to a NAT or move to another machine.
     """
-    bound = (listen.address for listen in (sibling, own) if listen.address != "0.0.0.0")
-    return next(bound, LOOPBACK)
+    if sibling.address != "0.0.0.0":
+        return sibling.address
+    if own.address == "0.0.0.0":
+        return LOOPBACK
+    # The kernel sends to a secondary address from the primary one.
+    return source_towards(own.address) or own.address
 
 
 def bound_ipv6(listen: Listen) -> str:

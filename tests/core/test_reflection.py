@@ -12,6 +12,7 @@ from tests.support.core.world import (
     KEEP_ALIVE,
     MAIN,
     PROBE,
+    Peer,
     World,
     only,
 )
@@ -119,3 +120,14 @@ def test_an_invalid_pong_at_the_probe_socket_is_counted_once() -> None:
     world = Behind(31).world
     assert world.send(HUBS[0], codec.encode(codec.PONG, message=b"{"), socket=PROBE) == []
     assert world.drops({}) == {"json": 1}
+
+
+def test_a_node_does_not_ask_its_siblings_for_its_public_address():
+    siblings = Peer("127.0.0.1", 3512), Peer("127.0.0.1", 3516)
+    world = World(nat_type=0, siblings=siblings)
+    for sibling in siblings:
+        world.prove(sibling)
+
+    world.advance(10)
+
+    assert world.count("reflections") == 0

@@ -12,6 +12,12 @@ OPEN, OPTIONAL = AccessSettings(), AccessSettings(issuers=(SHOP,))
 LIST = node.pack_rules(clusters=[CLUSTER], clusters_allow=True)
 
 
+def link(world, server):
+    world.node.ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*server.endpoint, server.peer_id))
+    world.peers[server.endpoint] = server
+    world.advance(1)
+
+
 def exempted(world, peer, data, **where):
     """Returns the bytes that the quota leaves out of an exchange, and all its bytes."""
     before = world.count("exempt_bytes")
@@ -34,7 +40,8 @@ def exempted(world, peer, data, **where):
     ids=lambda value: "list" if value is LIST else None,
 )
 def test_the_quota_leaves_out_those_whom_the_node_does_not_serve(settings, rules, who, is_exempt):
-    world = private(settings, rules=rules, siblings=(SERVER,))
+    world = private(settings, rules=rules, spare_peers=1)
+    link(world, SERVER)
     peer = Holder("198.51.100.1", token=mint() if who == "token" else None)
     peer = SERVER if who == "server" else peer
     if who == "member":
@@ -48,21 +55,22 @@ def test_the_quota_leaves_out_those_whom_the_node_does_not_serve(settings, rules
 
 
 @pytest.mark.parametrize(
-    ("address", "local", "is_configured", "is_exempt"),
+    ("address", "local", "role", "is_exempt"),
     [
-        (NODE_ADDRESS, "10.0.0.5", True, True),
-        ("10.0.0.5", "10.0.0.5", True, True),
-        ("203.0.113.9", "10.0.0.5", True, False),
-        (NODE_ADDRESS, NODE_ADDRESS, False, False),
+        (NODE_ADDRESS, "10.0.0.5", "server", True),
+        ("10.0.0.5", "10.0.0.5", "server", True),
+        ("203.0.113.9", "10.0.0.5", "sibling", True),
+        ("203.0.113.9", "10.0.0.5", "server", False),
+        (NODE_ADDRESS, NODE_ADDRESS, "client", False),
     ],
-    ids=["outside address", "own address", "other server", "client"],
+    ids=["outside address", "own address", "bound address", "other server", "client"],
 )
-def test_the_quota_leaves_out_the_traffic_between_identities(
-    address, local, is_configured, is_exempt
-):
+def test_the_quota_leaves_out_the_traffic_between_identities(address, local, role, is_exempt):
     """Its sender and its receiver have both counted such a datagram."""
     peer = Peer(address, 3512)
-    world = World(siblings=(peer,) if is_configured else ())
+    world = World(siblings=(peer,) if role == "sibling" else (), spare_peers=1)
+    if role == "server":
+        link(world, peer)
     world.advance(1)
     world.prove(peer)
 

@@ -4,7 +4,9 @@ import socket
 
 import pytest
 
+from srpnode.config.schema import Listen
 from srpnode.net.ping import encode_ping
+from srpnode.process.interfaces import sibling_address
 from tests.support.base.waiting import eventually
 from tests.support.servers.command import srpnode
 
@@ -46,6 +48,24 @@ def test_an_allow_list_spares_the_identities_but_no_other_port(make_node, addres
     sibling, stranger = node.query("info")[1]["peerId"], addresses[1]
     assert "allow_prefixes" not in str(node.query("explain", peer=sibling))
     assert "allow_prefixes" in node.query("explain", peer=stranger)["peers"][0]["likeliest"]
+
+
+def test_an_unbound_identity_is_expected_at_the_source_that_the_kernel_chooses():
+    bound, unbound = Listen(address="127.0.0.2"), Listen()
+    with socket.socket(type=socket.SOCK_DGRAM) as sender:
+        sender.connect((sibling_address(unbound, bound), 9))
+
+        assert sibling_address(bound, unbound) == sender.getsockname()[0]
+
+
+def test_an_identity_that_discovers_its_nat_spares_a_static_one(make_node):
+    node = make_node()
+    node.write("[access]", 'deny_prefixes = ["127.0.0.0/8"]')
+    node.file.write_text(node.file.read_text().replace("[[listen]]", '[[listen]]\nnat = "auto"', 1))
+
+    node.start()
+
+    eventually(lambda: count_links(node) == 2, "both identities")
 
 
 @pytest.mark.full

@@ -30,7 +30,8 @@ cdef inline void exempt_outsider(State *s, const srp.Peer *p, uint32_t size) noe
 cdef inline void exempt_sibling(State *s, const Packet *packet) noexcept nogil:
     """A datagram between two identities of this machine was counted by both."""
     if packet.sender.flags & srp.PEER_INDEXED \
-            and (packet.source.addr == packet.source.local or packet.source.addr == s.me.address):
+            and (packet.sender.is_sibling
+                 or packet.source.addr in (packet.source.local, s.me.address)):
         s.counter[counters.SIBLING_BYTES] += packet.size
         exempt(s, packet.size)
         exempt(s, packet.size)

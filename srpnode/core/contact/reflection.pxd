@@ -102,7 +102,7 @@ cdef inline void search_again(State *s) noexcept nogil:
 
 cdef inline bint is_usable(State *s, const srp.Peer *p) noexcept nogil:
     return validation.is_responsive(s, p) and p.flags & srp.PEER_NAMED \
-        and not routes.is_local(s, p) \
+        and not routes.is_local(s, p) and not p.is_sibling \
         and (p.flags & srp.PEER_INDEXED
              or (srp.nat_lets_address_in(p.nat_type) and not srp.nat_is_hard(p.nat_type)))
 
