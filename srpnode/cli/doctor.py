@@ -240,7 +240,10 @@ async def _test_shown_urls(own: str, status: Status) -> list[Finding]:
     """
     finding = await _test_url(Service(own))
     if finding.state == BAD:
-        return [Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode")]
+        remedy = "journalctl -u srpnode"
+        if "access rules refuse" in finding.text:
+            remedy = "if [access] is meant to refuse this machine, test from another with --via URL"
+        return [Finding("HTTP service", WARNING, finding.text, remedy)]
     public = [url for url in _shown_urls(status) if url != own]
     hint = "" if public else "; test the public URL with --via URL"
     findings = await asyncio.gather(*(_test_public_url(url, own, status) for url in public))

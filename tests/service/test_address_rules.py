@@ -10,6 +10,7 @@ from srpnode.process.gateway import IPV4_MAPPED, socket_path
 from tests.support.base.replay import dice
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers import lists
+from tests.support.servers.command import srpnode
 from tests.support.servers.site import Site
 
 pytestmark = pytest.mark.full
@@ -72,3 +73,11 @@ def test_the_last_entries_of_full_lists_apply(site):
 
     eventually(lambda: verdicts(site, last[2]) == (False, False), "the last block")
     assert site.node.query("status")["blocks"] == 5000
+
+
+def test_doctor_names_the_rules_that_refuse_this_machine(site):
+    apply(site, deny_prefixes=["127.0.0.0/8"])
+
+    said = srpnode("doctor", "-c", str(site.node.file)).stdout
+
+    assert "if [access] is meant to refuse this machine" in said
