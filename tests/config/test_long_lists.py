@@ -40,13 +40,28 @@ def test_the_refusal_of_a_longer_list_names_nftables(file, allowed, denied):
         load(str(file))
 
 
-def test_the_command_of_the_manual_merges_lists_of_the_usual_formats(file, tmp_path):
+def merge_lists(folder):
     command = re.search(r"^    mkdir .*?deny\.toml$", MANUAL.read_text(), re.M | re.S)[0]
+    return subprocess.call(["sh", "-c", command.replace("/etc/", "")], cwd=folder)
+
+
+def test_the_command_of_the_manual_keeps_the_old_list_if_a_file_is_missing(file, tmp_path):
+    (tmp_path / "blocklist.txt").write_text("192.0.2.0/24")
+    (tmp_path / "own.txt").touch()
+    merge_lists(tmp_path)
+    (tmp_path / "blocklist.txt").unlink()
+
+    assert merge_lists(tmp_path) != 0
+
+    assert load(str(file)).config.access.deny_prefixes == ["192.0.2.0/24"]
+
+
+def test_the_command_of_the_manual_merges_lists_of_the_usual_formats(file, tmp_path):
     downloaded = '# a title\n; another\n\n192.0.2.0/24 ; SBL1\n198.51.100.7\t3\n203.0.113.1"]'
     (tmp_path / "blocklist.txt").write_text(downloaded)
     (tmp_path / "own.txt").write_text("  2001:db8::/32\r\n\r\n10.0.0.0/8# office\r\n")
 
-    subprocess.run(["sh", "-ec", command.replace("/etc/", "")], cwd=tmp_path, check=True)
+    assert merge_lists(tmp_path) == 0
 
     assert load(str(file)).config.access.deny_prefixes == [
         "192.0.2.0/24",
