@@ -47,6 +47,7 @@ bench: bench-tools
 	python bench/run.py $(ARGS)
 ifeq ($(ARGS),)
 	python -m bench.rooms
+	python -m bench.access_lists
 	python -m bench.federation
 	python -m bench.reference
 	python -m bench.silence

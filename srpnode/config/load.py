@@ -98,6 +98,7 @@ def _fill(
     validator.finish()
     _follow_set_limits(document, config)
     _warn(validator, config)
+    _warn_of_mapped(validator, document, config.access)
     is_http_optional = ("http", "listen") not in document.places and not has_history(config)
     if is_http_optional:
         _give_up_http_port(validator, config)
@@ -284,6 +285,13 @@ def _warn(validator: Validator, config: Config) -> None:
         if _uses(item, "0.0.0.0", config.web.port):
             reason = f"{item.name} uses port {config.web.port}, so the gateway cannot start"
             validator.warn(("web", "port"), reason)
+
+
+def _warn_of_mapped(validator: Validator, document: Document, access: Access) -> None:
+    """Lists of unroutable IPv6 networks often include the IPv4-mapped addresses."""
+    where = "access", "deny_prefixes"
+    if "0.0.0.0/0" in access.deny_prefixes and "0.0.0.0/0" not in document.values[where]:
+        validator.warn(where, "::ffff:0:0/96 refuses all IPv4 clients; remove it from the list")
 
 
 def _warn_of_advertised(validator: Validator, config: Config) -> None:

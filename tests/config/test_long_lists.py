@@ -72,6 +72,13 @@ def test_the_command_of_the_manual_merges_lists_of_the_usual_formats(file, tmp_p
     ]
 
 
+@pytest.mark.parametrize(("prefix", "is_warned"), [("::ffff:0:0/96", True), ("0.0.0.0/0", False)])
+def test_a_list_that_refuses_all_of_ipv4_by_accident_causes_a_warning(file, prefix, is_warned):
+    write_lists(file, deny_prefixes=["fc00::/7", prefix])
+
+    assert ("refuses all IPv4 clients" in str(load(str(file)).warnings)) == is_warned
+
+
 def test_prefixes_are_read_and_written_as_ipaddress_does():
     def outcome(read, text):
         try:
