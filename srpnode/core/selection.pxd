@@ -13,7 +13,7 @@ from srpnode.core.client cimport routes
 from srpnode.core.contact cimport traits
 from srpnode.core.contact.validation cimport is_silent, is_validated
 from srpnode.core.output cimport LIVE, STORED
-from srpnode.core.state cimport Choice, Packet, Run, State
+from srpnode.core.state cimport Choice, Link, Packet, Run, State
 
 cdef enum:
     CHOICE_MAX = 128
@@ -535,60 +535,62 @@ cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
 cdef inline bint is_connected(State *s, const srp.Peer *p) noexcept nogil:
     return p.flags & srp.PEER_LIVE and is_validated(s, p)
 
-cdef inline bint is_same_server(const State *s, const srp.Peer *p,
-                                const srp.Peer *other) noexcept nogil:
-    """Whether two remote identities are siblings, as far as their address tells.
+cdef inline bint is_served_by(const State *s, const Link *link, const srp.Peer *p,
+                              const srp.Peer *holder) noexcept nogil:
+    """Whether the identity `p` of a link is the holder of a packet, or gets it as its sibling.
 
-    Reference introducers have no siblings, and any number of servers may share our own address.
+    Only the address shows a sibling, and any number of servers may share our own. We rely on
+    neither reference introducers nor releases before 0.13.0 to serve a sibling.
     """
-    if p == other:
+    if p == holder:
         return True
-    return srp.is_same_address(&p.endpoint, &other.endpoint) and p.has_traits and other.has_traits \
+    return holder != NULL and srp.is_same_address(&p.endpoint, &holder.endpoint) \
+        and link.supplies and holder.has_traits \
         and p.endpoint.addr not in (s.me.address, p.endpoint.local)
 
-cdef inline srp.Peer *draw_remote(State *s, const srp.Peer *avoided) noexcept nogil:
-    """A random remote identity, if possible one that answers, or NULL.
+cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) noexcept nogil:
+    """Adds one identity each of two random servers that answer. If fewer do, it adds a silent one.
 
-    avoided: an identity whose whole server is left out, or NULL
+    origin: an identity whose whole server is left out, or NULL
     """
     cdef uint32_t i, n = s.refill.high
-    cdef uint32_t first = state.draw_below(s, n) if n != 0 else 0
+    cdef uint32_t start = state.draw_below(s, n)
+    cdef const Link *link
     cdef srp.Peer *p
+    cdef srp.Peer *first = NULL
     cdef srp.Peer *silent = NULL
     for i in range(n):
-        p = links.peer_of(s, &s.refill.link[(first + i) % n])
-        if p == NULL or not is_connected(s, p) \
-                or (avoided != NULL and is_same_server(s, p, avoided)):
+        link = &s.refill.link[(start + i) % n]
+        p = links.peer_of(s, link)
+        if p == NULL or is_served_by(s, link, p, first) or is_served_by(s, link, p, origin) \
+                or not is_connected(s, p):
             continue
-        if not is_silent(s, p):
-            return p
-        silent = p
-    return silent
+        if is_silent(s, p):
+            silent = p
+            continue
+        add(choice, p)
+        if first != NULL:
+            return
+        first = p
+    if silent != NULL:  # it may have just rebooted
+        add(choice, silent)
 
 cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) noexcept nogil:
-    """Adds the identities to which a server relays a new packet. Summaries repair any loss.
+    """Adds the identities to which a server relays a new packet.
 
-        sender           our siblings   one remote identity
-        a client         all            of any server, so that the packet survives our crash
-        another server   all            of a third server
-        a sibling        none           only if several other servers are connected
+    The identity at which a packet enters a server relays it to its siblings, and to two servers
+    other than the sender's. That reaches all of up to four servers. Summaries repair the rest.
     """
     cdef const Choice *siblings = &s.selection.siblings
-    cdef const srp.Peer *avoided = NULL
-    cdef srp.Peer *remote
     cdef uint32_t i
-    cdef bint is_from_sibling = sender != NULL and sender.is_sibling
-    if is_from_sibling:
-        avoided = draw_remote(s, NULL)  # one server has the packet, but we cannot tell which
-    elif sender != NULL and sender.flags & srp.PEER_INDEXED:
-        avoided = sender
-    remote = draw_remote(s, avoided)
-    if remote != NULL:
-        add(choice, remote)
-    if not is_from_sibling:
-        for i in range(siblings.count):
-            if is_connected(s, siblings.peer[i]):
-                add(choice, siblings.peer[i])
+    cdef bint is_from_server = sender != NULL and sender.flags & srp.PEER_INDEXED
+    if is_from_server and sender.is_sibling:
+        return
+    if s.refill.high != 0:
+        take_remotes(s, choice, sender if is_from_server else NULL)
+    for i in range(siblings.count):
+        if is_connected(s, siblings.peer[i]):
+            add(choice, siblings.peer[i])
 
 cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
                                              uint32_t share) noexcept nogil:

@@ -39,7 +39,7 @@ def test_lossy_links_carry_few_copies_and_lose_no_packet(count, most, cache):
 
 
 @pytest.mark.parametrize("identities", [1, 2, 4])
-@pytest.mark.parametrize("count", [2, 3])
+@pytest.mark.parametrize("count", [2, 3, 4])
 def test_a_packet_reaches_every_identity_at_once(count, identities):
     net, *servers = lossless(count, ports=range(3511, 3511 + identities))
     net.link_all()
@@ -64,21 +64,34 @@ def test_a_packet_crosses_once_for_each_identity_that_its_publisher_reaches(reac
     assert (len(crossings), b.count("cache_expired")) == (50 * reached, 100)
 
 
-def test_a_server_passes_packets_between_two_that_are_not_linked():
-    net, a, middle, b = lossless(3)
-    middle.link(a, b)
-    a.link(middle)
-    b.link(middle)
+@pytest.mark.parametrize("count", [2, 3])
+def test_a_server_passes_packets_between_others_that_are_not_linked(count):
+    net, middle, *others = lossless(1 + count)
+    middle.link(*others)
+    for other in others:
+        other.link(middle)
     net.run(10)
 
-    ids = net.publish(a.endpoints[:1], 50)
+    ids = net.publish(others[0].endpoints[:1], 50)
     net.run(0.07)
+
+    assert [other.missing(ids) for other in others] == [[0, 0]] * count
+
+
+def test_the_crash_of_a_third_server_delays_no_packet():
+    net, a, b, lost = lossless(3)
+    net.link_all()
+    net.run(10)
+    lost.stop()
+
+    ids = net.publish(a.endpoints[:1], 50)
+    net.run(0.04)
 
     assert b.missing(ids) == [0, 0]
 
 
 def test_a_silent_server_takes_no_packet_from_one_that_answers():
-    net, a, b, lost = lossless(3)
+    net, a, b, _, lost = lossless(4)
     net.link_all()
     net.run(10)
     lost.stop()
@@ -88,6 +101,19 @@ def test_a_silent_server_takes_no_packet_from_one_that_answers():
     net.run(0.04)
 
     assert b.missing(ids) == [0, 0]
+
+
+def test_a_third_server_gets_packets_right_after_its_reboot():
+    net, a, b, rebooted = lossless(3)
+    net.link_all()
+    net.run(10)
+    rebooted.reboot()
+    rebooted.wait_until_ready()
+
+    ids = net.publish(a.endpoints + b.endpoints, 50)
+    net.run(0.04)
+
+    assert rebooted.missing(ids) == [0, 0]
 
 
 def test_the_only_other_server_gets_packets_although_it_has_missed_a_ping():

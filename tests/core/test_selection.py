@@ -112,17 +112,17 @@ def linked_to(remotes, **settings):
     return world
 
 
-def test_a_packet_also_goes_to_one_indexed_peer() -> None:
-    remotes = [Peer(f"203.0.113.{i + 10}", 3511, peer_id=named(f"remote {i}")) for i in range(2)]
+def test_a_packet_also_goes_to_two_other_servers() -> None:
+    remotes = [Peer(f"203.0.113.{i + 10}", 3511, peer_id=named(f"remote {i}")) for i in range(3)]
     world = linked_to(remotes)
     world.advance(1)
     sender, *others = world.connect_many(6)
     reached = set()
     for i in range(20):
         targets = [item.to for item in world.send(sender, sender.publish(b"%d" % i))]
-        assert len(targets) == 4
+        assert len(targets) == len(set(targets)) == 5
         assert set(targets[:3]) <= {peer.endpoint for peer in others}
-        reached.add(targets[3])
+        reached.update(targets[3:])
     assert reached == {peer.endpoint for peer in remotes}
 
 
@@ -146,8 +146,8 @@ def test_reference_introducers_at_one_address_get_each_others_packets():
 
 
 def test_the_indexed_peer_that_answers_is_preferred() -> None:
-    """One that owes an answer gets packets only when there is no other."""
-    remotes = [Peer(f"203.0.113.{i + 10}", 3511, peer_id=named(f"remote {i}")) for i in range(3)]
+    """One that owes an answer gets packets only when there are too few others."""
+    remotes = [Peer(f"203.0.113.{i + 10}", 3511, peer_id=named(f"remote {i}")) for i in range(4)]
     world = linked_to(remotes)
     world.advance(1)
     sender = world.connect(Peer("198.51.100.7"))
@@ -155,8 +155,8 @@ def test_the_indexed_peer_that_answers_is_preferred() -> None:
     world.advance(KEEP_ALIVE + 2)
     world.pass_time(1)
     targets = [item.to for i in range(20) for item in world.send(sender, sender.publish(b"%d" % i))]
-    assert set(targets) == {remotes[2].endpoint}
-    remotes[2].alive = False
+    assert set(targets) == {remotes[2].endpoint, remotes[3].endpoint}
+    remotes[2].alive = remotes[3].alive = False
     world.advance(KEEP_ALIVE)
     world.pass_time(1)
     targets = [
