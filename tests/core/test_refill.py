@@ -178,6 +178,7 @@ def test_packets_that_are_published_during_a_rolling_reboot_leave_last(count, bu
         net.run(2)
         live += net.publish(server.endpoints, burst)
         server.wait_until_ready()
+        net.run(0.01)  # a publish may be on its way to the next server alone
     published = list(live)
     net.run(70)
 
@@ -196,6 +197,23 @@ def test_packets_from_before_a_late_link_move_behind_the_fetched_ones():
     net.loss = 0.01
     b.wait_until_ready()
     assert b.missing(old[-900:] + early) == [0, 0]
+
+
+def test_a_link_soon_after_the_start_replaces_no_packet_by_an_older_one():
+    """All these packets have arrived since the start, so all count as live."""
+    net = Network()
+    a, b = (net.add_server(cache_max_bytes=500_000) for _ in range(2))
+    ids = {}
+    for server in a, b:
+        rooms = (named(f"{server.address} {room}") for room in range(600))
+        ids[server] = [net.fill([server], 1, size=554, subcluster_id=room)[0] for room in rooms]
+        net.run(100)
+
+    net.link_all()
+    b.wait_until_ready()
+    net.run(100)
+
+    assert b.missing(ids[b][-500:]) == [0, 0]
 
 
 def test_a_flood_during_the_refill_loses_its_own_oldest_packets():
@@ -660,6 +678,19 @@ def hide_mark(_source, _to, data):
         return data
     at = data.index(b"srp1") + 5
     return data[:at] + bytes([data[at] & ~MARK_SUPPLIES]) + data[at + 1 :]
+
+
+def test_each_identity_of_a_released_server_gets_live_packets():
+    net = Network(loss=0)
+    net.alter = hide_mark
+    _, a, b = linked(net=net)
+    receivers = []
+    net.alter = lambda _source, to, _data: receivers.append(to)
+
+    net.publish(a.endpoints[:1])
+    net.run(0.001)
+
+    assert sorted(receivers) == b.endpoints
 
 
 def test_a_released_server_is_compared_with_and_fetched_after_its_upgrade():

@@ -74,7 +74,7 @@ cdef inline bint is_gaining(const State *s) noexcept nogil:
     return s.refill.is_unfinished and s.now.us - s.refill.gained_us < STALLED_US
 
 cdef inline uint32_t refill_age_s(const State *s, const Link *link) noexcept nogil:
-    """How long we have wanted a cache, up to LONGEST_US. Soon after a start, that is our uptime."""
+    """How long we have wanted a cache, up to 15 minutes. In our first 15, that is our uptime."""
     cdef int64_t age_us = s.now.us - s.me.started_us
     if age_us >= LONGEST_US:
         age_us = min(s.now.us - link.since_us + STARTING_US, <int64_t>LONGEST_US)

@@ -48,6 +48,7 @@ cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
     cdef srp.Arrival arrival
     cdef uint32_t victim
     cdef bint is_victim_live
+    cdef bint is_old = not reorder.is_during_refill(s, life.arrived_s)
     publish.describe_arrival(s, packet, payer, &arrival)
     arrival.expires_s = life.expires_s
     while True:
@@ -60,7 +61,7 @@ cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
         s.counter[counters.CACHE_EJECTED] += 1
         if not is_younger(s, victim, s.now.s - life.arrived_s, SAME_AGE_S):
             srp.store_forget(&s.cache, victim)
-        elif is_victim_live and srp.store_room_of(&s.cache, victim) != arrival.room:
+        elif is_victim_live and is_old and srp.store_room_of(&s.cache, victim) != arrival.room:
             srp.store_remove(&s.cache, victim)  # without its ID, a repair can bring it back
         elif srp.store_outweighs(&s.cache, victim, arrival.room):
             srp.store_forget(&s.cache, victim)

@@ -17,8 +17,11 @@ cdef enum:
     STEP_LOOKS = 1024
     LOOKS_PER_FETCHED = 64      # bounds the passes before evictions, which a flood would repeat
 
+cdef inline bint is_during_refill(const State *s, uint32_t time_s) noexcept nogil:
+    return <int32_t>(time_s - s.refill.fetch.reordering.live_since_s) >= 0
+
 cdef inline bint is_live(const State *s, uint32_t entry) noexcept nogil:
-    return <int32_t>(s.cache.entry[entry].arrived_s - s.refill.fetch.reordering.live_since_s) >= 0
+    return is_during_refill(s, s.cache.entry[entry].arrived_s)
 
 cdef inline void begin(State *s) noexcept nogil:
     cdef Reordering *r = &s.refill.fetch.reordering
