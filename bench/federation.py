@@ -2,8 +2,8 @@
 
 The clients, their rooms and their events stay the same. The servers are either groups of one, with
 each room at a random group as in docs/server/federation.md, or one federation. There each client
-lists two servers, as a URL does. Each identity has its own address here, so the others take it for a
-server, and send more copies than bench.link counts.
+lists two servers, as a URL does. Each identity has its own address here, so the others take it for
+a server, and send more copies than bench.link counts.
 """
 
 import random
