@@ -58,10 +58,12 @@ def test_an_unbound_identity_is_expected_at_the_source_that_the_kernel_chooses()
         assert sibling_address(bound, unbound) == sender.getsockname()[0]
 
 
-def test_an_identity_that_discovers_its_nat_spares_a_static_one(make_node):
+@pytest.mark.parametrize("count", [1, 2])
+def test_identities_that_discover_their_nat_reach_each_other(make_node, count):
     node = make_node()
     node.write("[access]", 'deny_prefixes = ["127.0.0.0/8"]')
-    node.file.write_text(node.file.read_text().replace("[[listen]]", '[[listen]]\nnat = "auto"', 1))
+    text = node.file.read_text()
+    node.file.write_text(text.replace("[[listen]]", '[[listen]]\nnat = "auto"', count))
 
     node.start()
 

@@ -31,7 +31,8 @@ class Policy:
             wanted = config.limits.bandwidth_out_bytes_per_second or THROTTLED_BYTES_PER_SECOND
             limits.bandwidth_out_bytes_per_second = min(wanted, THROTTLED_BYTES_PER_SECOND)
         if self.volume.exceeded and config.limits.volume_action == "refuse":
-            access.deny_prefixes = [*EVERYBODY, config.web.network]  # wider rules spare that one
+            # A wider prefix would spare the gateway's sessions (rules.py).
+            access.deny_prefixes = [*EVERYBODY, config.web.network]
             access.allow_prefixes = []
         return limits, access
 

@@ -78,7 +78,7 @@ class Worker:
         self._siblings = [
             (sibling_address(self.listen, listen), listen.port, key.peer_id)
             for listen, key in zip(start.config.listen, start.keys, strict=True)
-            if key is not self.key and "static" in (self.listen.nat, listen.nat)
+            if key is not self.key
         ]
         self._inner_subnets: list[tuple[int, str, int]] = []
         self._cache_max_bytes = start.config.cache.max_bytes

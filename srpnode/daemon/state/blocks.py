@@ -142,7 +142,7 @@ def merge(access: Access, blocked: Collection[str], has_issuers: bool = False) -
     if len(allowed) + len(denied) > RULES_MAX:
         problem = f"[access] and blocks together are more than {RULES_MAX} rules for clusters"
         raise OperatorError(f"{problem}; list or block fewer")
-    if len(prefixes) > ADDRESS_BLOCKS_MAX:  # only an edited file has so many
+    if len(prefixes) > ADDRESS_BLOCKS_MAX:  # the file was edited by hand
         problem = f"blocks.json has more than {ADDRESS_BLOCKS_MAX} addresses"
         raise OperatorError(f"{problem}; {LONG_LIST_REMEDY}")
     return dataclasses.replace(
