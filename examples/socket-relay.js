@@ -4,7 +4,7 @@
 // From srpnode 0.14.0
 // SPDX-License-Identifier: Apache-2.0
 
-import { Encryption, network } from 'socket:network'
+import { Encryption, Packet, network } from 'socket:network'
 
 const TICK_MS = 1000
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
@@ -12,11 +12,14 @@ const DISCOVERY_ENTRIES = 2
 const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
 const OFFLINE_PING_TICKS = 4
 const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+const WAITING_PACKETS = 10_000 // about 12 MB
+const BATCH_PACKETS = 8
+const BATCH_ID = '000000000001' // the reflection ID of the ping before a batch
 const PAUSED = 'paused'
 const PONG = 2
 const PUBLISH = 5
 const REFLECTION_ID_DIGITS = 12
-const CORE_METHODS = ['getPeers', 'ping', 'requestReflection', '_clearTimeout', '_setTimeout']
+const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 
 const warnings = new Set()
 let calls = 0
@@ -46,7 +49,7 @@ export async function connect(options, nodes) {
 
   core.getMetrics ??= async () => core.metrics // rc.8 has this method only with its worker
   followNewKeys(peer, core, entries)
-  publishToEachServer(core, entries)
+  repeatEvents(peer, core, entries)
   leaveSilentRelays(peer, core, entries)
   supervise(core, entries)
   return peer
@@ -99,12 +102,8 @@ async function start(options, entries) {
  */
 function followNewKeys(peer, core, entries) {
   const challenges = new Map()
-  peer.on('#data', async ({ type, message }, port, address) => {
-    // A relay sends connection pongs in the names of our partners.
-    if (type !== PONG || message.isConnection) return
-    const entry = findEntry(entries, { address, port })
-    if (!entry || entry.peerId === message.responderPeerId) return
-
+  onServerPong(peer, entries, async (entry, message) => {
+    if (entry.peerId === message.responderPeerId) return
     if (!challenges.has(entry)) {
       const random = await Encryption.createId()
       challenges.set(entry, random.slice(0, REFLECTION_ID_DIGITS))
@@ -119,20 +118,29 @@ function followNewKeys(peer, core, entries) {
   })
 }
 
-/** The peer sends its event to three random others, which can all be dead or out of reach. */
-function publishToEachServer(core, entries) {
-  const getPeers = core.getPeers.bind(core)
-  core.getPeers = (packet, ...rest) => {
-    const receivers = getPeers(packet, ...rest)
+/**
+ * The peer sends its event to three random others, which can all be dead or out of reach. So after
+ * the next pong of a server, that server gets each packet once more, and drops those that it has.
+ */
+function repeatEvents(peer, core, entries) {
+  const waiting = [] // promises of datagrams
+  const mcast = core.mcast.bind(core)
+  core.mcast = (packet, ...rest) => {
     const isOwnEvent = packet.type === PUBLISH && packet.hops === 0
-    if (!isOwnEvent) return receivers
-
-    for (const entry of entries) {
-      const hasServer = receivers.some(other => other.indexed && other.address === entry.address)
-      if (!hasServer && !isSilent(core, entry)) receivers.push(entry)
+    if (isOwnEvent) waiting.push(Packet.encode({ ...packet, hops: 1 }))
+    if (waiting.length > WAITING_PACKETS) {
+      waiting.shift()
+      warnOnce('too many events wait for a server, so the oldest may be lost.')
     }
-    return receivers
+    return mcast(packet, ...rest)
   }
+
+  onServerPong(peer, entries, async (entry, { reflectionId }) => {
+    // A round trip precedes each batch. It paces them, and lets a restarted server validate us.
+    const batch = reflectionId === BATCH_ID ? waiting.splice(0, BATCH_PACKETS) : []
+    for (const data of await Promise.all(batch)) core.send(data, entry.port, entry.address)
+    if (waiting.length > 0) core.ping(entry, false, { message: { reflectionId: BATCH_ID } })
+  })
 }
 
 /**
@@ -214,6 +222,14 @@ function skipEntries(entries, isDead) {
 
 function canSpare(entries, isDead) {
   return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+function onServerPong(peer, entries, listener) {
+  peer.on('#data', ({ type, message }, port, address) => {
+    const entry = findEntry(entries, { address, port })
+    // A relay sends connection pongs in the names of our partners.
+    if (entry && type === PONG && !message.isConnection) listener(entry, message)
+  })
 }
 
 function findEntry(entries, { address, port }) {

@@ -15,6 +15,7 @@ SEED = 1
 READY_MS = 15_000
 FOUR = replace(POPULATIONS["outage"], recovery_s=60)
 PAIR = replace(FOUR, members=FOUR.members[:2], arrival_s=1, length_s=240, outages=[])
+ALONE = replace(PAIR, members=PAIR.members[:1], servers=1)
 IN_TURN = [Outage(0, from_s=20, until_s=90), Outage(1, from_s=120)]
 STARTS = {
     "the first is down": {"outages": [Outage(0, from_s=0)]},
@@ -38,6 +39,11 @@ LOSSES = [
     pytest.param(FOUR, id="four", marks=pytest.mark.long),
     pytest.param(replace(FOUR, members=MIXED), id="mixed", marks=pytest.mark.long),
 ]
+CUTS = {
+    "one of two, briefly": {"outages": [Outage(0, 20, 45)]},
+    "one of two, for good": {"outages": [Outage(0, 20)]},
+    "the only one, between heartbeats": {"servers": 1, "outages": [Outage(0, 35, 55)]},
+}
 COPIES = [pytest.param(True, id="now"), "0.13.0"]
 
 
@@ -127,13 +133,48 @@ def test_a_pong_without_the_challenge_changes_no_entry(model, fields):
     assert run.errors == []
 
 
-@pytest.mark.parametrize("until_s", [45, None], ids=["too short to notice", "for good"])
-def test_events_from_the_time_of_a_loss_arrive_once(model, until_s):
-    population = replace(PAIR, every_s=1, length_s=70, outages=[Outage(0, 20, until_s)])
+@pytest.mark.parametrize("case", CUTS)
+def test_events_from_the_time_of_a_loss_arrive_once(model, case):
+    population = replace(PAIR, every_s=1, length_s=90, **CUTS[case])
 
     outcome = count([model.run(population, seed=3, module=True)])
 
     assert (outcome.lost_publishes, outcome.repeats) == (0, 0)
+
+
+def test_events_outlast_the_replacement_of_the_only_server(model):
+    population = replace(PAIR, servers=1, length_s=130, outages=[Outage(0, 20, 80)])
+
+    outcome = count([model.run(population, SEED, module=True, cores=Reinstalled(82))])
+
+    assert (outcome.lost_publishes, outcome.repeats) == (0, 0)
+
+
+def test_a_line_that_comes_and_goes_repeats_each_packet_once(model):
+    habit = """
+    const args = { message: Buffer.alloc(40_000) }
+    let sent = 0
+    peer.on('#send', packet => (sent += packet.index >= 0))
+    setTimeout(() => core.publish(sharedKey, args), 40_000)
+    setTimeout(() => (sent = 0), 45_000)
+    setTimeout(() => console.warn(sent, 'packets'), 155_000)"""
+    population = replace(ALONE, length_s=150, outages=[Outage(0, 35, 55), Outage(0, 70, 115)])
+
+    run = model.run(population, SEED, module=True, habit=habit)
+
+    assert run.errors == ["41 packets"]
+
+
+def test_a_full_queue_of_events_gets_a_warning(model):
+    """Copies of one packet fill it, because sealing as many events takes long."""
+    habit = """
+    const [packet] = await core.publish(sharedKey, { message: Buffer.from('hello') })
+    for (let n = 0; n < 10_000; n++) core.mcast({ ...packet, hops: 0 })"""
+    population = replace(ALONE, offline_s=60, length_s=0)
+
+    (warning,) = model.run(population, SEED, module=True, habit=habit).errors
+
+    assert "the oldest may be lost" in warning
 
 
 def test_an_offline_peer_pings_every_four_seconds_and_then_starts(model):

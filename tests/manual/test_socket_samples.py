@@ -129,7 +129,7 @@ def test_a_single_entry_is_refused_with_the_remedy(version):
 @pytest.mark.parametrize(
     "change",
     [
-        "options.getPeers = null",
+        "options.mcast = null",
         "Object.defineProperty(options, 'onListening', { set() {} })",
     ],
     ids=["a missing method", "no core"],

@@ -1,7 +1,7 @@
 // The module that applications import. It sends only to the peers that the application names, and to those introduced to it.
 process.env.JSREF_NETS ??= '0.0.0.0/0'
 process.env.SRPNODE_REFERENCE ??= '0.5.4'
-const { api, events, makeDgram, Encryption, sha256 } = await import('../load.mjs')
+const { api, events, makeDgram, Encryption, Packet, sha256 } = await import('../load.mjs')
 
 function refusePublicServers (peer) {
   // Hole punching opens further sockets, after socket-relay.js has removed `config.peers`.
@@ -18,4 +18,4 @@ export function useDgram (other) {
 
 const network = options => api(options, events, dgram)
 
-export { network, Encryption, sha256 }
+export { network, Encryption, Packet, sha256 }
