@@ -97,6 +97,13 @@ class Applications:
         return lambda: desktop.output
 
 
+async def start_talkers(scene, entries):
+    return [
+        await start_talker(scene, client, scene.site(NatKind.SYMMETRIC).hosts[0], peers=entries)
+        for client in ("python", "nodejs")
+    ]
+
+
 async def wait_for_ticks(outputs):
     """Waits until each member has got a direct message that was sent after this call."""
     since_ms = 1000 * time.time()
@@ -150,10 +157,7 @@ async def test_all_kinds_of_peer_outlive_each_server():
         with applications.run(STABLE, "archive", publish):
             await wait_for_newcomer(applications, STABLE)
         outputs = [applications.start_ticking(each, room=each) for each in VERSIONS * 2]
-        talkers = [
-            await start_talker(scene, client, scene.site(NatKind.SYMMETRIC).hosts[0], peers=entries)
-            for client in ("python", "nodejs")
-        ]
+        talkers = await start_talkers(scene, entries)
         await asyncio.gather(wait_for_ticks(outputs), wait_for_talkers(talkers))
 
         async for _ in lose_in_turn(scene, servers):
@@ -163,7 +167,7 @@ async def test_all_kinds_of_peer_outlive_each_server():
 
 @asynchronous
 async def test_socket_peers_use_a_server_that_returns_with_new_keys():
-    """Our own clients take no part, because they refuse another ID than their entry's."""
+    """Our own clients refuse another ID than their entry's, so they need the second server."""
     async with Scene() as scene:
         (first, second), entries = await start_servers(scene)
         applications = Applications(scene, entries)
@@ -174,6 +178,7 @@ async def test_socket_peers_use_a_server_that_returns_with_new_keys():
         await bring_back(scene, first)
         for version in VERSIONS:
             await wait_for_new_pair(applications, version, f"{version} with both")
+        await wait_for_talkers(await start_talkers(scene, entries))
 
         await lose(scene, second, loses_keys=True)
         await wait_for_ticks(outputs)
