@@ -4,7 +4,7 @@ The cost of a choice is bounded. A peer of an application looks at 48 members. A
 subscriptions) looks at five times publish_fan_out, or at ten members if its budget is used up.
 docs/internals/simulation.md has the figures behind these rules.
 """
-from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, srp, state
 from srpnode.core.access cimport permissions, rate
@@ -164,10 +164,16 @@ cdef inline uint32_t network_cell(const State *s, const srp.Peer *p) noexcept no
     """The cell of a /24, from a secret key. Nobody can find out which networks share a cell."""
     return (srp.network_of(p.endpoint.addr) * (<uint32_t>s.key.k0 | 1)) >> 23
 
+cdef inline bint is_worth_trying(State *s, const srp.Peer *p) noexcept nogil:
+    """A silent member may only have lost a ping, and a reference peer would not catch up later."""
+    return not is_silent(s, p) or not (s.is_client or p.has_traits)
+
 cdef inline int64_t score(State *s, Ranking *r, const srp.Peer *p) noexcept nogil:
     """The rank of a member. The lowest is the best."""
     cdef uint32_t cell
     cdef int64_t value
+    if is_silent(s, p):
+        return INT64_MAX
     if r.by_age:
         return s.now.us - p.added_us
     value = s.now.us - p.last_update_us
@@ -211,7 +217,7 @@ cdef inline uint32_t rank_ring(State *s, Choice *choice, uint32_t *ring, Ranking
         p = &s.peers.peer[s.peers.member[at].peer]
         at = s.peers.member[at].ring_next
         step += 1
-        if p.flags & srp.PEER_LIVE and is_validated(s, p) and not is_silent(s, p) \
+        if p.flags & srp.PEER_LIVE and is_validated(s, p) and is_worth_trying(s, p) \
                 and not has(exclude, exclude.count, p) and not has(choice, r.first, p):
             add_ranked(choice, r, p, score(s, r, p))
         if at == ring[0]:

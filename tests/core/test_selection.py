@@ -214,6 +214,26 @@ def test_a_hub_prefers_those_heard_last() -> None:
     assert set(targets) >= endpoints(fresh)
 
 
+@pytest.mark.parametrize(
+    ("fan_out", "traits", "is_served"),
+    [(5, None, True), (4, None, False), (5, 15, False)],
+    ids=["a reference peer", "no free place", "our own client"],
+)
+def test_a_hub_gives_free_places_to_silent_members_that_cannot_catch_up(
+    fan_out: int, traits: int | None, is_served: bool
+) -> None:
+    world = World(publish_fan_out=fan_out)
+    sender, silent, *others = members(world, 6, traits=traits)
+    silent.alive = False
+    world.advance(1.5 * KEEP_ALIVE)
+    world.pass_time(2)
+
+    targets = set(publish(world, sender, b"x"))
+
+    assert targets >= endpoints(others)
+    assert (silent.endpoint in targets) == is_served
+
+
 def test_a_network_full_of_members_gets_a_share_of_a_hub() -> None:
     """Somebody with a /24 joins with all its addresses, and is heard last."""
     world = World(publish_fan_out=30, fan_out_packets_per_second=800)
@@ -269,9 +289,9 @@ def test_what_a_hub_gives_up_goes_to_three(world: World) -> None:
 
 
 def test_looking_for_members_uses_the_budget_too() -> None:
-    """Members that do not answer cost a look each time, and get nothing."""
+    """Our own clients that do not answer cost a look each time, and get nothing."""
     world = World(publish_fan_out=10, fan_out_packets_per_second=25)
-    sender, *others = members(world, 51)
+    sender, *others = members(world, 51, traits=15)
     for peer in others:
         peer.alive = False
     world.advance(KEEP_ALIVE + 4)

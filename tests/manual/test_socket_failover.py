@@ -43,6 +43,7 @@ CUTS = {
     "one of two, briefly": {"outages": [Outage(0, 20, 45)]},
     "one of two, for good": {"outages": [Outage(0, 20)]},
     "the only one, between heartbeats": {"servers": 1, "outages": [Outage(0, 35, 55)]},
+    "the only one, twice": {"servers": 1, "outages": [Outage(0, 20, 45), Outage(0, 55, 70)]},
 }
 COPIES = [pytest.param(True, id="now"), "0.13.0"]
 
