@@ -127,7 +127,8 @@ function repeatEvents(peer, core, entries) {
   const mcast = core.mcast.bind(core)
   core.mcast = (packet, ...rest) => {
     const isOwnEvent = packet.type === PUBLISH && packet.hops === 0
-    if (isOwnEvent) waiting.push(Packet.encode({ ...packet, hops: 1 }))
+    // mcast() reports a packet that cannot be encoded. It must not fail its whole batch.
+    if (isOwnEvent) waiting.push(Packet.encode({ ...packet, hops: 1 }).catch(() => null))
     if (waiting.length > WAITING_PACKETS) {
       waiting.shift()
       warnOnce('too many events wait for a server, so the oldest may be lost.')
@@ -138,7 +139,8 @@ function repeatEvents(peer, core, entries) {
   onServerPong(peer, entries, async (entry, { reflectionId }) => {
     // A round trip precedes each batch. It paces them, and lets a restarted server validate us.
     const batch = reflectionId === BATCH_ID ? waiting.splice(0, BATCH_PACKETS) : []
-    for (const data of await Promise.all(batch)) core.send(data, entry.port, entry.address)
+    const datagrams = await Promise.all(batch)
+    for (const data of datagrams.filter(Boolean)) core.send(data, entry.port, entry.address)
     if (waiting.length > 0) core.ping(entry, false, { message: { reflectionId: BATCH_ID } })
   })
 }

@@ -143,6 +143,18 @@ def test_events_from_the_time_of_a_loss_arrive_once(model, case):
     assert (outcome.lost_publishes, outcome.repeats) == (0, 0)
 
 
+def test_an_event_that_cannot_be_encoded_takes_no_others_with_it(model):
+    habit = """
+    const args = { message: Buffer.alloc(1500), meta: { title: 'x'.repeat(2000) } }
+    setTimeout(() => core.publish(sharedKey, args), 42_000)"""
+    population = replace(PAIR, every_s=1, length_s=90, servers=1, outages=[Outage(0, 35, 55)])
+
+    run = model.run(population, SEED, module=True, habit=habit)
+
+    assert count([run]).lost_publishes == 0
+    assert len(run.errors) == 1
+
+
 def test_events_outlast_the_replacement_of_the_only_server(model):
     population = replace(PAIR, servers=1, length_s=130, outages=[Outage(0, 20, 80)])
 
