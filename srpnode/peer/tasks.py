@@ -2,14 +2,15 @@
 
 A timeout of aiohttp can leave its task marked as cancelling, as it does in Debian 12. Python 3.11.2
 then turns the next expiry of asyncio.timeout() into a cancellation, which looks like a shutdown.
-So a lasting task awaits foreign code through isolated(), or calls forget_cancellations() after it.
+So a lasting task awaits foreign code in another task, or calls forget_cancellations() after it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from contextvars import Context
 from typing import Any, TypeVar
 
 from srpnode.peer.clock import monotonic
@@ -22,14 +23,13 @@ NAME_PREFIX = "srpnode "
 T = TypeVar("T")
 
 logger = logging.getLogger("srpnode")
-_callers: dict[object, asyncio.Task[Any] | None] = {}  # who awaits each task of isolated()
 
 
 class Tasks:
     """Logs and restarts a task that raises. A task that returns has finished its work."""
 
     def __init__(self) -> None:
-        self.running: set[asyncio.Task[None]] = set()
+        self.running: set[asyncio.Task[Any]] = set()
         self.restarts = 0
 
     def start(self, name: str, work: Callable[[], Awaitable[object]]) -> asyncio.Task[None]:
@@ -38,6 +38,20 @@ class Tasks:
         self.running.add(task)
         task.add_done_callback(self.running.discard)
         return task
+
+    async def call(
+        self, name: str, work: Coroutine[Any, Any, T], context: Context, timeout_s: float
+    ) -> T:
+        """Like isolated(), for an application's code, which may cancel and await all other tasks.
+
+        So the timeout and close() cancel it, but a cancellation of the caller does not.
+        """
+        task = asyncio.Task(work, name=NAME_PREFIX + name, context=context)
+        self.running.add(task)
+        task.add_done_callback(self.running.discard)
+        await asyncio.wait([task], timeout=timeout_s)
+        async with asyncio.timeout(0):  # cancels an unfinished task, and waits for its end
+            return await task
 
     async def _supervise(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
         task = asyncio.current_task()
@@ -66,12 +80,7 @@ class Tasks:
 
 async def isolated(work: Awaitable[T]) -> T:
     """Awaits foreign code in a task of its own. Cancelling the caller cancels that task too."""
-    task = asyncio.ensure_future(work)
-    _callers[task] = asyncio.current_task()
-    try:
-        return await task
-    finally:
-        _callers.pop(task, None)
+    return await asyncio.ensure_future(work)
 
 
 async def forget_cancellations() -> None:
@@ -93,8 +102,7 @@ async def in_thread(work: Callable[..., T], *arguments: object) -> T:
 
 async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
     """Cancels all tasks but the calling one, and waits for their end."""
-    current = asyncio.current_task()
-    others = set(tasks) - {current, _callers.get(current)}  # a token function may call close()
+    others = set(tasks) - {asyncio.current_task()}
     for task in others:
         task.cancel()
     ended = asyncio.gather(*others, return_exceptions=True)

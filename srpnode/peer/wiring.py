@@ -179,7 +179,7 @@ class Wiring:
     def _start_tasks(self) -> None:
         start = self.context.tasks.start
         start("receive", self.dispatcher.run).add_done_callback(self._warn_if_abandoned)
-        start("access", partial(self.access.run, self.core))
+        start("access", partial(self.access.run, self.core, self.context.tasks))
         start("publish", self.publisher.run)
         start("history connection", self.log.run)
         start("history upload", self.publisher.appender.upload)

@@ -9,7 +9,7 @@ import pytest
 
 from srpnode import create_secret, join, mint, network
 from srpnode.peer.delivery.log import connection
-from srpnode.peer.transport import web
+from srpnode.peer.transport import access, web
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, eventually_async
 from tests.support.servers.site import Site
@@ -129,3 +129,37 @@ async def test_a_token_function_can_give_up_and_close_its_room(site):
     joined.set()
 
     await eventually_async(closed.is_set, "the end of close()")
+
+
+@asynchronous
+async def test_a_token_function_can_cancel_and_await_the_other_tasks(site):
+    joined, ended = asyncio.Event(), asyncio.Event()
+    ours = asyncio.all_tasks()
+
+    async def shut_down():
+        await joined.wait()
+        others = asyncio.all_tasks() - ours - {asyncio.current_task()}
+        for task in others:
+            task.cancel()
+        await asyncio.wait(others)
+        ended.set()
+
+    async with join(site.url, "chat", create_secret(), token=shut_down, start_offline=True):
+        joined.set()
+        await eventually_async(ended.is_set, "the end of the shutdown")
+
+
+@asynchronous
+async def test_a_token_function_that_hangs_ends_at_its_timeout_and_at_close(site, monkeypatch):
+    calls = []
+
+    def hang():
+        monkeypatch.setattr(access, "CALLBACK_S", DEADLINE_S if calls else 0.1)
+        calls.append(asyncio.Future())
+        return calls[-1]
+
+    async with join(site.url, "chat", create_secret(), token=hang, start_offline=True):
+        await eventually_async(lambda: len(calls) == 2, "a second call")
+        assert [call.cancelled() for call in calls] == [True, False]
+
+    assert calls[-1].cancelled()

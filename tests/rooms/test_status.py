@@ -10,6 +10,7 @@ from srpnode.core import tokens
 from srpnode.history.engine import EngineError
 from srpnode.history.engines.sqlite import SqliteEngine
 from srpnode.peer.delivery.log.connection import Connection
+from srpnode.peer.tasks import Tasks
 from srpnode.rooms.members import members
 from tests.rooms.virtual import connect, join, outage
 from tests.support.clients.simulated import simulated
@@ -89,7 +90,7 @@ async def test_only_the_first_refusal_after_an_outage_asks_for_a_token_at_once(w
     """The world runs no renewals and checks no tokens, so the test plays both parts."""
     fetch_token = mock.Mock(side_effect=OSError("offline"))
     access = (await connect(world, token=fetch_token)).network.access
-    renewals = asyncio.create_task(access.run(mock.Mock()))
+    renewals = asyncio.create_task(access.run(mock.Mock(), Tasks()))
     await asyncio.sleep(70)
     fetch_token.reset_mock()
 

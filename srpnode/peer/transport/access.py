@@ -7,7 +7,7 @@ import contextvars
 import inspect
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from srpnode.core import tokens
@@ -15,7 +15,7 @@ from srpnode.core.tokens import Token
 from srpnode.peer.clock import monotonic, wall_s
 from srpnode.peer.errors import AccessError
 from srpnode.peer.options import Options
-from srpnode.peer.tasks import isolated
+from srpnode.peer.tasks import Tasks
 from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.core import Core
 from srpnode.peer.waiting import Alarm, Waiters
@@ -175,14 +175,14 @@ class Access:
             watcher()
         self._waiters.check()
 
-    async def run(self, core: Core) -> None:
+    async def run(self, core: Core, tasks: Tasks) -> None:
         """Renews the token, and asks the nodes that have not admitted us again."""
         if self.token:
             core.use_token(self.token)
         pause_s = RETRY_S
         while True:
             if self._source and self._needs_token():
-                await self._renew(self._source)
+                await self._renew(self._source, tasks)
                 core.use_token(self.token)
             elif self._is_waiting_for_node():
                 core.use_token(self.token)
@@ -215,14 +215,14 @@ class Access:
         is_refused = any(verdict in RENEWABLE for verdict in self._current_verdicts())
         return self.is_awaited or is_refused or self._history_refuses or wall_s() >= self._renew_s
 
-    async def _renew(self, source: Source) -> None:
+    async def _renew(self, source: Source, tasks: Tasks) -> None:
         self._is_back = False
         try:
-            async with asyncio.timeout(CALLBACK_S):
-                text = self._context.run(source)
-                if asyncio.iscoroutine(text):
-                    text = asyncio.create_task(text, context=self._context)
-                token = tokens.read(await isolated(text) if inspect.isawaitable(text) else text)
+            text = self._context.run(source)
+            if inspect.isawaitable(text):
+                work = text if asyncio.iscoroutine(text) else _result_of(text)
+                text = await tasks.call("token function", work, self._context, CALLBACK_S)
+            token = tokens.read(text)
         except Exception as error:
             self._failure = error
             logging.getLogger("srpnode").exception("the token function failed; it is called again")
@@ -244,3 +244,7 @@ class Access:
         self._verdicts = {key: verdict for key, verdict in self._verdicts.items() if key in nodes}
         verdicts = [(node, self._verdicts.get(key, "admitted")) for key, node in nodes.items()]
         return [verdict for node, verdict in verdicts if node.answers or verdict == "quota"]
+
+
+async def _result_of(work: Awaitable[object]) -> object:
+    return await work
