@@ -165,8 +165,12 @@ cdef inline uint32_t network_cell(const State *s, const srp.Peer *p) noexcept no
     return (srp.network_of(p.endpoint.addr) * (<uint32_t>s.key.k0 | 1)) >> 23
 
 cdef inline bint is_worth_trying(State *s, const srp.Peer *p) noexcept nogil:
-    """A silent member may only have lost a ping, and a reference peer would not catch up later."""
-    return not is_silent(s, p) or not (s.is_client or p.has_traits)
+    """A silent member may only have lost a ping, and a reference peer would not catch up later.
+
+    A blocked member is silent too, because we drop its pongs.
+    """
+    return not is_silent(s, p) \
+        or not (s.is_client or p.has_traits or permissions.is_source_denied(s, &p.endpoint))
 
 cdef inline int64_t score(State *s, Ranking *r, const srp.Peer *p) noexcept nogil:
     """The rank of a member. The lowest is the best."""
@@ -572,7 +576,8 @@ cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) 
                 or not is_connected(s, p):
             continue
         if is_silent(s, p):
-            silent = p
+            if not permissions.is_source_denied(s, &p.endpoint):
+                silent = p
             continue
         add(choice, p)
         if first != NULL:

@@ -234,6 +234,23 @@ def test_a_hub_gives_free_places_to_silent_members_that_cannot_catch_up(
     assert (silent.endpoint in targets) == is_served
 
 
+@pytest.mark.parametrize("kind", ["member", "server"])
+def test_a_blocked_peer_gets_no_packet_after_its_next_heartbeat(kind):
+    remote = Peer("203.0.113.10", 3511, peer_id=named("other server"))
+    world = linked_to([remote])
+    world.advance(1)
+    sender, member = members(world, 2)
+    blocked = member if kind == "member" else remote
+    assert blocked.endpoint in publish(world, sender, b"before")
+
+    rules = node.pack_rules([(blocked.endpoint[0], 32, False)])
+    world.node.run_command(node.RULES, bytearray(rules))
+    world.advance(1.5 * KEEP_ALIVE)
+    world.pass_time(2)
+
+    assert set(publish(world, sender, b"after")) == endpoints([member, remote]) - {blocked.endpoint}
+
+
 def test_a_network_full_of_members_gets_a_share_of_a_hub() -> None:
     """Somebody with a /24 joins with all its addresses, and is heard last."""
     world = World(publish_fan_out=30, fan_out_packets_per_second=800)
