@@ -13,7 +13,7 @@ from srpnode.core.client cimport routes
 from srpnode.core.contact cimport traits
 from srpnode.core.contact.validation cimport is_silent, is_validated
 from srpnode.core.output cimport LIVE, STORED
-from srpnode.core.state cimport Choice, Link, Packet, Run, State
+from srpnode.core.state cimport Choice, Packet, Run, State
 
 cdef enum:
     CHOICE_MAX = 128
@@ -545,17 +545,17 @@ cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
 cdef inline bint is_connected(State *s, const srp.Peer *p) noexcept nogil:
     return p.flags & srp.PEER_LIVE and is_validated(s, p)
 
-cdef inline bint is_served_by(const State *s, const Link *link, const srp.Peer *p,
+cdef inline bint is_served_by(const State *s, const srp.Peer *p,
                               const srp.Peer *holder) noexcept nogil:
     """Whether the identity `p` of a link is the holder of a packet, or gets it as its sibling.
 
     Only the address shows a sibling, and any number of servers may share our own. We rely on
-    neither reference introducers nor releases before 0.13.0 to serve a sibling.
+    neither reference introducers nor releases before 0.14.0 to serve a sibling.
     """
     if p == holder:
         return True
     return holder != NULL and srp.is_same_address(&p.endpoint, &holder.endpoint) \
-        and link.supplies and holder.has_traits \
+        and holder.relays and p.relays \
         and p.endpoint.addr not in (s.me.address, p.endpoint.local)
 
 cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) noexcept nogil:
@@ -565,14 +565,12 @@ cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) 
     """
     cdef uint32_t i, n = s.refill.high
     cdef uint32_t start = state.draw_below(s, n)
-    cdef const Link *link
     cdef srp.Peer *p
     cdef srp.Peer *first = NULL
     cdef srp.Peer *silent = NULL
     for i in range(n):
-        link = &s.refill.link[(start + i) % n]
-        p = links.peer_of(s, link)
-        if p == NULL or is_served_by(s, link, p, first) or is_served_by(s, link, p, origin) \
+        p = links.peer_of(s, &s.refill.link[(start + i) % n])
+        if p == NULL or is_served_by(s, p, first) or is_served_by(s, p, origin) \
                 or not is_connected(s, p):
             continue
         if is_silent(s, p):
@@ -591,11 +589,14 @@ cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) 
 
     The identity at which a packet enters a server relays it to its siblings, and to two servers
     other than the sender's. That reaches all of up to four servers. Summaries repair the rest.
+    If a remote identity is out of its reach, its siblings relay to other servers too.
     """
     cdef const Choice *siblings = &s.selection.siblings
     cdef uint32_t i
     cdef bint is_from_server = sender != NULL and sender.flags & srp.PEER_INDEXED
     if is_from_server and sender.is_sibling:
+        if not sender.relays:
+            take_remotes(s, choice, NULL)
         return
     if s.refill.high != 0:
         take_remotes(s, choice, sender if is_from_server else NULL)

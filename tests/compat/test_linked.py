@@ -74,3 +74,19 @@ def test_full_caches_survive_a_rolling_reboot(released):
     net.run(20)
 
     assert [at.held() for at in old.identities + new.identities] == [held] * 4
+
+
+def test_both_identities_of_the_release_get_each_packet_at_once(released):
+    net = Network(loss=0)
+    old = net.add_server(make_core=released)
+    new = net.add_server()
+    net.link_all()
+    net.run(10)
+    for number, at in enumerate(2 * old.endpoints + 2 * new.endpoints, 1):
+        net.client(number).join(at)
+    net.run(1)
+
+    ids = net.publish(new.endpoints[:1], 50)
+    net.run(0.04)
+
+    assert old.missing(ids) == [0, 0]

@@ -5,6 +5,7 @@ import pytest
 from srpnode.core import codec
 from tests.support.core.link_traffic import FULL_CACHE_BYTES, measure_traffic
 from tests.support.core.linked import Network
+from tests.support.core.world import MARK_RELAYS
 
 
 def lossless(count, **settings):
@@ -55,7 +56,7 @@ def test_a_packet_reaches_every_identity_at_once(count, identities):
 def test_a_packet_crosses_once_for_each_identity_that_its_publisher_reaches(reached):
     net, a, b = lossless(2, cache_ttl=20)
     net.link_all()
-    net.run(10)
+    net.run(40)  # until siblings have told each other that they reach the link
     crossings = watch_crossings(net)
 
     net.publish((a.endpoints + b.endpoints)[:reached], 50)
@@ -128,3 +129,46 @@ def test_the_only_other_server_gets_packets_although_it_has_missed_a_ping():
     net.run(0.04)
 
     assert b.missing(ids) == [0, 0]
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_a_sibling_relays_while_an_identity_cannot_reach_a_server(count):
+    net, a, b, *others = lossless(count)
+    a.link(b, *others)
+    for other in b, *others:
+        other.link(a)
+    entry = a.endpoints[1]
+    cut = [{entry, at} for at in b.endpoints]
+
+    for _ in range(2):
+        net.alter = lambda source, to, data: None if {source, to} in cut else data
+        net.run(180)
+        ids = net.publish([entry], 50)
+        net.run(0.04)
+        assert b.missing(ids) == [0, 0]
+
+        crossings = watch_crossings(net)
+        net.run(90)
+        net.publish([entry], 50)
+        net.run(1)
+        assert len(crossings) == 50 * (count - 1)
+
+
+def test_both_identities_of_a_server_without_the_mark_get_each_packet():
+    net, a, b = lossless(2)
+
+    def remove_mark(source, _to, data):
+        if data[4] != codec.PONG or source in a.endpoints:
+            return data
+        at = data.index(b"srp1") + 5
+        return data[:at] + bytes([data[at] & ~MARK_RELAYS]) + data[at + 1 :]
+
+    net.alter = remove_mark
+    net.link_all()
+    net.run(40)
+    crossings = watch_crossings(net)
+
+    net.publish(a.endpoints[:1], 50)
+    net.run(1)
+
+    assert sorted(crossings) == sorted(50 * b.endpoints)

@@ -11,6 +11,7 @@ from tests.core.syncing import below
 from tests.support.core import inside
 from tests.support.core.world import (
     KEEP_ALIVE,
+    MARK_RELAYS,
     NODE_ADDRESS,
     SUB,
     Endpoint,
@@ -128,7 +129,7 @@ def test_a_packet_also_goes_to_two_other_servers() -> None:
 
 @pytest.mark.parametrize("sibling_address", [NODE_ADDRESS, "127.0.0.1", "203.0.113.99"])
 def test_every_packet_reaches_the_sibling_and_another_server(sibling_address):
-    local = Peer(sibling_address, 3512, peer_id=named("second identity"))
+    local = Peer(sibling_address, 3512, peer_id=named("sibling"), traits=4, mark=MARK_RELAYS)
     remote = Peer("203.0.113.10", 3511, peer_id=named("other server"))
     world = linked_to([remote], siblings=(local,))
     world.advance(1)

@@ -36,7 +36,7 @@ from tests.support.core.world import (
 )
 
 CHECKS, ADMITTED, LISTED = 1, 2, 4
-SUPPLIES = 8  # in the mark of every node's pong
+SUPPLIES, RELAYS = 8, 16  # in the mark of every node's pong
 MARK_AT, SUBJECT = 25, slice(8, 16)  # in the packetId
 ANN = codec.sha256(b"shop:ann")[:8]
 
@@ -62,7 +62,7 @@ def test_each_pong_tells_its_receiver_where_it_stands(settings, peer, mark):
     world = private(settings, siblings=(SERVER,))
     world.send(peer, peer.ping(), follow=True)
 
-    assert pong_for(world, peer).frame["packet_id"][MARK_AT] == mark | SUPPLIES
+    assert pong_for(world, peer).frame["packet_id"][MARK_AT] == mark | SUPPLIES | RELAYS
 
 
 def test_a_client_does_not_tell_its_node_that_it_is_a_linked_server():

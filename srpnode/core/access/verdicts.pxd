@@ -9,6 +9,7 @@ from libc.string cimport strlen
 
 from srpnode.core cimport counters, dedup, output, srp, state
 from srpnode.core.access cimport rate
+from srpnode.core.cache cimport links
 from srpnode.core.client cimport subscriptions
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.control cimport events
@@ -45,6 +46,7 @@ cdef enum:
     MARK_ADMITTED = 2
     MARK_LISTED = 4             # the receiver is a [[peer]] of the sender
     MARK_SUPPLIES = 8           # a [[peer]] may fetch the sender's cache (cache/refill.pxd)
+    MARK_RELAYS = 16            # the sender passes new packets on (take_servers in selection.pxd)
     COOKIE_BYTES = 4
     PING_ID_BYTES = 12
     JOIN_AGAIN_MS = 500
@@ -58,15 +60,17 @@ ctypedef struct Verdict:
 
 # --- sending ---
 
-cdef inline void mark_pong(const State *s, const srp.Peer *p, uint8_t *packet_id) noexcept nogil:
+cdef inline void mark_pong(State *s, const srp.Peer *p, uint8_t *packet_id) noexcept nogil:
     """p: the validated receiver, or NULL"""
-    cdef uint8_t mark = 0 if s.is_client else MARK_SUPPLIES
+    cdef uint8_t mark = 0 if s.is_client else MARK_SUPPLIES | MARK_RELAYS
     if s.access.checks_tokens:
         mark |= MARK_CHECKS if p == NULL else MARK_CHECKS | MARK_ADMITTED
         if p != NULL:
             srp.memcpy(packet_id + SUBJECT_AT, &p.subject, sizeof(p.subject))
     if p != NULL and p.flags & srp.PEER_INDEXED and not s.is_client:
         mark |= MARK_LISTED
+        if p.is_sibling and not links.are_reachable(s):
+            mark &= ~MARK_RELAYS
     packet_id[MARK_AT] = mark
 
 cdef inline bint is_at_gateway(const State *s, const srp.Peer *p) noexcept nogil:

@@ -52,6 +52,15 @@ cdef inline void remove(State *s, const srp.Peer *p) noexcept nogil:
         s.refill.fetch.link = NULL
     srp.memset(link, 0, sizeof(Link))
 
+cdef inline bint are_reachable(State *s) noexcept nogil:
+    cdef const srp.Peer *p
+    cdef uint32_t i
+    for i in range(s.refill.high):
+        p = peer_of(s, &s.refill.link[i])
+        if p != NULL and not validation.is_validated(s, p):
+            return False
+    return True
+
 cdef inline bint is_overdue(const State *s, const Link *link) noexcept nogil:
     return s.now.us - link.since_us >= LONGEST_US
 

@@ -21,6 +21,7 @@ NODE_ADDRESS = "203.0.113.5"
 NODE_PORT, NODE_PROBE_PORT = 3511, 3513
 START_US = 1_000_000_000
 START_MS = 1_700_000_000_000
+MARK_RELAYS = 16
 KEEP_ALIVE = 30.0
 
 # Small tables: a World costs some megabytes and is made in a millisecond.
@@ -109,6 +110,7 @@ class Peer:
     uptime_ms: float | None = None  # in its pongs
     cookie: int = 1  # in its pongs. 1: none
     traits: int | None = None  # in its pongs
+    mark: int = 0  # follows the traits in its pongs
     join_key: str | None = None  # in its joins. The reference peer 0.5.4 has none
     received: list[Sent] = field(default_factory=list)
 
@@ -153,7 +155,7 @@ class Peer:
         text = codec.write_message(answer)
         if self.traits is None:
             return codec.encode(codec.PONG, clock=self.cookie, message=text)
-        packet_id = bytes(20) + b"srp1" + bytes([self.traits, 0]) + START_MS.to_bytes(6)
+        packet_id = bytes(20) + b"srp1" + bytes([self.traits, self.mark]) + START_MS.to_bytes(6)
         return codec.encode(codec.PONG, clock=self.cookie, packet_id=packet_id, message=text)
 
     def join(
