@@ -5,7 +5,6 @@ import pytest
 from srpnode.core import codec
 from tests.support.core.link_traffic import FULL_CACHE_BYTES, measure_traffic
 from tests.support.core.linked import Network
-from tests.support.core.world import MARK_RELAYS
 
 
 def lossless(count, **settings):
@@ -152,23 +151,3 @@ def test_a_sibling_relays_while_an_identity_cannot_reach_a_server(count):
         net.publish([entry], 50)
         net.run(1)
         assert len(crossings) == 50 * (count - 1)
-
-
-def test_both_identities_of_a_server_without_the_mark_get_each_packet():
-    net, a, b = lossless(2)
-
-    def remove_mark(source, _to, data):
-        if data[4] != codec.PONG or source in a.endpoints:
-            return data
-        at = data.index(b"srp1") + 5
-        return data[:at] + bytes([data[at] & ~MARK_RELAYS]) + data[at + 1 :]
-
-    net.alter = remove_mark
-    net.link_all()
-    net.run(40)
-    crossings = watch_crossings(net)
-
-    net.publish(a.endpoints[:1], 50)
-    net.run(1)
-
-    assert sorted(crossings) == sorted(50 * b.endpoints)

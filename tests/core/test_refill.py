@@ -10,7 +10,7 @@ from srpnode.daemon.node.applications import pack_settings
 from srpnode.daemon.node.refill import Outcome
 from srpnode.daemon.state.cache_records import FORGETTING
 from tests.support.core.linked import Network
-from tests.support.core.world import CLUSTER, SUB, named
+from tests.support.core.world import CLUSTER, MARK_RELAYS, SUB, named
 
 HOUR, DAY = 3_600, 86_400
 WEEK = Application("cluster", cache_retention="7d")
@@ -677,13 +677,14 @@ def hide_mark(_source, _to, data):
     if data[4] != codec.PONG:
         return data
     at = data.index(b"srp1") + 5
-    return data[:at] + bytes([data[at] & ~MARK_SUPPLIES]) + data[at + 1 :]
+    return data[:at] + bytes([data[at] & ~(MARK_SUPPLIES | MARK_RELAYS)]) + data[at + 1 :]
 
 
 def test_each_identity_of_a_released_server_gets_live_packets():
     net = Network(loss=0)
     net.alter = hide_mark
     _, a, b = linked(net=net)
+    net.run(30)  # until siblings have told each other that they reach the link
     receivers = []
     net.alter = lambda _source, to, _data: receivers.append(to)
 
