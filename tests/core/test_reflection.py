@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from srpnode.core import codec
+from srpnode.core import codec, node
 from tests.core.behind import HUBS, Behind
 from tests.support.core.world import (
     KEEP_ALIVE,
@@ -131,3 +131,20 @@ def test_a_node_does_not_ask_its_siblings_for_its_public_address():
     world.advance(10)
 
     assert world.count("reflections") == 0
+
+
+def test_a_node_with_a_sibling_uses_one_reflector_until_the_second_answers():
+    behind = Behind(31)
+    world = behind.world = World(nat_type=0, siblings=(Peer("127.0.0.1", 3512),), spare_peers=2)
+    told = []
+
+    for hub in HUBS:
+        world.node.ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*hub.endpoint, hub.peer_id))
+        for _ in range(600):
+            world.pass_time(0.1)
+            behind.carry(world.tick())
+        (pong,) = only(world.send(hub, hub.connection_ping()), codec.PONG)
+        told.append(pong.message.get("natType"))
+
+    assert told == [15, 31]
+    assert world.count("reflections") == 2

@@ -78,6 +78,10 @@ cdef inline bint is_result_of_nodes(State *s) noexcept nogil:
             return False
     return s.reflection.is_compared
 
+cdef inline bint may_settle(const State *s) noexcept nogil:
+    """Whether one reflector may serve in both roles. A sibling cannot be the second one."""
+    return s.is_client or s.selection.siblings.count != 0
+
 cdef inline void hurry(State *s) noexcept nogil:
     """A node has answered: a search that has backed off goes on, or a stopgap is replaced."""
     cdef const Reflection *r = &s.reflection
@@ -85,7 +89,7 @@ cdef inline void hurry(State *s) noexcept nogil:
         return
     if r.stage == SEARCH:
         enter(s, SEARCH, min(r.due_us - s.now.us, <int64_t>GATHER_US))
-    elif s.is_client and r.stage == IDLE and r.ready and not r.is_assigned \
+    elif may_settle(s) and r.stage == IDLE and r.ready and not r.is_assigned \
             and not is_result_of_nodes(s):
         restart(s)
 
@@ -164,7 +168,7 @@ cdef inline srp.Peer *settle_for_one(State *s) noexcept nogil:
     """Chooses one reflector for both roles, once we have waited for a second. Else returns NULL."""
     cdef Reflection *r = &s.reflection
     cdef uint32_t n = min(s.peers.indexed_count + s.peers.live_count, <uint32_t>LOOK)
-    cdef srp.Peer *p = choose_first(s, 0, n) if s.is_client and not r.is_compared else NULL
+    cdef srp.Peer *p = choose_first(s, 0, n) if may_settle(s) and not r.is_compared else NULL
     if p == NULL:
         r.settle_us = 0
         return NULL
