@@ -49,7 +49,11 @@ class Tasks:
         task = asyncio.Task(work, name=NAME_PREFIX + name, context=context)
         self.running.add(task)
         task.add_done_callback(self.running.discard)
-        await asyncio.wait([task], timeout=timeout_s)
+        try:
+            await asyncio.wait([task], timeout=timeout_s)
+        except asyncio.CancelledError:
+            task.add_done_callback(_log_failure)  # nobody else will look at its result
+            raise
         async with asyncio.timeout(0):  # cancels an unfinished task, and waits for its end
             return await task
 
@@ -76,6 +80,12 @@ class Tasks:
                 pause_s = RESTART_S
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, RESTART_MAX_S)
+
+
+def _log_failure(task: asyncio.Task[Any]) -> None:
+    error = None if task.cancelled() else task.exception()
+    if isinstance(error, Exception):
+        logger.error("the %s failed", task.get_name().removeprefix(NAME_PREFIX), exc_info=error)
 
 
 async def isolated(work: Awaitable[T]) -> T:

@@ -56,6 +56,11 @@ class Line:
         self._is_down = False
 
 
+def list_failures(caplog):
+    records = [record for record in caplog.records if "token function" in record.getMessage()]
+    return [(record.name, str(record.exc_info[1])) for record in records]
+
+
 @asynchronous
 async def test_join_sends_its_events_after_two_outages_in_a_row(site, monkeypatch):
     line = Line(monkeypatch)
@@ -116,19 +121,38 @@ async def test_a_token_function_keeps_its_context_variables_for_the_next_attempt
 
 
 @asynchronous
-async def test_a_token_function_can_give_up_and_close_its_room(site):
+async def test_a_token_function_can_give_up_and_close_its_room(site, caplog):
     joined, closed = asyncio.Event(), asyncio.Event()
 
     async def give_up():
         await joined.wait()
         await room.close()
         closed.set()
-        raise TimeoutError
+        raise TimeoutError("gave up")
 
     room = await join(site.url, "chat", create_secret(), token=give_up, start_offline=True)
     joined.set()
 
     await eventually_async(closed.is_set, "the end of close()")
+    await eventually_async(lambda: list_failures(caplog), "the report")
+    assert list_failures(caplog) == [("srpnode", "gave up")]
+
+
+@asynchronous
+async def test_a_token_function_that_fails_at_close_is_logged(site, caplog):
+    called = asyncio.Event()
+
+    async def fetch_token():
+        called.set()
+        try:
+            await asyncio.Future()
+        finally:
+            raise OSError("no cleanup")
+
+    async with join(site.url, "chat", create_secret(), token=fetch_token, start_offline=True):
+        await called.wait()
+
+    assert list_failures(caplog) == [("srpnode", "no cleanup")]
 
 
 @asynchronous
