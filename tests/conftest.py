@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import gc
 import os
 from collections.abc import Callable, Generator, Iterator
@@ -23,7 +24,23 @@ hypothesis.settings.register_profile(
 hypothesis.settings.load_profile("srpnode")
 
 
+def _parse_undisturbed(*arguments, parse=ast.parse, **options):
+    """Pauses the garbage collector while a test, Hypothesis or a failure's report parses source.
+
+    Python 3.11 raises SystemError if a finalizer parses meanwhile. A forgotten task of any earlier
+    test does that when it logs its traceback.
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        return parse(*arguments, **options)
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    ast.parse = _parse_undisturbed
     config.addinivalue_line(
         "markers", "reference_fails(reason): the reference peer itself fails this scenario"
     )
@@ -101,13 +118,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    # The report of a failure parses source. In Python 3.11 that raises SystemError, and ends the
-    # whole run, if a finalizer parses too: a forgotten task does, when it logs its traceback.
-    gc.disable()
-    try:
-        report = yield
-    finally:
-        gc.enable()
+    report = yield
     if report.failed:
         report.sections += replay.describe_failure()
     return report

@@ -21,6 +21,7 @@ def test_fails(node):
 FAILING_AMID_GARBAGE = (
     """
 import ast
+import inspect
 
 class Garbage:
     def __init__(self):
@@ -32,6 +33,7 @@ class Garbage:
 
 def test_fails():
     Garbage()
+    inspect.getsource(Garbage)
     assert not "the reason"
 """
     + 2000 * "x = 1\n"
@@ -67,7 +69,7 @@ def test_a_failure_shows_the_log_and_a_seed_that_repeats_it(tmp_path):
     assert re.search(r"choice 0\.\d+", first)[0] in second
 
 
-def test_a_finalizer_does_not_break_the_report(tmp_path):
+def test_a_finalizer_breaks_neither_a_test_nor_its_report(tmp_path):
     output = run(tmp_path, FAILING_AMID_GARBAGE)
     assert "INTERNALERROR" not in output
     assert "AssertionError: assert not 'the reason'" in output
