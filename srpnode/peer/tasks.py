@@ -8,6 +8,7 @@ So a lasting task awaits foreign code in another task, or calls forget_cancellat
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextvars import Context
@@ -54,8 +55,11 @@ class Tasks:
         except asyncio.CancelledError:
             task.add_done_callback(_log_failure)  # nobody else will look at its result
             raise
-        async with asyncio.timeout(0):  # cancels an unfinished task, and waits for its end
-            return await task
+        # These two have stopped the loop already. A second time, they would abort the cleanup.
+        with contextlib.suppress(SystemExit, KeyboardInterrupt):
+            async with asyncio.timeout(0):  # cancels an unfinished task, and waits for its end
+                return await task
+        return await asyncio.Future[T]()  # waits for close()
 
     async def _supervise(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
         task = asyncio.current_task()

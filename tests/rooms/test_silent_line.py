@@ -187,3 +187,25 @@ async def test_a_token_function_that_hangs_ends_at_its_timeout_and_at_close(site
         assert [call.cancelled() for call in calls] == [True, False]
 
     assert calls[-1].cancelled()
+
+
+@pytest.mark.parametrize("ending", [SystemExit, KeyboardInterrupt])
+def test_a_program_with_its_own_loop_cleans_up_after_its_token_function_ends_it(site, ending):
+    joined = asyncio.Event()
+
+    async def end_program():
+        await joined.wait()
+        raise ending
+
+    with asyncio.Runner() as runner:
+        loop = runner.get_loop()
+        joining = join(site.url, "chat", create_secret(), token=end_program, start_offline=True)
+        room = loop.run_until_complete(joining)
+        joined.set()
+        with pytest.raises(ending):
+            loop.run_until_complete(asyncio.sleep(DEADLINE_S))
+
+        try:
+            loop.run_until_complete(room.close())
+        except ending:
+            pytest.fail("the exception was raised again, and interrupted close()")
