@@ -18,9 +18,10 @@ what the firewall checks:
 If both reflectors have one address, the last two cases look the same. The timeouts are those of the
 reference peer.
 
-A client that finds no second reflector within five seconds asks the first in both roles. That shows
-its endpoint, but neither a symmetric nor an open NAT. So such a result never replaces that of two
-reflectors. As soon as two bootstrap nodes answer, they replace any result that was not theirs.
+A client, or an identity with siblings, that finds no second reflector within five seconds asks the
+first in both roles. That shows its endpoint, but neither a symmetric nor an open NAT. So such a
+result never replaces that of two reflectors. As soon as two bootstrap nodes answer, they replace
+any result that was not theirs.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
