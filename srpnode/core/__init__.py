@@ -6,6 +6,7 @@ Each folder answers one question, and its __init__.py is its map:
     cache/     Which packets are kept, and who gets them?
     contact/   Is a peer there, and where?
     meeting/   Who is introduced to whom?
+    servers/   What does a node do with other servers?
     client/    How does a client reach its rooms and their members?
     control/   What passes between the core and its driver?
 
@@ -16,6 +17,7 @@ The files here serve all folders:
     receive.pxd      follows one datagram to its handler
     stream.pxd       relays a packet from one peer to another
     selection.pxd    chooses the receivers of a publish, join or query
+    choices.pxd      the list that holds such receivers
     output.pxd       writes and queues datagrams, within the limits on bandwidth
     peers.pxd        the table of peers, and their peer IDs
     membership.pxd   the clusters and rooms of each peer

@@ -14,11 +14,12 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, membership, output, receive, selection, srp, state, stream
 from srpnode.core.access cimport admission, cluster_rules
-from srpnode.core.cache cimport backfill, publish, refill, summary, sync
+from srpnode.core.cache cimport backfill, publish, summary, sync
 from srpnode.core.client cimport catchup, paths, punch, subscriptions
 from srpnode.core.contact cimport bootstrap, ping, reflection
 from srpnode.core.control cimport commands, events, execution
 from srpnode.core.meeting cimport faults, join, lookup, policy
+from srpnode.core.servers cimport refill
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob, Traffic
 

@@ -14,12 +14,12 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from srpnode.core cimport counters, ipv6, membership, selection, srp, state, stream
 from srpnode.core.access cimport admission, applications, permissions, rate, token_check, verdicts
 from srpnode.core.access cimport volume
-from srpnode.core.cache cimport backfill, fetch, guesses, labels, listings, pages, publish, query
-from srpnode.core.cache cimport supply, sync
+from srpnode.core.cache cimport backfill, labels, pages, publish, query, sync
 from srpnode.core.client cimport catchup, custody, paths, routes
 from srpnode.core.contact cimport keepalive, multihoming, ping, reflection, validation
 from srpnode.core.control cimport events
 from srpnode.core.meeting cimport join, presence
+from srpnode.core.servers cimport fetch, guesses, listings, supply
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:

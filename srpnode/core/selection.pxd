@@ -2,21 +2,20 @@
 
 The cost of a choice is bounded. A peer of an application looks at 48 members. A hub (a node without
 subscriptions) looks at five times publish_fan_out, or at ten members if its budget is used up.
-docs/internals/simulation.md has the figures behind these rules.
+docs/internals/simulation.md has the figures behind these rules. servers/relaying.pxd adds servers.
 """
 from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, srp, state
 from srpnode.core.access cimport permissions, rate
-from srpnode.core.cache cimport links
-from srpnode.core.client cimport routes
+from srpnode.core.choices cimport CHOICE_MAX, add, has, is_free
 from srpnode.core.contact cimport traits
 from srpnode.core.contact.validation cimport is_silent, is_validated
 from srpnode.core.output cimport LIVE, STORED
+from srpnode.core.servers cimport relaying
 from srpnode.core.state cimport Choice, Packet, Run, State
 
 cdef enum:
-    CHOICE_MAX = 128
     RUN_MAX = 16                # consecutive packets with the same receivers
     FANOUT = 3                  # members that get a packet from a peer
     NEWEST = 2                  # how many of them are new members, which few others know yet
@@ -35,32 +34,6 @@ cdef enum:
     # Records that are fetched together.
     MEMBERS_AHEAD = 16
     OTHERS_AHEAD = 4
-
-cdef inline void add(Choice *choice, srp.Peer *p) noexcept nogil:
-    if choice.count < CHOICE_MAX:
-        choice.peer[choice.count] = p
-        choice.count += 1
-
-cdef inline void remove(Choice *choice, const srp.Peer *p) noexcept nogil:
-    cdef uint32_t i
-    for i in range(choice.count):
-        if choice.peer[i] == p:
-            choice.count -= 1
-            choice.peer[i] = choice.peer[choice.count]
-            return
-
-cdef inline bint has(const Choice *choice, uint32_t count, const srp.Peer *p) noexcept nogil:
-    """Whether a peer is among the first `count` of a choice."""
-    cdef uint32_t i
-    for i in range(count):
-        if choice.peer[i] == p:
-            return True
-    return False
-
-cdef inline bint is_free(State *s, const Choice *choice, const Choice *exclude,
-                         const srp.Peer *p) noexcept nogil:
-    return is_validated(s, p) and not has(choice, choice.count, p) \
-        and not has(exclude, exclude.count, p)
 
 # --- members in turn ---
 
@@ -336,22 +309,6 @@ cdef inline void take_others(State *s, Choice *choice, uint32_t want, const Choi
             add(choice, near)
             add(others, near)
 
-cdef inline void take_indexed(State *s, Choice *choice, const Choice *exclude) noexcept nogil:
-    """Adds one indexed peer, if possible one that answers. So packets reach all indexed peers."""
-    cdef uint32_t i
-    cdef uint32_t n = s.peers.indexed_count
-    cdef uint32_t at = state.draw_below(s, n)
-    cdef srp.Peer *p
-    cdef srp.Peer *chosen = NULL
-    for i in range(min(n, <uint32_t>8)):
-        p = &s.peers.peer[s.peers.indexed[(at + i) % n]]
-        if is_free(s, choice, exclude, p) and (chosen == NULL or not is_silent(s, p)):
-            chosen = p
-            if not is_silent(s, p):
-                break
-    if chosen != NULL:
-        add(choice, chosen)
-
 # --- packets that leave their room ---
 
 cdef inline bint allow_crossing(State *s, srp.Bucket *bucket, bint quiet) noexcept nogil:
@@ -503,7 +460,7 @@ cdef inline void choose_as_reference(State *s, Choice *choice, const Packet *pac
             add(choice, p)
             flags |= p.flags
     if not flags & srp.PEER_INDEXED:
-        take_indexed(s, choice, exclude)
+        relaying.take_indexed(s, choice, exclude)
 
 cdef inline void end_runs(State *s) noexcept nogil:
     """Lets the next packet choose anew, because the table of peers may change."""
@@ -538,72 +495,6 @@ cdef inline void take_carriers(State *s, Choice *choice, const Packet *packet,
             kept += 1
     choice.count = kept
 
-cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
-    """Whether the sender is on our LAN and reaches no bootstrap node itself."""
-    return sender != NULL and not sender.flags & srp.PEER_SERVED and routes.is_local(s, sender)
-
-cdef inline bint is_connected(State *s, const srp.Peer *p) noexcept nogil:
-    return p.flags & srp.PEER_LIVE and is_validated(s, p)
-
-cdef inline bint is_served_by(const State *s, const srp.Peer *p,
-                              const srp.Peer *holder) noexcept nogil:
-    """Whether the identity `p` of a link is the holder of a packet, or gets it as its sibling.
-
-    Only the address shows a sibling, and any number of servers may share our own. We rely on
-    neither reference introducers nor releases before 0.14.0 to serve a sibling.
-    """
-    if p == holder:
-        return True
-    return holder != NULL and srp.is_same_address(&p.endpoint, &holder.endpoint) \
-        and holder.relays and p.relays \
-        and p.endpoint.addr not in (s.me.address, p.endpoint.local)
-
-cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) noexcept nogil:
-    """Adds one identity each of two random servers that answer. If fewer do, it adds a silent one.
-
-    origin: an identity whose whole server is left out, or NULL
-    """
-    cdef uint32_t i, n = s.refill.high
-    cdef uint32_t start = state.draw_below(s, n)
-    cdef srp.Peer *p
-    cdef srp.Peer *first = NULL
-    cdef srp.Peer *silent = NULL
-    for i in range(n):
-        p = links.peer_of(s, &s.refill.link[(start + i) % n])
-        if p == NULL or is_served_by(s, p, first) or is_served_by(s, p, origin) \
-                or not is_connected(s, p):
-            continue
-        if is_silent(s, p):
-            if not permissions.is_source_denied(s, &p.endpoint):
-                silent = p
-            continue
-        add(choice, p)
-        if first != NULL:
-            return
-        first = p
-    if silent != NULL:  # it may have just rebooted
-        add(choice, silent)
-
-cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) noexcept nogil:
-    """Adds the identities to which a server relays a new packet.
-
-    The identity at which a packet enters a server relays it to its siblings, and to two servers
-    other than the sender's. That reaches all of up to four servers. Summaries repair the rest.
-    If a remote identity is out of its reach, its siblings relay to other servers too.
-    """
-    cdef const Choice *siblings = &s.selection.siblings
-    cdef uint32_t i
-    cdef bint is_from_server = sender != NULL and sender.flags & srp.PEER_INDEXED
-    if is_from_server and sender.is_sibling:
-        if not sender.relays:
-            take_remotes(s, choice, NULL)
-        return
-    if s.refill.high != 0:
-        take_remotes(s, choice, sender if is_from_server else NULL)
-    for i in range(siblings.count):
-        if is_connected(s, siblings.peer[i]):
-            add(choice, siblings.peer[i])
-
 cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
                                              uint32_t share) noexcept nogil:
     """Chooses the receivers of a publish.
@@ -632,14 +523,7 @@ cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
             and s.peers.live_count > choice.count + exclude.count \
             and (is_own or allow_stored_crossing(s, packet.entry, packet.quiet)):
         take_carriers(s, choice, packet, &exclude, share)
-    if not s.is_client and s.subscriptions.count == 0:
-        if share == LIVE:  # other servers have had a stored packet for as long as we have
-            take_servers(s, choice, packet.sender)
-        return choice
-    if is_own or s.subscriptions.count == 0 or needs_uplink(s, packet.sender):
-        take_indexed(s, choice, &exclude)
-    if is_own:
-        take_indexed(s, choice, &exclude)
+    relaying.take_for_publish(s, choice, packet.sender, share, &exclude)
     return choice
 
 cdef inline void choose_for_query(State *s, Choice *choice, const Packet *packet) noexcept nogil:
@@ -653,4 +537,4 @@ cdef inline void choose_for_query(State *s, Choice *choice, const Packet *packet
     if choice.count < 3 and (packet.sender == NULL
                              or allow_crossing(s, &s.selection.relayed_questions, packet.quiet)):
         take_others(s, choice, 3, &exclude)
-    take_indexed(s, choice, &exclude)
+    relaying.take_indexed(s, choice, &exclude)

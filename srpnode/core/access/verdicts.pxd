@@ -9,10 +9,10 @@ from libc.string cimport strlen
 
 from srpnode.core cimport counters, dedup, output, srp, state
 from srpnode.core.access cimport rate
-from srpnode.core.cache cimport links
 from srpnode.core.client cimport subscriptions
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.control cimport events
+from srpnode.core.servers cimport links
 from srpnode.core.state cimport Packet, State
 
 # tokens.py has their names.
@@ -45,8 +45,8 @@ cdef enum:
     MARK_CHECKS = 1             # the sender checks tokens
     MARK_ADMITTED = 2
     MARK_LISTED = 4             # the receiver is a [[peer]] of the sender
-    MARK_SUPPLIES = 8           # a [[peer]] may fetch the sender's cache (cache/refill.pxd)
-    MARK_RELAYS = 16            # the sender passes new packets on (take_servers in selection.pxd)
+    MARK_SUPPLIES = 8           # a [[peer]] may fetch the sender's cache (servers/refill.pxd)
+    MARK_RELAYS = 16            # the sender passes new packets on (servers/relaying.pxd)
     COOKIE_BYTES = 4
     PING_ID_BYTES = 12
     JOIN_AGAIN_MS = 500

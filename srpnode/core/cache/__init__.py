@@ -31,26 +31,15 @@ A cached packet goes to
                           Its own rooms come first. It gets packets of other rooms too, unless it is
                           metered or the access rules do not admit it (sync.pxd, summary.pxd).
     a peer that asks      for its packet ID, if the access rules let it read it (query.pxd)
-    a linked server       in its refill, with the packet's age, lifetime and payer (supply.pxd)
+    a linked server       in its refill, with the packet's age, lifetime and payer (servers/)
 
-A refill gets the caches of the linked servers (refill.pxd)
-    It starts   for each remote identity when its first pong arrives, after our start or after the
-                link was added. Meanwhile, comparisons with servers wait (links.pxd). After a
-                reboot, so do the retained packets for new members (retention.pxd).
-    It ends     when we have read that identity's listings to their end, and every packet that we
-                lacked has come or is gone (fetch.pxd, merge.pxd). A server that supplies no
-                listings compares summaries instead, and we guess the end (guesses.pxd).
-
-    daemon/node/refill.py decides when the server is ready. From then on, summaries repair what the
-    link loses. A client's offer of its own packets to a restarted node is a resupply (sync.pxd).
+A client's offer of its own packets to a restarted node is a resupply (sync.pxd).
 
 access/__init__.py has the rates of each. The other files:
 
     jobs.pxd, push.pxd  the table of sync jobs, and the packets that they send
-    ranges.pxd          their sets of packet IDs
+    id_sets.pxd         their sets of packet IDs
     backfill.pxd        starts comparisons after a time without datagrams
-    listings.pxd        the packets of a refill
-    reorder.pxd         moves the packets that arrive during a refill behind the fetched ones
     cache_records.pxd   exports and imports the cache, so that it survives a restart
     labels.pxd          the kinds of sync packets
 """

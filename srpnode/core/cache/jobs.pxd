@@ -2,7 +2,7 @@
 from libc.stdint cimport uint16_t, uint32_t
 
 from srpnode.core cimport counters, srp, state
-from srpnode.core.cache cimport ranges
+from srpnode.core.cache cimport id_sets
 from srpnode.core.state cimport State, SyncJob
 
 cdef enum:
@@ -10,7 +10,7 @@ cdef enum:
     SEARCH = 32                 # jobs looked at when one has to end for a newcomer
 
 cdef inline bint has_packets_left(const SyncJob *job) noexcept nogil:
-    return job.in_pass or job.has_reported or ranges.first_cell(&job.others) != ranges.CELLS
+    return job.in_pass or job.has_reported or id_sets.first_cell(&job.others) != id_sets.CELLS
 
 cdef inline void end_job(State *s, SyncJob *job) noexcept nogil:
     cdef srp.Peer *p = srp.peer_of(&s.peers, job.peer)

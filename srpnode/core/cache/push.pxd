@@ -6,8 +6,8 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, output, selection, srp, state
 from srpnode.core.access cimport permissions, rate
-from srpnode.core.cache cimport jobs, publish, ranges, retention
-from srpnode.core.cache.ranges cimport CELL_DIGITS, CELLS
+from srpnode.core.cache cimport id_sets, jobs, publish, retention
+from srpnode.core.cache.id_sets cimport CELL_DIGITS, CELLS
 from srpnode.core.control cimport traffic
 from srpnode.core.state cimport Cells, State, SyncJob
 
@@ -30,7 +30,7 @@ cdef inline bint add_lacking(State *s, srp.Peer *p, const srp.Prefix *bucket) no
     """Lets the peer's job send a bucket, unless it does so already. False if it gets no job."""
     cdef SyncJob *job = jobs.job_of(s, p)
     if job != NULL:
-        ranges.mark(&job.reported, bucket, &job.lacks)
+        id_sets.mark(&job.reported, bucket, &job.lacks)
         job.has_reported = True
     return job != NULL
 
@@ -153,7 +153,7 @@ cdef inline uint32_t serve_rooms(State *s, SyncJob *job, srp.Peer *p,
         if entry == srp.NONE or <int>(s.cache.entry[entry].serial - job.until) >= 0:
             job.owed = 0
             continue
-        if job.owed == WHOLE or ranges.covers(&job.lacks, s.cache.entry[entry].id):
+        if job.owed == WHOLE or id_sets.covers(&job.lacks, s.cache.entry[entry].id):
             if job.owed == WHOLE:
                 is_sent = send_history(s, p, entry)
             else:
@@ -172,7 +172,7 @@ cdef inline void serve_others(State *s, SyncJob *job, srp.Peer *p, uint32_t pack
     bucket.len = CELL_DIGITS
     for _ in range(4 * WALK):
         if not job.started:
-            job.cell = ranges.first_cell(&job.others)
+            job.cell = id_sets.first_cell(&job.others)
         if packets == 0 or job.cell == CELLS:
             return
         for i in range(CELL_DIGITS):

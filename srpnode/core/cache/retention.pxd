@@ -14,8 +14,8 @@ An entry whose packet was purged or evicted also goes through RETAINED, and so r
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, srp
-from srpnode.core.cache cimport links
 from srpnode.core.contact cimport traits
+from srpnode.core.servers cimport links
 from srpnode.core.state cimport State
 
 cdef enum:

@@ -3,8 +3,8 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport counters, output, srp, state
 from srpnode.core.access cimport rate
-from srpnode.core.cache cimport links
 from srpnode.core.contact cimport traits
+from srpnode.core.servers cimport links
 from srpnode.core.state cimport State
 
 cdef enum:

@@ -11,8 +11,9 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, output, srp, state
 from srpnode.core.access cimport permissions
-from srpnode.core.cache cimport jobs, labels, links, pages, push, ranges, retention, summary
+from srpnode.core.cache cimport id_sets, jobs, labels, pages, push, retention, summary
 from srpnode.core.contact cimport traits, validation
+from srpnode.core.servers cimport links
 from srpnode.core.state cimport Packet, Range, State, SyncJob
 
 cdef enum:
@@ -141,7 +142,7 @@ cdef inline void serve_summaries(State *s, SyncJob *job, srp.Peer *p) noexcept n
         if not wait_for_another(s, p):
             summary.send(s, p, &bucket)
         job.offers = False
-    while ranges.first_bucket(&job.compare, &bucket) and summary.allow_in_step(s, &bucket):
+    while id_sets.first_bucket(&job.compare, &bucket) and summary.allow_in_step(s, &bucket):
         compare_below(s, p, &bucket)
         job.compare.digits &= ~(<uint16_t>1 << bucket.digit[bucket.len - 1])
 
@@ -231,7 +232,7 @@ cdef inline bint send_bucket(State *s, srp.Peer *p, const srp.Prefix *bucket) no
     """
     cdef uint32_t entry = srp.store_after(&s.cache, bucket, NULL, 0)
     if srp.store_below(&s.cache, bucket) > AT_ONCE \
-            or (is_current_node(p) and bucket.len <= ranges.CELL_DIGITS):
+            or (is_current_node(p) and bucket.len <= id_sets.CELL_DIGITS):
         return False
     while entry != srp.NONE:
         if srp.store_is_current(&s.cache, entry) and not push.send_entry(s, p, entry) \

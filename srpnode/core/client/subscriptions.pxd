@@ -7,6 +7,7 @@ from srpnode.core.cache cimport sync
 from srpnode.core.client cimport catchup, parting, routes
 from srpnode.core.contact cimport digests, validation
 from srpnode.core.meeting cimport presence, renewal, whole_room
+from srpnode.core.servers cimport relaying
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -122,7 +123,7 @@ cdef inline void send_join(State *s, Subscription *own) noexcept nogil:
     choice.count = 0
     nobody.count = 0
     for _ in range(INTRODUCERS):
-        selection.take_indexed(s, &choice, &nobody)
+        relaying.take_indexed(s, &choice, &nobody)
     packet.cluster = own.cluster
     packet.subcluster = own.subcluster
     selection.take_members(s, &choice, &packet, choice.count + (2 if choice.count < 2 else 0),
@@ -159,7 +160,7 @@ cdef inline int look_up(State *s, const uint8_t *ids, const uint8_t *wanted,
         return -srp.EAGAIN
     choice.count = 0
     for _ in range(INTRODUCERS):
-        selection.take_indexed(s, &choice, &choice)
+        relaying.take_indexed(s, &choice, &choice)
     start_join(s, &w, own)
     w.draft.hops = 1
     renewal.write(s, own, settled)

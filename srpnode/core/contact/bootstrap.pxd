@@ -5,11 +5,11 @@ that goes down or comes back. A node relies on heartbeats alone.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport peers, selection, srp, state
-from srpnode.core.cache cimport links
+from srpnode.core cimport choices, peers, srp, state
 from srpnode.core.client cimport rebinding, subscriptions
 from srpnode.core.contact cimport keepalive, mtu, reflection, validation
 from srpnode.core.control cimport events
+from srpnode.core.servers cimport links
 from srpnode.core.state cimport Agreement, State, Watched
 
 cdef enum:
@@ -34,7 +34,7 @@ cdef inline void discard(State *s, srp.Peer *p) noexcept nogil:
     if p != NULL:
         unwatch(s, p)
         links.remove(s, p)
-        selection.remove(&s.selection.siblings, p)
+        choices.remove(&s.selection.siblings, p)
         s.bootstrap.configured -= p.flags & srp.PEER_INDEXED != 0
         peers.forget(s, p)
 
@@ -52,7 +52,7 @@ cdef inline void mark_sibling(State *s, srp.Peer *p) noexcept nogil:
     """A sibling does not share the bandwidth of its address with the programs of this machine."""
     p.is_sibling = True
     p.address_hash = srp.endpoint_hash(&s.peers, p.endpoint)
-    selection.add(&s.selection.siblings, p)
+    choices.add(&s.selection.siblings, p)
     unwatch(s, p)  # its pongs say nothing about our uplink
 
 cdef inline int replace(State *s, srp.Endpoint at, const uint8_t *peer_id) noexcept nogil:

@@ -7,12 +7,13 @@ from libc.string cimport memmove
 
 from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, srp, state
 from srpnode.core.access cimport rate, token_check, token_proof, verdicts
-from srpnode.core.cache cimport guesses, refill, summary, sync
+from srpnode.core.cache cimport summary, sync
 from srpnode.core.client cimport parting, paths, punch, routes, subscriptions
 from srpnode.core.contact cimport bootstrap, keepalive, mtu, pong_form, reflection, traits
 from srpnode.core.contact cimport validation
 from srpnode.core.control cimport events
 from srpnode.core.meeting cimport deferred, faults
+from srpnode.core.servers cimport guesses, refill
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:

@@ -4,7 +4,7 @@ from libc.stdint cimport int32_t, uint8_t, uint32_t
 from srpnode.core cimport ipv6, membership, output, srp, state, stream
 from srpnode.core.access cimport admission, applications, token_check
 from srpnode.core.access.applications cimport Setting, Usage
-from srpnode.core.cache cimport cache_records, forget, publish, query, refill
+from srpnode.core.cache cimport cache_records, forget, publish, query
 from srpnode.core.client cimport confirmation, custody, lan, parting, paths, rebinding
 from srpnode.core.client cimport subscriptions
 from srpnode.core.contact cimport bootstrap, reflection, validation
@@ -12,6 +12,7 @@ from srpnode.core.control cimport commands, events, inspection
 from srpnode.core.control.commands cimport BootstrapNode, Gauges, MembershipsQuestion, PairQuestion
 from srpnode.core.control.commands cimport PeersQuestion
 from srpnode.core.meeting cimport presence
+from srpnode.core.servers cimport refill
 from srpnode.core.state cimport AccessSettings, Interfaces, Limits, Packet, Rules, State, Token
 
 cdef inline void read_gauges(State *s, Gauges *g) noexcept nogil:

@@ -4,7 +4,7 @@ policy.pxd decides about each chosen pair.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, membership, output, selection, srp, state
+from srpnode.core cimport choices, counters, membership, output, selection, srp, state
 from srpnode.core.access cimport rate, verdicts
 from srpnode.core.contact cimport validation
 from srpnode.core.meeting cimport echoes, faults, lookup, pairs, policy, presence, renewal
@@ -225,7 +225,7 @@ cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint shares_cl
     cdef int outcome
     if renewal.is_renewal(join) and not lookup.is_lookup(join):
         if not is_missing(s, join, other):
-            selection.add(met, other)
+            choices.add(met, other)
             return
         renewal.note_lack(joiner)
     outcome = policy.judge(s, joiner, other, membership.room_of(join))
@@ -236,7 +236,7 @@ cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint shares_cl
         return
     introduce(s, x, joiner, other)
     echoes.follow_introduction(s, join, other, shares_cluster, x.is_further_room)
-    selection.add(met, other)
+    choices.add(met, other)
 
 cdef inline void meet_all(State *s, Introduction *x, const Choice *choice,
                           Choice *met) noexcept nogil:
@@ -244,7 +244,7 @@ cdef inline void meet_all(State *s, Introduction *x, const Choice *choice,
 
     Pairs that need the pool come last: a reference peer's pings queue behind its port guessing.
     """
-    cdef uint8_t pass_of[selection.CHOICE_MAX]
+    cdef uint8_t pass_of[choices.CHOICE_MAX]
     cdef uint32_t i, current
     for i in range(choice.count):
         output.prefetch_receiver(s, choice.peer[i])

@@ -10,13 +10,15 @@ can learn the joiner's address. A mark in the relayed join asks those nodes to d
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, selection, srp, state
+from srpnode.core cimport choices, counters, dedup, ipv6, membership, output, peers, selection, srp
+from srpnode.core cimport state
 from srpnode.core.access cimport applications, rate, verdicts
 from srpnode.core.cache cimport publish, sync
 from srpnode.core.client cimport parting, punch, subscriptions
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.meeting cimport deferred, echoes, introduce, lookup, pairs, policy, presence
 from srpnode.core.meeting cimport reminders, renewal, whole_room
+from srpnode.core.servers cimport relaying
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -146,7 +148,7 @@ cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
     choice.members = 0
     if lookup.is_lookup(packet):
         for _ in range(LOOKUP_RELAYS):
-            selection.take_indexed(s, choice, met)
+            relaying.take_indexed(s, choice, met)
         return
     quiet = publish.count_packet(s, packet.source)
     if packet.sender.flags & srp.PEER_METERED:
@@ -158,7 +160,7 @@ cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
     if not renewal.is_renewal(packet):
         nodes = max(nodes, min(s.peers.indexed_count // 4, <uint32_t>LOOKUP_RELAYS))
     for _ in range(nodes):
-        selection.take_indexed(s, choice, met)
+        relaying.take_indexed(s, choice, met)
 
 cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexcept nogil:
     """Stamps a direct join and relays it, if everybody can reach us.
@@ -229,7 +231,7 @@ cdef inline void introduce_joiner(State *s, Packet *packet, bint is_newcomer,
         # The introduction may come later. The application hears of no responses: there may be many.
         membership.tell(s, packet.sender, own)
     met.count = 0
-    selection.add(&met, packet.sender)
+    choices.add(&met, packet.sender)
     introduce.introduce_to_members(s, packet, is_newcomer, is_further_room, &met)
     reminders.announce_move(s, packet, is_newcomer, &met)
     relay_direct(s, packet, &met)
@@ -311,7 +313,7 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
         return
     choice.count = 0
     sender.count = 0
-    selection.add(&sender, packet.sender)
+    choices.add(&sender, packet.sender)
     if lookup.is_lookup(packet):
         lookup.take_wanted(s, &choice, packet)
     elif is_room_only(packet):

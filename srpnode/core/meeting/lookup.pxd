@@ -7,7 +7,7 @@ Anybody can claim a tag. The handshake of the two members proves the key.
 """
 from libc.stdint cimport uint32_t
 
-from srpnode.core cimport counters, membership, selection, srp, state
+from srpnode.core cimport choices, counters, membership, srp, state
 from srpnode.core.contact cimport validation
 from srpnode.core.state cimport Choice, Packet, State
 
@@ -96,7 +96,7 @@ cdef inline void take_if_member(State *s, Choice *choice, const Packet *join,
                                 srp.Peer *p) noexcept nogil:
     if p != NULL and p != join.sender and validation.is_validated(s, p) \
             and membership.has_joined(s, p, join):
-        selection.add(choice, p)
+        choices.add(choice, p)
         choice.members = choice.count
 
 cdef inline void take_wanted(State *s, Choice *choice, const Packet *join) noexcept nogil:

@@ -12,7 +12,7 @@ an endpoint decides for good whether a reference peer limits that endpoint to 10
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, membership, output, selection, srp, state
+from srpnode.core cimport choices, counters, dedup, membership, output, srp, state
 from srpnode.core.contact cimport validation
 from srpnode.core.meeting cimport deferred, echoes, introduce, pairs, relay_pongs, renewal
 from srpnode.core.meeting cimport whole_room
@@ -84,7 +84,7 @@ cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept
     cdef Choice members
     partners.count = 0
     members.count = 0
-    if room == srp.NONE or s.peers.cluster[room].members > selection.CHOICE_MAX:
+    if room == srp.NONE or s.peers.cluster[room].members > choices.CHOICE_MAX:
         return
     whole_room.take_ring(s, &members, s.peers.cluster[room].ring, join.sender)
     whole_room.take_ring(s, &members, s.peers.cluster[room].crowd, join.sender)
@@ -92,7 +92,7 @@ cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept
         if check_pair(s, join.sender, members.peer[i]) \
                 and (has_fault(join.sender, FORGETS_RELAYED_PARTNERS)
                      or has_fault(members.peer[i], FORGETS_RELAYED_PARTNERS)):
-            selection.add(partners, members.peer[i])
+            choices.add(partners, members.peer[i])
 
 cdef inline void remind(State *s, Packet *join, srp.Peer *to, const srp.Peer *about) noexcept nogil:
     cdef output.Writer w

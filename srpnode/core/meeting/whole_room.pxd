@@ -7,7 +7,7 @@ too often gets a sample, and its renewals get the rest, so its introductions hav
 """
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport counters, output, selection, srp
+from srpnode.core cimport choices, counters, output, srp
 from srpnode.core.access cimport rate
 from srpnode.core.contact cimport validation
 from srpnode.core.meeting cimport lookup, renewal
@@ -53,7 +53,7 @@ cdef inline void take_ring(State *s, Choice *choice, uint32_t first,
     while at != srp.NONE:
         p = &s.peers.peer[s.peers.member[at].peer]
         if p != joiner and p.flags & srp.PEER_LIVE and validation.is_validated(s, p):
-            selection.add(choice, p)
+            choices.add(choice, p)
         at = s.peers.member[at].ring_next
         if at == first:
             return

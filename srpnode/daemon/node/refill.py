@@ -1,6 +1,6 @@
 """Decides whether the node still waits for the caches of other servers, and tells the journal.
 
-Each core reports the outcome of each link (core/cache/refill.pxd), and judge() turns the outcomes
+Each core reports the outcome of each link (core/servers/refill.pxd), and judge() turns the outcomes
 into readiness. While that is delayed, the condition `cache_syncing` fails /readyz?strict. A server
 that is down fails it too, as `peer_silent` and without a time limit (health/conditions.py).
 """
@@ -15,7 +15,7 @@ from srpnode.process import journal
 from srpnode.process.journal import Journal, Level
 from srpnode.process.units import count
 
-REPORT = struct.Struct("32sc??4I")  # Report of core/cache/refill.pxd
+REPORT = struct.Struct("32sc??4I")  # Report of core/servers/refill.pxd
 REACHABLE = ("up", "connecting")  # a new [[peer]] is connecting from the start or reload on
 
 

@@ -9,11 +9,12 @@ from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, output, srp, state
 from srpnode.core.access cimport applications, rate
-from srpnode.core.cache cimport jobs, labels, listings, pages, retention, summary
-from srpnode.core.cache.listings cimport Listing, Request, Wish
+from srpnode.core.cache cimport jobs, labels, pages, retention, summary
 from srpnode.core.cache.retention cimport Served
 from srpnode.core.contact cimport validation
 from srpnode.core.control cimport traffic
+from srpnode.core.servers cimport listings
+from srpnode.core.servers.listings cimport Listing, Request, Wish
 from srpnode.core.state cimport Cursor, Item, Packet, State
 
 cdef enum:

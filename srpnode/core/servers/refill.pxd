@@ -22,9 +22,10 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport counters, srp, state
 from srpnode.core.access cimport verdicts
-from srpnode.core.cache cimport fetch, guesses, links, reorder, sync
+from srpnode.core.cache cimport sync
 from srpnode.core.contact cimport validation
 from srpnode.core.control cimport events
+from srpnode.core.servers cimport fetch, guesses, links, reorder
 from srpnode.core.state cimport Fetch, Link, Packet, State
 
 cdef enum:

@@ -13,10 +13,11 @@ So the reading is complete when the cursor is at the end, and the queue is empty
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from srpnode.core cimport counters, output, srp, state
-from srpnode.core.cache cimport labels, links, listings, merge, pages, reorder, retention
-from srpnode.core.cache.listings cimport Listing, Request, Wish
+from srpnode.core.cache cimport labels, pages, retention
 from srpnode.core.cache.retention cimport Served
 from srpnode.core.contact cimport validation
+from srpnode.core.servers cimport links, listings, merge, reorder
+from srpnode.core.servers.listings cimport Listing, Request, Wish
 from srpnode.core.state cimport FETCH_SLOTS, Cursor, Fetch, Item, Link, Packet, Slot, State
 
 cdef enum:

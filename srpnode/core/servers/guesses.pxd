@@ -6,8 +6,9 @@ A node is synced when a release from 0.3.0 to 0.12.0 has reported the end of a c
 from libc.stdint cimport uint64_t
 
 from srpnode.core cimport counters, dedup, srp
-from srpnode.core.cache cimport jobs, links, summary, sync
+from srpnode.core.cache cimport jobs, summary, sync
 from srpnode.core.control cimport events
+from srpnode.core.servers cimport links
 from srpnode.core.state cimport Link, State
 
 cdef enum:

@@ -14,8 +14,9 @@ from libc.stdint cimport int32_t, uint32_t
 
 from srpnode.core cimport counters, membership, srp, state
 from srpnode.core.access cimport permissions
-from srpnode.core.cache cimport cache_records, publish, reorder, retention
+from srpnode.core.cache cimport cache_records, publish, retention
 from srpnode.core.cache.cache_records cimport Lifetime
+from srpnode.core.servers cimport reorder
 from srpnode.core.state cimport Packet, Slot, State
 
 cdef enum:

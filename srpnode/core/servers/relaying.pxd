@@ -1,0 +1,112 @@
+"""Chooses the servers that get a packet. selection.pxd chooses members and other peers.
+
+    a new publish, in a server   its siblings and two other servers (take_servers)
+    a publish, in a client       two indexed peers if it is the client's own, and one if it is from
+                                 a peer that reaches no server (take_for_publish)
+    a join, lookup or query      random indexed peers, one for each call of take_indexed
+"""
+from libc.stdint cimport uint32_t
+
+from srpnode.core cimport srp, state
+from srpnode.core.access cimport permissions
+from srpnode.core.choices cimport add, is_free
+from srpnode.core.client cimport routes
+from srpnode.core.contact.validation cimport is_silent, is_validated
+from srpnode.core.output cimport LIVE
+from srpnode.core.servers cimport links
+from srpnode.core.state cimport Choice, State
+
+cdef inline void take_indexed(State *s, Choice *choice, const Choice *exclude) noexcept nogil:
+    """Adds one indexed peer, if possible one that answers. So packets reach all indexed peers."""
+    cdef uint32_t i
+    cdef uint32_t n = s.peers.indexed_count
+    cdef uint32_t at = state.draw_below(s, n)
+    cdef srp.Peer *p
+    cdef srp.Peer *chosen = NULL
+    for i in range(min(n, <uint32_t>8)):
+        p = &s.peers.peer[s.peers.indexed[(at + i) % n]]
+        if is_free(s, choice, exclude, p) and (chosen == NULL or not is_silent(s, p)):
+            chosen = p
+            if not is_silent(s, p):
+                break
+    if chosen != NULL:
+        add(choice, chosen)
+
+cdef inline bint is_connected(State *s, const srp.Peer *p) noexcept nogil:
+    return p.flags & srp.PEER_LIVE and is_validated(s, p)
+
+cdef inline bint is_served_by(const State *s, const srp.Peer *p,
+                              const srp.Peer *holder) noexcept nogil:
+    """Whether the identity `p` of a link is the holder of a packet, or gets it as its sibling.
+
+    Only the address shows a sibling, and any number of servers may share our own. We rely on
+    neither reference introducers nor releases before 0.14.0 to serve a sibling.
+    """
+    if p == holder:
+        return True
+    return holder != NULL and srp.is_same_address(&p.endpoint, &holder.endpoint) \
+        and holder.relays and p.relays \
+        and p.endpoint.addr not in (s.me.address, p.endpoint.local)
+
+cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) noexcept nogil:
+    """Adds one identity each of two random servers that answer. If fewer do, it adds a silent one.
+
+    origin: an identity whose whole server is left out, or NULL
+    """
+    cdef uint32_t i, n = s.refill.high
+    cdef uint32_t start = state.draw_below(s, n)
+    cdef srp.Peer *p
+    cdef srp.Peer *first = NULL
+    cdef srp.Peer *silent = NULL
+    for i in range(n):
+        p = links.peer_of(s, &s.refill.link[(start + i) % n])
+        if p == NULL or is_served_by(s, p, first) or is_served_by(s, p, origin) \
+                or not is_connected(s, p):
+            continue
+        if is_silent(s, p):
+            if not permissions.is_source_denied(s, &p.endpoint):
+                silent = p
+            continue
+        add(choice, p)
+        if first != NULL:
+            return
+        first = p
+    if silent != NULL:  # it may have just rebooted
+        add(choice, silent)
+
+cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) noexcept nogil:
+    """Adds the identities to which a server relays a new packet.
+
+    The identity at which a packet enters a server relays it to its siblings, and to two servers
+    other than the sender's. That reaches all of up to four servers. Summaries repair the rest.
+    If a remote identity is out of its reach, its siblings relay to other servers too.
+    """
+    cdef const Choice *siblings = &s.selection.siblings
+    cdef uint32_t i
+    cdef bint is_from_server = sender != NULL and sender.flags & srp.PEER_INDEXED
+    if is_from_server and sender.is_sibling:
+        if not sender.relays:
+            take_remotes(s, choice, NULL)
+        return
+    if s.refill.high != 0:
+        take_remotes(s, choice, sender if is_from_server else NULL)
+    for i in range(siblings.count):
+        if is_connected(s, siblings.peer[i]):
+            add(choice, siblings.peer[i])
+
+cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
+    """Whether the sender is on our LAN and reaches no bootstrap node itself."""
+    return sender != NULL and not sender.flags & srp.PEER_SERVED and routes.is_local(s, sender)
+
+cdef inline void take_for_publish(State *s, Choice *choice, const srp.Peer *sender, uint32_t share,
+                                  const Choice *exclude) noexcept nogil:
+    """share: LIVE, or STORED for a packet that leaves the cache"""
+    cdef bint is_own = sender == NULL and share == LIVE
+    if not s.is_client and s.subscriptions.count == 0:
+        if share == LIVE:  # other servers have had a stored packet for as long as we have
+            take_servers(s, choice, sender)
+        return
+    if is_own or s.subscriptions.count == 0 or needs_uplink(s, sender):
+        take_indexed(s, choice, exclude)
+    if is_own:
+        take_indexed(s, choice, exclude)
