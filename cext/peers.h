@@ -94,7 +94,7 @@ typedef struct srp_peer {
     bool is_refused : 1;    /* the rules refused the cluster of its last join (token_check.pxd) */
     bool is_unlisted : 1;   /* new rules list none of its memberships (token_check.pxd) */
     bool is_sibling : 1;    /* another identity of this process, at a local address */
-    bool relays : 1;        /* a server's identity that passes new packets on (selection.pxd) */
+    bool relay_mark : 1;    /* its last pong had MARK_RELAYS; relaying.pxd has the meanings */
 } srp_peer;
 
 typedef struct srp_member {

@@ -506,9 +506,9 @@ ctypedef struct Link:
     uint32_t skipped            # in the present reading, because the link loses all their copies
     bint is_lossy               # a whole reading has ended with skipped packets
 
-# The passes that move live packets behind fetched ones (reorder.pxd).
+# The passes that move recent packets behind fetched ones (reorder.pxd).
 ctypedef struct Reordering:
-    uint32_t live_since_s       # a packet is live if it has arrived since then
+    uint32_t recent_since_s     # a packet is recent if it has arrived since then
     bint is_needed              # the cache has taken a fetched packet since the last pass
     bint is_running
     bint has_run                # in this reading

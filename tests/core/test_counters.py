@@ -1,4 +1,4 @@
-"""Every drop has a counter with its reason, and each reason a scenario here (rule 8)."""
+"""Every drop has a counter with its reason, and each reason a scenario here."""
 
 from __future__ import annotations
 

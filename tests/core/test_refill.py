@@ -200,7 +200,7 @@ def test_packets_from_before_a_late_link_move_behind_the_fetched_ones():
 
 
 def test_a_link_soon_after_the_start_replaces_no_packet_by_an_older_one():
-    """All these packets have arrived since the start, so all count as live."""
+    """All these packets have arrived since the start, so all count as recent."""
     net = Network()
     a, b = (net.add_server(cache_max_bytes=500_000) for _ in range(2))
     ids = {}

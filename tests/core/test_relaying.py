@@ -2,21 +2,11 @@
 
 import pytest
 
-from srpnode.core import node
-from tests.support.core.world import KEEP_ALIVE, MARK_RELAYS, NODE_ADDRESS, Peer, World, named
+from tests.support.core.world import KEEP_ALIVE, MARK_RELAYS, NODE_ADDRESS, Peer, linked_to, named
 
 
 def publish(world, sender, text):
     return [item.to for item in world.send(sender, sender.publish(text))]
-
-
-def linked_to(remotes, **settings):
-    world = World(**settings)
-    for peer in remotes:
-        world.peers[peer.endpoint] = peer
-        entry = node.pack_bootstrap(*peer.endpoint, peer.peer_id)
-        world.node.run_command(node.ADD_BOOTSTRAP, bytearray(entry))
-    return world
 
 
 def test_a_packet_also_goes_to_two_other_servers() -> None:

@@ -11,13 +11,12 @@ from tests.core.syncing import below
 from tests.support.core import inside
 from tests.support.core.world import (
     KEEP_ALIVE,
-    MARK_RELAYS,
-    NODE_ADDRESS,
     SUB,
     Endpoint,
     Peer,
     World,
     client,
+    linked_to,
     named,
     number,
     only,

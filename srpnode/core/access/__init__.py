@@ -15,7 +15,8 @@ The table lists the limits of a node in the order in which a packet meets them. 
 Before any limit, the rules may refuse the address (drop_denied_prefix). After the first limits on
 the sender, they may refuse the cluster (drop_denied_cluster). Only pings, pongs and direct joins
 may come from an unvalidated source (drop_unvalidated), and stream packets from another port of a
-validated peer's address.
+validated peer's address. Packets of a refill or a handover enter the cache through
+cache/cache_records.pxd, so a limit in cache/publish.pxd misses them.
 
 packet    limit                                               counter
 --------  --------------------------------------------------  ---------------------------------

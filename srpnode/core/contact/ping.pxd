@@ -297,7 +297,7 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
             deferred.add(s, deferred.ASK, p, p, peers.YIELD_US)
         return
     if p.flags & srp.PEER_INDEXED:
-        p.relays = verdicts.mark_of(packet) & verdicts.MARK_RELAYS != 0
+        p.relay_mark = verdicts.mark_of(packet) & verdicts.MARK_RELAYS != 0
         refill.note_pong(s, packet)
         paths.note_node_pong(s, packet)
         return

@@ -41,7 +41,7 @@ cdef inline void begin(State *s, Link *link) noexcept nogil:
     f.first = srp.get32(link.nonce)
     f.advanced_us = s.now.us
     f.is_answered = True
-    f.reordering.live_since_s = s.now.s - links.refill_age_s(s, link)
+    f.reordering.recent_since_s = s.now.s - links.refill_age_s(s, link)
     link.items = 0
     link.skipped = 0
 
@@ -99,14 +99,14 @@ cdef inline void begin_round(State *s, srp.Peer *p) noexcept nogil:
 cdef inline void drain_queue(State *s, srp.Peer *p) noexcept nogil:
     cdef Fetch *f = &s.refill.fetch
     cdef Slot *slot
-    cdef bint is_taken
+    cdef merge.Result result
     while f.count != 0 and not slot_at(s, f.first).is_missing and not f.reordering.is_running:
         slot = slot_at(s, f.first)
-        is_taken = merge.take(s, p, slot)
-        if f.reordering.is_running:
-            return  # the packet waits for it
-        reorder.note_fetched(s, is_taken)
-        if is_taken:
+        result = merge.take(s, p, slot)
+        if result == merge.POSTPONED:
+            return
+        reorder.note_fetched(s, result == merge.ACCEPTED)
+        if result == merge.ACCEPTED:
             f.link.packets += 1
             s.refill.retained += merge.expiry_s(slot) <= s.now.s
             s.refill.gained_us = s.now.us

@@ -7,7 +7,7 @@ rules keep the others from doing harm:
   retention. The fetched packet replaces it.
 * Such a copy also charges its room to whoever has brought it. The source knows the true payer.
 * A fetched packet takes the place of no younger one, except in a much larger room. If it has to
-  give way, its ID stays, because summaries would otherwise bring it again as a new packet. Live
+  give way, its ID stays, because summaries would otherwise bring it again as a new packet. Recent
   packets move out of its way (reorder.pxd), unless they are a flood.
 """
 from libc.stdint cimport int32_t, uint32_t
@@ -20,7 +20,12 @@ from srpnode.core.servers cimport reorder
 from srpnode.core.state cimport Packet, Slot, State
 
 cdef enum:
-    SAME_AGE_S = 5              # two servers get a live packet within this time
+    SAME_AGE_S = 5              # two servers get a new packet within this time
+
+ctypedef enum Result:
+    ACCEPTED
+    DECLINED
+    POSTPONED                   # until the reordering that has just begun has ended
 
 cdef inline uint32_t expiry_s(const Slot *slot) noexcept nogil:
     return slot.queued_s + srp.get32(slot.item.left_s)
@@ -34,35 +39,35 @@ cdef inline bint has_lost_its_age(const State *s, uint32_t entry, uint32_t age_s
 
     Summaries repair the losses of a link within minutes. Those copies are good enough.
     """
-    if reorder.is_live(s, entry):
+    if reorder.is_recent(s, entry):
         return is_younger(s, entry, age_s, SAME_AGE_S)
     return is_younger(s, entry, age_s, srp.TTL_SLACK_MS // 1000)
 
 cdef inline void correct_payer(State *s, const Packet *packet, uint32_t payer) noexcept nogil:
     cdef const srp.Share *room = srp.store_room(&s.cache, membership.room_of(packet))
-    if room != NULL and reorder.is_live(s, room.oldest):
+    if room != NULL and reorder.is_recent(s, room.oldest):
         srp.store_charge(&s.cache, room.oldest, payer)
 
-cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
-                           Lifetime life) noexcept nogil:
-    """Returns False if the packet has to give way (counted), or to wait for a reordering."""
+cdef inline Result make_room(State *s, const Packet *packet, uint32_t payer,
+                             Lifetime life) noexcept nogil:
+    """Evicts packets until this one fits, or until it has to give way itself (counted)."""
     cdef srp.Arrival arrival
     cdef uint32_t victim
-    cdef bint is_victim_live
+    cdef bint is_victim_recent
     cdef bint is_old = not reorder.is_during_refill(s, life.arrived_s)
     publish.describe_arrival(s, packet, payer, &arrival)
     arrival.expires_s = life.expires_s
     while True:
         victim = srp.store_victim(&s.cache, &arrival)
         if victim == srp.NONE or victim == srp.REFUSED:
-            return True
-        is_victim_live = reorder.is_live(s, victim)
-        if is_victim_live and reorder.begin_unless_paused(s):
-            return False
+            return ACCEPTED
+        is_victim_recent = reorder.is_recent(s, victim)
+        if is_victim_recent and reorder.begin_unless_paused(s):
+            return POSTPONED
         s.counter[counters.CACHE_EJECTED] += 1
         if not is_younger(s, victim, s.now.s - life.arrived_s, SAME_AGE_S):
             srp.store_forget(&s.cache, victim)
-        elif is_victim_live and is_old and srp.store_room_of(&s.cache, victim) != arrival.room:
+        elif is_victim_recent and is_old and srp.store_room_of(&s.cache, victim) != arrival.room:
             srp.store_remove(&s.cache, victim)  # without its ID, a repair can bring it back
         elif srp.store_outweighs(&s.cache, victim, arrival.room):
             srp.store_forget(&s.cache, victim)
@@ -71,10 +76,10 @@ cdef inline bint make_room(State *s, const Packet *packet, uint32_t payer,
     if life.expires_s > s.now.s:  # a retained packet is in no summary
         srp.store_remember(&s.cache, &arrival)
         state.wake(s, state.REFRESH_SUMMARY, s.now.us)
-    return False
+    return DECLINED
 
-cdef inline bint take(State *s, srp.Peer *source, Slot *slot) noexcept nogil:
-    """Returns whether the cache has taken the packet."""
+cdef inline Result take(State *s, srp.Peer *source, Slot *slot) noexcept nogil:
+    cdef Result result
     cdef Packet packet
     cdef Lifetime life
     cdef uint32_t age_s, payer = srp.get32(slot.item.payer)
@@ -83,15 +88,17 @@ cdef inline bint take(State *s, srp.Peer *source, Slot *slot) noexcept nogil:
     age_s = s.now.s - life.arrived_s
     if not cache_records.read_publish(s, &packet, source, slot.data, slot.size) \
             or not permissions.check_cluster(s, &packet) or cache_records.is_over(s, &packet, life):
-        return False
+        return DECLINED
     if packet.entry != srp.NONE:
         if not srp.store_holds(&s.cache, packet.entry) \
                 or not has_lost_its_age(s, packet.entry, age_s):
-            return False
+            return DECLINED
         if life.expires_s > s.now.s and srp.store_is_current(&s.cache, packet.entry):
             life.expires_s = max(life.expires_s, s.cache.entry[packet.entry].expires_s)
         srp.store_remove(&s.cache, packet.entry)
-    elif not make_room(s, &packet, payer, life):
-        return False
+    else:
+        result = make_room(s, &packet, payer, life)
+        if result != ACCEPTED:
+            return result
     correct_payer(s, &packet, payer)
-    return cache_records.restore(s, &packet, payer, life)
+    return ACCEPTED if cache_records.restore(s, &packet, payer, life) else DECLINED

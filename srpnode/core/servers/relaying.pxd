@@ -35,17 +35,28 @@ cdef inline void take_indexed(State *s, Choice *choice, const Choice *exclude) n
 cdef inline bint is_connected(State *s, const srp.Peer *p) noexcept nogil:
     return p.flags & srp.PEER_LIVE and is_validated(s, p)
 
+cdef inline bint is_relaying_to_siblings(const srp.Peer *remote) noexcept nogil:
+    """Reference introducers and releases before 0.14.0 do not promise that."""
+    return remote.relay_mark
+
+cdef inline bint may_be_a_sibling(const srp.Peer *remote) noexcept nogil:
+    """An identity without the mark belongs to another program than one with the mark."""
+    return remote.relay_mark
+
+cdef inline bint is_reaching_all_servers(const srp.Peer *sibling) noexcept nogil:
+    """A sibling withholds the mark while a link is out of its reach (verdicts.mark_pong)."""
+    return sibling.relay_mark
+
 cdef inline bint is_served_by(const State *s, const srp.Peer *p,
                               const srp.Peer *holder) noexcept nogil:
     """Whether the identity `p` of a link is the holder of a packet, or gets it as its sibling.
 
-    Only the address shows a sibling, and any number of servers may share our own. We rely on
-    neither reference introducers nor releases before 0.14.0 to serve a sibling.
+    Only the address shows a sibling, and any number of servers may share our own.
     """
     if p == holder:
         return True
     return holder != NULL and srp.is_same_address(&p.endpoint, &holder.endpoint) \
-        and holder.relays and p.relays \
+        and is_relaying_to_siblings(holder) and may_be_a_sibling(p) \
         and p.endpoint.addr not in (s.me.address, p.endpoint.local)
 
 cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) noexcept nogil:
@@ -85,7 +96,7 @@ cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) 
     cdef uint32_t i
     cdef bint is_from_server = sender != NULL and sender.flags & srp.PEER_INDEXED
     if is_from_server and sender.is_sibling:
-        if not sender.relays:
+        if not is_reaching_all_servers(sender):
             take_remotes(s, choice, NULL)
         return
     if s.refill.high != 0:

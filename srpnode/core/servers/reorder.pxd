@@ -1,10 +1,10 @@
-"""Moves live packets, which have arrived during a refill, behind the older, fetched ones.
+"""Moves recent packets, which have arrived during a refill, behind the older, fetched ones.
 
-The cache appends each packet and evicts from the front, so the live packets would leave too early.
+The cache appends each packet and evicts from the front, so recent packets would leave too early.
 A pass walks through the cache in steps, while the fetch waits. It runs
 
-* halfway through a reading, because live traffic starts to evict shortly before its end,
-* when a fetched packet is about to evict a live one (merge.pxd), and
+* halfway through a reading, because new packets start to evict shortly before its end,
+* when a fetched packet is about to evict a recent one (merge.pxd), and
 * at the end of a reading (refill.pxd).
 """
 from libc.stdint cimport int32_t, uint32_t
@@ -18,9 +18,9 @@ cdef enum:
     LOOKS_PER_FETCHED = 64      # bounds the passes before evictions, which a flood would repeat
 
 cdef inline bint is_during_refill(const State *s, uint32_t time_s) noexcept nogil:
-    return <int32_t>(time_s - s.refill.fetch.reordering.live_since_s) >= 0
+    return <int32_t>(time_s - s.refill.fetch.reordering.recent_since_s) >= 0
 
-cdef inline bint is_live(const State *s, uint32_t entry) noexcept nogil:
+cdef inline bint is_recent(const State *s, uint32_t entry) noexcept nogil:
     return is_during_refill(s, s.cache.entry[entry].arrived_s)
 
 cdef inline void begin(State *s) noexcept nogil:
@@ -58,7 +58,7 @@ cdef inline void step(State *s) noexcept nogil:
         if entry == srp.NONE:
             r.is_running = False
             return
-        if is_live(s, entry) and <int32_t>(s.cache.entry[entry].serial - r.until) < 0:
+        if is_recent(s, entry) and <int32_t>(s.cache.entry[entry].serial - r.until) < 0:
             srp.store_append_again(&s.cache, entry)
         else:
             r.last = entry

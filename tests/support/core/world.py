@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from srpnode.core import codec
+from srpnode.core import codec, node
 from tests.support.core import inside
 from tests.support.wire import summaries
 
@@ -425,6 +425,15 @@ class World:
     def cached(self) -> int:
         packets: int = self.node.gauges()["cache_packets"]
         return packets
+
+
+def linked_to(remotes, **settings):
+    world = World(**settings)
+    for peer in remotes:
+        world.peers[peer.endpoint] = peer
+        entry = node.pack_bootstrap(*peer.endpoint, peer.peer_id)
+        world.node.run_command(node.ADD_BOOTSTRAP, bytearray(entry))
+    return world
 
 
 def client(**settings: Any) -> World:
