@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from srpnode import parse
-from srpnode.config.schema import LONG_LIST_REMEDY
+from srpnode.config.schema import LONG_LIST_REMEDY, PREFIXES_MAX
 from srpnode.errors import OperatorError
 
 Where = tuple[str | int, ...]  # ("limits", "peers") or ("listen", 0, "port")
-ITEMS_MAX = 10_000  # keys, tables and list items in one file
+ITEMS_MAX = PREFIXES_MAX + 1000  # keys, tables and list items in one file
 DOTS_MAX = 32  # in one key, because the time that tomllib needs grows with their square
 PROBLEMS_MAX = 50  # reported at once
 
@@ -95,11 +95,16 @@ def _split(name: str, text: str) -> Iterator[tuple[int, str]]:
             raise OperatorError(f"{name}:{line}: file: {problem}")
         if items > ITEMS_MAX:
             problem = f"more than {ITEMS_MAX} keys and list items"
-            if "_prefixes" in text:
-                problem += f"; move other keys to a drop-in, or {LONG_LIST_REMEDY}"
-            raise OperatorError(f"{name}:{line}: file: {problem}")
+            raise OperatorError(f"{name}:{line}: file: {problem}; {_advise_on_size(parts)}")
     if statement := "".join(parts).strip():
         yield start, statement
+
+
+def _advise_on_size(parts: list[str]) -> str:
+    """The remedy for a file with too many items. `parts` are the tokens of its last statement."""
+    if parts.count(",") <= PREFIXES_MAX:
+        return "remove some, or move some keys to a drop-in"
+    return LONG_LIST_REMEDY if "_prefixes" in parts[0] else "shorten this list"
 
 
 def _locate(statements: Iterator[tuple[int, str]]) -> Iterator[_Statement]:

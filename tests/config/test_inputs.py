@@ -105,7 +105,7 @@ def test_files_from_windows_are_read(encoding, load):
         ("[" + "a." * 200_000 + "a]", "more than 32 dots"),
         ("a = {" + "a." * 200_000 + "a = 1}", "more than 32 dots"),
         (f"pear = [{'1.5, ' * 50}'{'.' * 50}'] # {'.' * 50}", "nearest known one is peer"),
-        ("[[peer]]\n" * 400_000, "more than 10000 keys"),
+        ("[[peer]]\n" * 400_000, "more than 11000 keys"),
         ("#" * 4_000_001, "longer than 4000000 bytes"),
     ],
     ids=lambda text: text[:20],

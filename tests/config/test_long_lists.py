@@ -1,9 +1,7 @@
 """Lists of addresses as long as the public blocklists."""
 
-import re
 import subprocess
 from ipaddress import ip_network
-from pathlib import Path
 
 import pytest
 
@@ -11,9 +9,12 @@ from srpnode import parse
 from srpnode.config.load import load
 from srpnode.errors import OperatorError
 from tests.support.base.replay import dice
+from tests.support.clients.manual import blocks
+from tests.support.servers.command import EXECUTABLE
 from tests.support.servers.lists import long_list, write_lists
 
-MANUAL = Path(__file__).parents[2] / "docs/server/access.md"
+# The manual's script gets the real `check`, but no node runs here.
+PRELUDE = f'srpnode() {{ [ "$1" = reload ] || {EXECUTABLE} "$@"; }}\numask 077\n'
 
 
 @pytest.fixture
@@ -32,24 +33,51 @@ def test_both_lists_together_take_ten_thousand_prefixes(file):
     assert {key: getattr(access, key) for key in lists} == lists
 
 
-@pytest.mark.parametrize(("allowed", "denied"), [(11, 9990), (0, 12_000)])
+@pytest.mark.parametrize(("allowed", "denied"), [(11, 9990), (0, 10_001), (0, 12_000)])
 def test_the_refusal_of_a_longer_list_names_nftables(file, allowed, denied):
     write_lists(file, allow_prefixes=long_list(allowed), deny_prefixes=long_list(denied, 1))
 
-    with pytest.raises(OperatorError, match=r"more than 10000 .* an nftables set"):
+    with pytest.raises(OperatorError, match=r"more than 1[01]000 [^;]*; put .* an nftables set"):
+        load(str(file))
+
+
+def test_one_file_takes_ten_thousand_prefixes_beside_other_keys(file):
+    file.write_text(f"keep_alive = 20\n[access]\ndeny_prefixes = {long_list(10_000)}\n")
+
+    assert len(load(str(file)).config.access.deny_prefixes) == 10_000
+
+
+def test_the_refusal_of_two_long_lists_in_one_file_names_a_drop_in(file):
+    file.write_text(f"access.deny_prefixes = {long_list(9000)}\npeer = {long_list(3000)}")
+
+    with pytest.raises(OperatorError, match="move some keys to a drop-in"):
         load(str(file))
 
 
 def merge_lists(folder):
-    command = re.search(r"^    mkdir .*?deny\.toml$", MANUAL.read_text(), re.M | re.S)[0]
-    return subprocess.call(["sh", "-c", command.replace("/etc/", "")], cwd=folder)
+    (script,) = blocks("docs/server/access.md", "sh", "Refuse addresses")
+    return subprocess.call(["sh", "-c", PRELUDE + script.replace("/etc/", "")], cwd=folder)
 
 
-def test_the_command_of_the_manual_keeps_the_old_list_if_a_file_is_missing(file, tmp_path):
-    (tmp_path / "blocklist.txt").write_text("192.0.2.0/24")
-    (tmp_path / "own.txt").touch()
-    merge_lists(tmp_path)
-    (tmp_path / "blocklist.txt").unlink()
+BAD_DOWNLOADS = {
+    "missing": None,
+    "empty": "",
+    "only comments": "# moved to another URL\r\n\r\n",
+    "error page": '<html lang="en">\n<h1>503 Service Unavailable</h1>\n</html>\n',
+    "range": "198.51.100.1 - 198.51.100.9\n",
+    "range in columns": "198.51.100.0\t198.51.100.255\t24\n",
+    "too long beside the allowed prefixes": "\n".join(long_list(11, 1)),
+}
+
+
+@pytest.mark.parametrize("case", BAD_DOWNLOADS)
+def test_the_command_of_the_manual_keeps_the_old_list_after_a_bad_download(file, tmp_path, case):
+    write_lists(file, allow_prefixes=long_list(9990) if "too long" in case else [])
+    installed = tmp_path / "srpnode.toml.d/deny.toml"
+    installed.write_text('access.deny_prefixes = ["192.0.2.0/24"]')
+    (tmp_path / "own.txt").write_text("203.0.113.7\n")
+    if BAD_DOWNLOADS[case] is not None:
+        (tmp_path / "blocklist.txt").write_text(BAD_DOWNLOADS[case])
 
     assert merge_lists(tmp_path) != 0
 
@@ -59,7 +87,7 @@ def test_the_command_of_the_manual_keeps_the_old_list_if_a_file_is_missing(file,
 def test_the_command_of_the_manual_merges_lists_of_the_usual_formats(file, tmp_path):
     downloaded = '# a title\n; another\n\n192.0.2.0/24 ; SBL1\n198.51.100.7\t3\n203.0.113.1"]'
     (tmp_path / "blocklist.txt").write_text(downloaded)
-    (tmp_path / "own.txt").write_text("  2001:db8::/32\r\n\r\n10.0.0.0/8# office\r\n")
+    (tmp_path / "own.txt").write_text("\ufeff  2001:db8::/32\r\r\n10.0.0.0/8# office\r\n")
 
     assert merge_lists(tmp_path) == 0
 
@@ -70,6 +98,7 @@ def test_the_command_of_the_manual_merges_lists_of_the_usual_formats(file, tmp_p
         "2001:db8::/32",
         "10.0.0.0/8",
     ]
+    assert (tmp_path / "srpnode.toml.d/deny.toml").stat().st_mode & 0o777 == 0o644
 
 
 @pytest.mark.parametrize(("prefix", "is_warned"), [("::ffff:0:0/96", True), ("0.0.0.0/0", False)])
