@@ -19,7 +19,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from srpnode import parse
-from srpnode.cli import remedies, trials
+from srpnode.cli import key_check, remedies, trials
 from srpnode.cli.formatting import show
 from srpnode.config import installation, issuers
 from srpnode.config import load as configuration
@@ -110,7 +110,8 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
     if not problems and not missing:
         yield Finding("configuration", FINE, "valid")
     yield from (Finding("configuration", BAD, problem) for problem in problems)
-    warnings = (*loaded.warnings, *preflight.find_warnings(loaded))
+    moved = key_check.find_warnings(loaded)
+    warnings = (*loaded.warnings, *moved, *preflight.find_warnings(loaded))
     yield from (Finding("configuration", WARNING, warning) for warning in warnings)
     yield from _system(config)
     try:

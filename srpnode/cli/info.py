@@ -14,10 +14,11 @@ from srpnode.config.schema import Config, Peer
 from srpnode.daemon.commands import control
 from srpnode.daemon.health.conditions import KINDS, find_link_faults
 from srpnode.daemon.node.info import entry, remote_entry, text
-from srpnode.daemon.state import identity
+from srpnode.daemon.state import identity, moved_keys
 from srpnode.daemon.status import RemoteStatus
 from srpnode.errors import OperatorError
 from srpnode.process import interfaces, own_names, state_dir
+from srpnode.terminal import printable
 
 ANSWER_S = 2.0
 CONNECT_S = 10.0  # for the links of a node that has just started or reloaded
@@ -25,8 +26,9 @@ CONNECT_S = 10.0  # for the links of a node that has just started or reloaded
 
 def info(options: argparse.Namespace) -> int:
     """Prints the bootstrap entries, for an application or for another node."""
-    config = configuration.load(options.config).config
-    entries = _collect(config)
+    loaded = configuration.load(options.config)
+    config = loaded.config
+    entries = _collect(loaded)
     remarks = _remarks(entries)
     if options.linked:
         remotes = _collect_remotes(config)
@@ -44,11 +46,12 @@ def info(options: argparse.Namespace) -> int:
     return 0
 
 
-def _collect(config: Config) -> list[dict[str, Any]]:
+def _collect(loaded: configuration.Loaded) -> list[dict[str, Any]]:
     """Asks the running node. Without one, takes the entries from configuration and keys.
 
     Makes missing keys. Raises OperatorError.
     """
+    config = loaded.config
     with contextlib.suppress(OperatorError):
         control.await_start(config, ANSWER_S)  # the entries name the gateway only once it runs
     with contextlib.suppress(OperatorError):
@@ -57,7 +60,10 @@ def _collect(config: Config) -> list[dict[str, Any]]:
     if problems := own_names.find_problems(config.listen, wait=True):
         raise OperatorError(f"advertise: {problems[0]}")
     state_dir.prepare(config.state_dir)
+    warnings = moved_keys.find_start_warnings(loaded)
     keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
+    for warning in warnings:
+        print(printable(f"warning: {warning}"), file=sys.stderr)
     snapshot = interfaces.snapshot_for(config)
     return [
         dict(entry(listen, snapshot.advertised(listen), key.peer_id))

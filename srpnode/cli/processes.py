@@ -102,13 +102,15 @@ def _sync(loaded: configuration.Loaded, *secret_files: str) -> None:
 
 def check(options: argparse.Namespace) -> int:
     """Validates the configuration, and with --print shows its effective values."""
+    from srpnode.cli import key_check
     from srpnode.daemon.health import preflight
 
     try:
         loaded = configuration.load(options.config)
         problems = preflight.find_problems(loaded)
         advice = preflight.find_outages(loaded.config) + preflight.find_advice(loaded.config)
-        warnings = (*loaded.warnings, *preflight.find_warnings(loaded), *advice)
+        moved = key_check.find_warnings(loaded)
+        warnings = (*loaded.warnings, *moved, *preflight.find_warnings(loaded), *advice)
         loaded = configuration.Loaded(loaded.config, loaded.files, warnings)
     except OperatorError as error:
         loaded, problems = configuration.Loaded(Config(), ()), str(error).split("\n")

@@ -103,6 +103,8 @@ def _fill(
     if is_http_optional:
         _give_up_http_port(validator, config)
     _warn_of_http(validator, config)
+    if locations.is_default(path):
+        _warn_of_temporary(validator, config)
     locations.follow_state_dir(config, path)
     return Loaded(config, tuple(document.files), (*warnings, *validator.warnings), is_http_optional)
 
@@ -285,6 +287,18 @@ def _warn(validator: Validator, config: Config) -> None:
         if _uses(item, "0.0.0.0", config.web.port):
             reason = f"{item.name} uses port {config.web.port}, so the gateway cannot start"
             validator.warn(("web", "port"), reason)
+
+
+def _warn_of_temporary(validator: Validator, config: Config) -> None:
+    """Points out the state directories that the services would lose."""
+    for where, directory, content in (
+        (("state_dir",), config.state_dir, "the keys, and so changes the peer IDs"),
+        (("web", "state_dir"), config.web.state_dir, "the certificate"),
+        (("http", "state_dir"), config.http.state_dir, "the history in it"),
+    ):
+        if validator.is_given(where) and locations.is_temporary(directory):
+            reason = f"{directory} is temporary: a restart or a reboot deletes {content}"
+            validator.warn(where, f"{reason}; choose a permanent directory, for example in /srv")
 
 
 def _warn_of_mapped(validator: Validator, document: Document, access: Access) -> None:

@@ -6,6 +6,8 @@ from pathlib import Path
 from srpnode.config import schema
 
 SUPERVISED = "SRPNODE_SUPERVISED"  # in the environment of `srpnode run --web` and its children
+# A reboot may empty these. The units also get a new /tmp, /var/tmp and /run/NAME at each start.
+TEMPORARY = ("/tmp", "/var/tmp", "/run", "/dev/shm")
 
 
 def find_demo_file() -> str:
@@ -40,6 +42,12 @@ def follow_with_gateway(config: schema.Config) -> None:
         web.state_dir = os.path.join(config.state_dir, "web")
     if web.status_file == schema.DEFAULT_WEB_STATUS:
         web.status_file = os.path.join(config.state_dir, "web.json")
+
+
+def is_temporary(directory: str) -> bool:
+    """Whether a service would lose the files that it keeps in this directory."""
+    path = Path(os.path.realpath(directory))
+    return any(map(path.is_relative_to, TEMPORARY))
 
 
 def is_default(path: str) -> bool:

@@ -30,7 +30,7 @@ from srpnode.daemon.node.notes import StuckPeers
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.purges import Purges
 from srpnode.daemon.node.watchdog import Watchdog
-from srpnode.daemon.state import accepted, identity, issuers
+from srpnode.daemon.state import accepted, identity, issuers, moved_keys
 from srpnode.daemon.state.histories import KnownHistories
 from srpnode.daemon.state.known_peers import KnownPeers
 from srpnode.daemon.status import Status
@@ -96,7 +96,10 @@ class Daemon:
         state_dir.prepare(config.state_dir)
         stack.enter_context(state_dir.lock(config.state_dir, config.control.socket))
         state_dir.sweep(config.state_dir)
+        warnings = moved_keys.find_start_warnings(loaded)
         keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
+        for warning in warnings:  # now, because this start may fail, and the next one finds keys
+            log.write(journal.CONFIGURATION, warning)
         if loaded.files:  # once the default file is deleted, None would mean "open to everybody"
             path = loaded.files[0]
         self._build_parts(config, path, log)

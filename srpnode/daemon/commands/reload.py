@@ -22,7 +22,7 @@ from srpnode.daemon.node.addresses import Addresses
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.listing_file import ListingFile
 from srpnode.daemon.node.policy import Policy
-from srpnode.daemon.state import accepted, issuers
+from srpnode.daemon.state import accepted, issuers, moved_keys
 from srpnode.daemon.status import Part
 from srpnode.errors import OperatorError
 from srpnode.process import journal, systemd
@@ -56,7 +56,8 @@ class Reloader:
         try:
             loaded = configuration.load(self.path)
             unsynced = accepted.sync(loaded, issuers.all_files(loaded.config))
-            loaded = replace(loaded, warnings=(*loaded.warnings, *unsynced))
+            moved = moved_keys.find_warnings(loaded, self.identities.config.state_dir)
+            loaded = replace(loaded, warnings=(*loaded.warnings, *unsynced, *moved))
             applied = self._take_over(loaded)
         except OperatorError as error:
             self._was_refused = True

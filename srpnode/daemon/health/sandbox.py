@@ -230,6 +230,8 @@ def _unwritable(needs: Needs, unit: Properties) -> Iterator[str]:
             yield f"{key}: the sandbox of {needs.unit} hides {path}; move it, for example to /srv"
         elif not _is_below(path, [*own, *writable]):
             remedy = f"add ReadWritePaths={path} with `systemctl edit {needs.unit}`"
+            if key in ("state_dir", "http.state_dir"):  # the nightly backup writes there too
+                remedy += " and `systemctl edit srpnode-backup`"
             yield f"{key}: the sandbox forbids writing to {path}; {remedy}"
         elif not _is_below(path, own):
             yield from _denied(needs, key, unit)
