@@ -61,7 +61,7 @@ def find_refusals(setup: Setup, peer: Whereabouts) -> list[Refusal]:
         return []
     found = [each for address in peer.addresses for each in check_address(setup, address)]
     rooms = {each.prefix for at in peer.sightings.values() for each in at.rooms}
-    found += find_denied(setup, list_clusters(peer), rooms)
+    found += find_cluster_refusals(setup, list_clusters(peer), rooms)
     action = setup.config.limits.volume_action if setup.is_over_quota else ""
     if action == "refuse":
         found.insert(0, Refusal("quota", f"{QUOTA} refuses all peers", RAISE_QUOTA))
@@ -90,7 +90,7 @@ def check_address(setup: Setup, address: str) -> Iterator[Refusal]:
         yield Refusal("denied", f"access.allow_prefixes does not include {address}", EDIT_ACCESS)
 
 
-def find_denied(setup: Setup, clusters: set[str], rooms: set[str]) -> list[Refusal]:
+def find_cluster_refusals(setup: Setup, clusters: set[str], rooms: set[str]) -> list[Refusal]:
     """Rules against these clusters or rooms. A membership outlasts such a rule for a while."""
     blocks = [block for block in setup.blocks if _matches(block["what"], clusters, rooms)]
     denied = [rule for rule in setup.config.access.deny_clusters if _matches(rule, clusters, rooms)]

@@ -188,8 +188,10 @@ def _find_obstacle(
         )
         return _finding("not_served", text)
     common = causes.list_clusters(a) & causes.list_clusters(b)
-    open_clusters = [each for each in common if not causes.find_denied(setup, {each}, set())]
-    open_rooms = [each for each in shared if not causes.find_denied(setup, set(), {each})]
+    open_clusters = [
+        each for each in common if not causes.find_cluster_refusals(setup, {each}, set())
+    ]
+    open_rooms = [each for each in shared if not causes.find_cluster_refusals(setup, set(), {each})]
     if shared and (not open_rooms or (common and not open_clusters)):
         text = "They share a room, but the node refuses that room or its cluster."
         return _finding("partly_refused", text)

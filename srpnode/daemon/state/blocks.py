@@ -40,13 +40,13 @@ class Blocks:
         what = canonical(what)
         if not 0 < duration_s <= DURATION_MAX_S:
             raise OperatorError(f"a block lasts up to {DURATION_MAX_S:.0f} seconds")
-        self._check_room(what)
+        self._check_capacity(what)
         self.expire()
         self._blocks[what] = time.time() + duration_s
         self._file.write(self._blocks)
         return {"what": what, "seconds": duration_s, "until": self._blocks[what]}
 
-    def _check_room(self, what: str) -> None:
+    def _check_capacity(self, what: str) -> None:
         """Addresses have a limit of their own. Raises OperatorError."""
         now_s = time.time()
         others = [each for each, end_s in self._blocks.items() if each != what and end_s > now_s]
