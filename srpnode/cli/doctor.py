@@ -239,10 +239,12 @@ async def _test_shown_urls(own: str, status: Status) -> list[Finding]:
     A failure is only a warning: access rules may exclude this machine, and some servers cannot
     reach their own public address.
     """
-    finding = await _test_url(Service(own))
+    service = Service(own)
+    finding = await _test_url(service)
     if finding.state == BAD:
         remedy = "journalctl -u srpnode"
-        if "access rules refuse" in finding.text:
+        error = service.error or service.tunnel_error
+        if error and error.code == "denied":
             remedy = "if [access] is meant to refuse this machine, test from another with --via URL"
         return [Finding("HTTP service", WARNING, finding.text, remedy)]
     public = [url for url in _shown_urls(status) if url != own]
