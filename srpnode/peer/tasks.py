@@ -59,7 +59,9 @@ class Tasks:
         with contextlib.suppress(SystemExit, KeyboardInterrupt):
             async with asyncio.timeout(0):  # cancels an unfinished task, and waits for its end
                 return await task
-        return await asyncio.Future[T]()  # waits for close()
+        # The program is exiting, and there is no result to return. An error would make the caller
+        # log a failure and call the application again, so wait until close() cancels the caller.
+        return await asyncio.Future[T]()
 
     async def _supervise(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
         task = asyncio.current_task()
