@@ -1,9 +1,16 @@
 """Python, Node.js and a page write and read on the lossy link while faults strike by a seed.
 
-Their listeners fail, start again and wait for batches: see writer.py.
+They use two rooms, on SQLite and on three NATS servers. These faults may coincide:
+
+    clients        a restart, kill -9 or a reload of the page, a pause, a clock two days off
+    network        1 % loss throughout, an outage, lost responses
+    HTTP service   a restart, kill -9, a configuration without the application
+    engine         a full disk, a locked database, a paused NATS server, kill -9 of one or all
+
+The clients' listeners fail, start again and wait for batches: see writer.py.
 Bare followers read beside them: one is pushed to, one waits for each page, and one stalls.
 Two more tests do the same to clients of join(): see joiner.py and caller.py.
-SRPNODE_SEED chooses their order and their victims. SRPNODE_LONG=1 repeats and lengthens them, and
+SRPNODE_SEED chooses the faults' order and victims. SRPNODE_LONG=1 repeats and lengthens them, and
 SRPNODE_ROUNDS sets by how much.
 """
 
@@ -336,6 +343,11 @@ def check_follower(kind, cursors, log):
 @pytest.mark.timeout(600 * ROUNDS)
 @pytest.mark.parametrize("engine", ["sqlite", pytest.param("jetstream", marks=pytest.mark.long)])
 def test_every_flushed_event_is_handled_and_strict_readers_agree(link, tmp_path, engine):
+    """Every flushed event is in the log, and every reader handles it.
+
+    A restart repeats only unfinished work. Each writer's events keep their order, and ordered
+    readers see exactly the order of the log.
+    """
     with Servers() as servers, ExitStack() as stack:
         servers.start(engine)
         urls = [site.url for site in servers.sites]
@@ -433,6 +445,10 @@ def check_consumed(client, texts, lost):
 @pytest.mark.timeout(600 * ROUNDS)
 @pytest.mark.parametrize("engine", ["sqlite", pytest.param("jetstream", marks=pytest.mark.long)])
 def test_join_stores_what_it_promises_and_consumes_all_of_it(link, tmp_path, engine):
+    """Every confirmed or queued event is in the log, no refused one is, and consume() skips none.
+
+    After the restore of an export that lacks the newest events, consume() repeats no old one.
+    """
     kinds = {"python": writers.PythonJoiner, "nodejs": writers.NodejsJoiner}
     with Servers() as servers, ExitStack() as stack:
         servers.start(engine)
@@ -505,6 +521,15 @@ def read_value(urls):
 @pytest.mark.timeout(600 * ROUNDS)
 @pytest.mark.parametrize("engine", ["sqlite", pytest.param("jetstream", marks=pytest.mark.long)])
 def test_the_calls_of_ten_members_on_a_value_are_linearizable(link, tmp_path, engine):
+    """Each call takes effect between its start and its end, and no refused change takes effect.
+
+    A change with an unknown outcome takes effect before its member's next call succeeds, or never.
+    No listener goes back to an older version.
+
+    Each member makes up to four calls at once, so that its client merges them, and a third of the
+    calls time out. Commits also stall. On NATS, the leader of all streams is cut off, while one of
+    the two services stays connected to that leader.
+    """
     kinds = {"python": writers.PythonCaller, "nodejs": writers.NodejsCaller}
     with Servers() as servers, ExitStack() as stack:
         servers.start(engine)
