@@ -38,6 +38,7 @@ BROKEN = {
 FAULTS = {
     "SrpnodeDown": {" up{": ("1x39 0", "0x40")},
     "SrpnodeNotServing": {'condition="loop_stalled"': ("0x39 1", "1x40")},
+    "SrpnodeRestarts": {'process="http"': ("0+60x9 0+60x9 0+60x9 0+60x10", "0+60x7 " * 5)},
     "SrpnodeDegraded": {
         'condition="limit_reached"': ("0x35 1x4", "1x40"),
         'condition="cache_full"': ("1x40", "1x40"),

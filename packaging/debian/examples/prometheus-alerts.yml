@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: srpnode on {{ $labels.instance }} is not serving clients ({{ $labels.condition }})
           description: "srpnode status shows the cause and the remedy"
+      # systemd restarts a crashed process too quickly for the alerts above.
+      - alert: SrpnodeRestarts
+        expr: resets(srpnode_process_uptime_seconds[1h]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: the process {{ $labels.process }} on {{ $labels.instance }} restarts repeatedly
+          description: "journalctl -u 'srpnode*' shows why, with a report of each crash"
       # The cache of a busy node is always full.
       - alert: SrpnodeDegraded
         expr: srpnode_condition{severity="warning", condition!="cache_full"} > 0

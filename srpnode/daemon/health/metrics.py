@@ -61,6 +61,7 @@ APPLICATION_METRICS = {
 # Labels and help of every metric. The manual is generated from this table.
 METRICS = {
     "srpnode_build_info": ("version", "Always 1; the label has the node's version."),
+    "srpnode_process_uptime_seconds": ("process", "Uptime of each process: node, web and http."),
     "srpnode_condition": ("condition, severity", "1 while a health condition is active."),
     **{
         f"srpnode_{name}": (f"identity, {label}" if label else "identity", text)
@@ -104,6 +105,7 @@ def page(status: Status) -> str:
 def _lines(status: Status) -> Iterator[str]:
     build = [(f'{{version="{status["version"]}"}}', 1.0)]
     yield from _metric("srpnode_build_info", build)
+    yield from _metric("srpnode_process_uptime_seconds", _uptimes(status))
     for name, value in _process():
         yield from _metric("process_" + name, [("", value)])
     found: dict[str, list[Sample]] = {}
@@ -140,6 +142,12 @@ def of_other_processes(status: Status) -> Iterator[str]:
         yield from _counters("srpnode_http", status["http"]["counters"])
     for name, samples in history.metrics(status):
         yield from _metric(name, samples)
+
+
+def _uptimes(status: Status) -> Iterator[Sample]:
+    for process, figures in (("node", status), ("web", status["web"]), ("http", status["http"])):
+        if figures and figures["uptime"] is not None:
+            yield f'{{process="{process}"}}', figures["uptime"]
 
 
 def _conditions(active: set[str]) -> Iterator[str]:
