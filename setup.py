@@ -69,6 +69,7 @@ LINUX_MODULES: dict[str, list[str]] = {
 
 WEB = Path("srpnode/gateway")
 QUIC = Path("srpnode/quic")
+PROCESS = Path("srpnode/process")
 OWN_NGTCP2 = Path("build/ngtcp2/libngtcp2.a")
 SYSTEM_NGTCP2 = ["libngtcp2_crypto_gnutls >= 1.11", "libngtcp2 >= 1.11", "gnutls"]
 # These versions end a connection when 1000 frames await retransmission, as after a short outage.
@@ -272,6 +273,7 @@ def extensions() -> list[Extension]:
     wanted = [extension(module, c_files) for module, c_files in CLIENT_MODULES.items()]
     if FOR_LINUX:
         wanted += [extension(module, c_files) for module, c_files in LINUX_MODULES.items()]
+        wanted += [add_folder(extension("srpnode.process.crash", []), PROCESS)]
         wanted += [gateway()] if WITH_WEB else []
         wanted += quic()
     for each in wanted:
@@ -286,6 +288,7 @@ def extensions() -> list[Extension]:
         nthreads=JOBS if multiprocessing.get_start_method() == "fork" else 0,
         build_dir=str(GENERATED),
         annotate=ANNOTATE,
+        emit_linenums=True,  # the debug information names lines of the .pyx and .pxd files
         compiler_directives={
             "language_level": "3",
             "boundscheck": False,

@@ -22,6 +22,8 @@ SHARED = {
     **dict.fromkeys(("peers", "block", "unblock", "blocks"), ("answers", "ask")),
 }
 
+PROCESSES = {"run": "the node", "web": "the gateway", "http": "the HTTP service"}
+
 # The commands in which an optional argument follows another argument, with its name and type.
 LAST_ARGUMENTS = {"history": ("file", Path), "peers": ("other", str), "publish": ("data", str)}
 
@@ -56,9 +58,12 @@ def main(arguments: list[str] | None = None) -> int:
         command = getattr(import_module(f"srpnode.cli.{file}"), function)
         if arguments is None:
             gc.freeze()  # collecting the modules at exit would add a fifth to a short command
-        if options.command in ("run", "web", "http"):
+        if options.command in PROCESSES:
+            from srpnode.process import crash
             from srpnode.process.failure import reporting_failure
 
+            if arguments is None:  # a program that calls main() keeps its own signal handlers
+                crash.install(PROCESSES[options.command])
             command = reporting_failure(command)
         status: int = command(options)
         sys.stdout.flush()

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import socket
 import threading
 import time
@@ -17,6 +18,8 @@ from srpnode.net cimport mailbox, tunnel, udp
 from srpnode.net.loop cimport HANDLING_TIMES, REPLACED, Loop, Replacement
 from srpnode.net.transport cimport Transport
 
+from srpnode.net.fatal import FATAL_SIGNALS
+
 cdef extern from "wire.h" nogil:
     enum:
         SRP_MAGIC
@@ -31,18 +34,11 @@ cdef extern from "<pthread.h>" nogil:
     pthread_t pthread_self()
     int pthread_setname_np(pthread_t thread, const char *name)
 
-cdef extern from "<signal.h>" nogil:
-    ctypedef struct sigset_t:
-        pass
-    enum:
-        SIG_BLOCK
-    int sigfillset(sigset_t *signals)
-    int pthread_sigmask(int how, const sigset_t *signals, sigset_t *before)
-
 cdef enum:
     TIMER_SLACK_NS = 10000  # the default of 50 us makes each short sleep a fifth longer
     ALIVE_EVERY_US = 100000  # a caller that waits for an answer checks the thread this often
 
+BLOCKED_SIGNALS = signal.valid_signals().difference(FATAL_SIGNALS)
 FIRST_PAUSE_S = 0.0005
 LONGEST_PAUSE_S = 0.01
 SELF_TEST = int(SRP_MAGIC).to_bytes(4, "big") + bytes(44)  # long enough for the kernel's filter
@@ -117,21 +113,21 @@ cdef class Driver:
 
     # --- life ---
 
-    def start(self, str name="loop"):
-        """Starts the thread, once."""
+    def start(self, str name="loop", prepare=None):
+        """Starts the thread, once. The thread first calls `prepare`."""
         if self.thread is not None:
             raise RuntimeError("the loop was started before")
-        self.thread = threading.Thread(target=self._serve, name=name, daemon=True)
+        self.thread = threading.Thread(target=self._serve, args=(prepare,), name=name, daemon=True)
         self.thread.start()
 
-    def _serve(self):
-        """The thread. All signals go to other threads."""
-        cdef sigset_t signals
+    def _serve(self, prepare):
+        """The thread. All signals but those of a crash go to other threads."""
         cdef bytes name = self.thread.name.encode()[:15]
         pthread_setname_np(pthread_self(), name)
         prctl(PR_SET_TIMERSLACK, TIMER_SLACK_NS)
-        sigfillset(&signals)
-        pthread_sigmask(SIG_BLOCK, &signals, NULL)
+        signal.pthread_sigmask(signal.SIG_BLOCK, BLOCKED_SIGNALS)
+        if prepare is not None:
+            prepare()
         with nogil:
             self.loop.serve()
         if self.loop.error:
@@ -150,6 +146,19 @@ cdef class Driver:
     def alive(self):
         """Whether the thread runs. `failure` says why a loop ended by itself."""
         return self.thread is not None and self.thread.is_alive()
+
+    def thread_id(self):
+        """The kernel's ID of the started thread."""
+        return self.thread.native_id
+
+    def turns(self, double timeout_s=1.0):
+        """Whether the loop begins another turn when it is woken. That needs no network."""
+        cdef uint64_t before = self.loop.count[udp.TURNS]
+        end_s = time.monotonic() + timeout_s
+        while self.alive() and self.loop.count[udp.TURNS] == before and time.monotonic() < end_s:
+            mailbox.wake(&self.loop.inbox)
+            time.sleep(LONGEST_PAUSE_S)
+        return self.loop.count[udp.TURNS] != before
 
     def serves(self, double timeout_s=1.0):
         """Whether the loop handles datagrams; for a watchdog.

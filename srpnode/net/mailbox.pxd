@@ -17,6 +17,7 @@ cdef extern from "mailbox.h" nogil:
         uint64_t size
     ctypedef struct Mailbox "srp_mailbox":
         int wake_fd
+    void wake "srp_mailbox_wake"(Mailbox *box)
     void stop "srp_mailbox_stop"(Mailbox *box)
     bint is_stopped "srp_mailbox_stopped"(Mailbox *box)
     int post "srp_mailbox_post"(Mailbox *box, Command *command)

@@ -13,6 +13,7 @@ The node publishes its entries and access rules, and the other two publish their
 The other files connect a process to its machine:
 
     journal.py, failure.py         the log, and the error that ends a process
+    crash.pyx, crash_handler.c     the report of a fatal signal
     systemd.py, signals.py         readiness, the watchdog, kept descriptors and signals
     state_dir.py, state_files.py   the state directory, and its small JSON files
     interfaces.py, own_names.py    the machine's addresses, and the one to advertise

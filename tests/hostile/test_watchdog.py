@@ -152,6 +152,7 @@ def test_a_loop_that_stands_still_starves_it(watched: tuple[Node, Manager]) -> N
         state, reason = node.http("/healthz")
         assert state == 503
         assert reason.startswith(f"b: port {node.ports[1]} received neither its self-test")
+        assert "firewall" not in reason
         time.sleep(WATCHDOG_S)
         assert len(manager.fed) == before
     manager.wait(2)

@@ -4,11 +4,10 @@ Its thread opens no file. So a stalled disk, which may stop the main thread, doe
 """
 
 import threading
-from collections.abc import Iterator
 
-from srpnode.daemon.node.worker import Worker
+from srpnode.daemon.node.worker import StuckLoopError, Worker
 from srpnode.errors import OperatorError
-from srpnode.process import systemd
+from srpnode.process import crash, systemd
 
 INTERVAL_S = 5.0
 CHECK_TIMEOUT_S = 2.0
@@ -33,14 +32,20 @@ class Watchdog:
 
     def _run(self) -> None:
         while not self._stopped.is_set():
-            self.problem = "; ".join(self._find_problems())
+            self._check()
             if not self.problem:
                 systemd.alive()
             self._stopped.wait(self._interval_s)
 
-    def _find_problems(self) -> Iterator[str]:
+    def _check(self) -> None:
+        """Updates `problem`, and chooses the loop whose frames a crash report would show."""
+        problems, stuck_thread = [], 0
         for worker in self._workers:
             try:
                 worker.check(min(CHECK_TIMEOUT_S, self._interval_s))
             except OperatorError as error:
-                yield str(error)
+                problems.append(str(error))
+                if isinstance(error, StuckLoopError):
+                    stuck_thread = worker.loop.thread_id()
+        crash.set_stuck_thread(stuck_thread)
+        self.problem = "; ".join(problems)

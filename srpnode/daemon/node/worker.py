@@ -30,7 +30,7 @@ from srpnode.net.binding import open_twins
 from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
 from srpnode.net.sockets import Inherited
-from srpnode.process import systemd
+from srpnode.process import crash, systemd
 from srpnode.process.interfaces import (
     Snapshot,
     advertised_ipv6,
@@ -47,6 +47,10 @@ EXPORT_BYTES = 65_536  # of cached packets, likewise
 RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
 NAT_UNKNOWN = 0
 IP_PKTINFO = 8
+
+
+class StuckLoopError(OperatorError):
+    """The loop does not turn, so the network is not to blame."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +156,7 @@ class Worker:
 
     def start(self) -> None:
         """Starts the loop's thread."""
-        self.loop.start(f"srp-{self.name}")
+        self.loop.start(f"srp-{self.name}", crash.prepare_thread)
 
     def stop(self, timeout_s: float) -> None:
         """Ends the loop's thread. Returns after the timeout in any case."""
@@ -160,11 +164,17 @@ class Worker:
 
     def check(self, timeout_s: float) -> None:
         """Sends the loop a datagram. Raises OperatorError if it handles none within the timeout."""
-        if not self.loop.serves(timeout_s):
-            raise OperatorError(
-                f"{self.name}: port {self.listen.port} received neither its self-test nor any "
-                f"datagram in {timeout_s:g} s; does a firewall drop loopback traffic?"
-            )
+        if self.loop.serves(timeout_s):
+            return
+        problem = (
+            f"{self.name}: port {self.listen.port} received neither its self-test nor any "
+            f"datagram in {timeout_s:g} s"
+        )
+        if self.loop.turns(timeout_s):
+            raise OperatorError(f"{problem}; does a firewall drop loopback traffic?")
+        raise StuckLoopError(
+            f"{problem}; its I/O loop is stuck, and SIGABRT makes the node report where"
+        )
 
     def check_garbage(self) -> bool:
         """Returns whether the kernel should drop garbage from now on. For a call each second."""

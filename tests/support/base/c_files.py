@@ -81,6 +81,7 @@ PLAIN = {
     "harness.so": Product(["cext/udp.c", "tests/net/harness.c", "tests/net/inject.c"], SHARED),
     "kill_at.so": Product(["tests/hostile/kill_at.c"], [*SHARED, "-ldl", "-Wno-pedantic"]),
     "link": Product(["tests/support/lab/link.c"], ["-O2"]),
+    "planted.so": Product(["tests/support/servers/planted.c"], [*SHARED, "-O0", "-fno-builtin"]),
     "skew.so": Product(["tests/support/lab/skew.c"], SHARED),
     "syncs.so": Product(["tests/promises/syncs.c"], SHARED),
     # In position-independent code, a constant table of pointers would count as writable data.
