@@ -73,7 +73,7 @@ make build      Compile the extensions, with a venv in .venv.
 make web        Build srpnode.js, in web/dist.
 make docs       Build the manual, in build/docs.
 
-make quick      Run the unit tests.
+make quick      Run the unit tests. They take minutes; `pytest FILE` takes seconds.
 make test       Run the tests for everybody. They take about five minutes.
 make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
 make test-long  Also run all combinations, releases and platforms, in parts.
