@@ -31,7 +31,7 @@
     X(DROP_TCP_LIMIT, drop_tcp_limit)   /* TCP connections above a connection limit */             \
     X(DROP_TCP_TIMEOUT, drop_tcp_timeout) /* TCP connections without a session in time */          \
     X(DROP_TCP_FRAME, drop_tcp_frame)   /* TCP connections closed for an oversized frame */        \
-    X(DROP_MALFORMED, drop_malformed)   /* neither valid STUN nor valid DTLS */                    \
+    X(DROP_MALFORMED, drop_malformed)   /* not valid STUN, DTLS or SCTP */                         \
     X(DROP_UNKNOWN, drop_unknown)       /* DTLS for a closed or unknown session */                 \
     X(DROP_DENIED, drop_denied)         /* connections that [access] refuses */                    \
     X(DROP_SESSIONS, drop_sessions)     /* connections above `sessions` */                         \

@@ -93,6 +93,8 @@ static int check_cookie(SSL *connection, const unsigned char *in, unsigned size)
     if (size != sizeof c) return 0;
     memcpy(&c, in, sizeof c);
     if (c.proof != prove(&c) || (uint16_t)(dtls.now - c.issued) > 1) return 0;
+    /* OpenSSL checks again in the reassembled hello. By then the path is a key of the session. */
+    if (connection != dtls.listener) return 1;
     if (IN6_IS_ADDR_V4MAPPED(&c.browser) != IN6_IS_ADDR_V4MAPPED(&link->path.browser))
         link->path.own = web_any_own(&c.browser);
     link->path.browser = c.browser;
@@ -194,22 +196,31 @@ bool web_dtls_start(const char *pem, uint32_t size, uint8_t fingerprint[32], uin
     return dtls.context != NULL && dtls.datagrams != NULL;
 }
 
+static bool set_names(X509 *certificate)
+{
+    const unsigned char common_name[] = "srpnode";
+    X509_NAME *name = X509_NAME_new();
+    const bool is_set =
+        name != NULL &&
+        X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, common_name, -1, -1, 0) == 1 &&
+        X509_set_subject_name(certificate, name) == 1 &&
+        X509_set_issuer_name(certificate, name) == 1;
+    X509_NAME_free(name);
+    return is_set;
+}
+
 static X509 *make_certificate(EVP_PKEY *key)
 {
     uint64_t serial; /* Firefox refuses two certificates with one issuer and serial number */
     if (RAND_bytes((unsigned char *)&serial, sizeof serial) != 1) return NULL;
     X509 *certificate = X509_new();
     if (certificate == NULL) return NULL;
-    X509_NAME *name = X509_get_subject_name(certificate);
     X509_set_version(certificate, X509_VERSION_3);
     ASN1_INTEGER_set_uint64(X509_get_serialNumber(certificate), serial | 1);
     X509_gmtime_adj(X509_getm_notBefore(certificate), -86400);
     X509_time_adj_ex(X509_getm_notAfter(certificate), CERTIFICATE_DAYS, 0, NULL);
-    X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (const unsigned char *)"srpnode", -1, -1,
-                               0);
-    X509_set_issuer_name(certificate, name);
     X509_set_pubkey(certificate, key);
-    if (X509_sign(certificate, key, EVP_sha256()) > 0) return certificate;
+    if (set_names(certificate) && X509_sign(certificate, key, EVP_sha256()) > 0) return certificate;
     X509_free(certificate);
     return NULL;
 }

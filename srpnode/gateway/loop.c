@@ -95,12 +95,21 @@ static bool is_srp(const web_datagram *datagram)
 }
 
 /* A datagram of DTLS belongs to the session at its source. A browser with several networks may
- * send from another one than before: then its connectivity checks tell the session. */
+ * send from another one than before, even between the fragments of a ClientHello: then its
+ * connectivity checks tell the session. After the handshake, such a hello starts a new session. */
+static web_session *find_session(const web_path *source, bool is_hello)
+{
+    web_session *session = web_session_at(source);
+    if (session != NULL) return session;
+    session = web_session_of_user(web_ice_user(source));
+    if (session != NULL && is_hello && !web_session_is_in_handshake(session)) return NULL;
+    return session;
+}
+
 static void receive_dtls(const web_datagram *datagram)
 {
-    web_session *session = web_session_at(&datagram->path);
     const bool is_hello = web_is_client_hello(datagram->data, datagram->size);
-    if (session == NULL && !is_hello) session = web_session_of_user(web_ice_user(&datagram->path));
+    web_session *session = find_session(&datagram->path, is_hello);
     if (session != NULL) {
         web_session_receive(session, datagram);
     } else if (is_hello) {

@@ -7,6 +7,7 @@
 #define INET 1
 #include <usrsctp.h>
 #include "budget.h"
+#include "counts.h"
 
 enum {
     PORT = 5000, /* that browsers see */
@@ -23,6 +24,9 @@ enum {
     RETRANSMIT_MAX_MS = 2000,
     ACKNOWLEDGE_MS = 50,     /* later than this, or after so many packets */
     ACKNOWLEDGE_PACKETS = 2, /* RFC 9260, 6.2 */
+    CHUNK_HEADER_BYTES = 4,
+    CHUNK_LENGTH_AT = 2,
+    FORWARD_TSN = 192, /* a chunk type, RFC 3758 */
     PPID_CONTROL = 50,
     PPID_BINARY = 53,
     CHANNEL_ACK = 2,
@@ -69,6 +73,14 @@ static void on_control(uint32_t session, uint16_t stream, const uint8_t *message
         events->on_channel(session, stream, message + CHANNEL_OPEN_BYTES, label_size);
 }
 
+/* usrsctp delivers a message in parts once it fills half of the receive window. If the sender then
+ * abandons it, usrsctp 0.9.5.0 locks its own mutex twice, so it must get no further packet. */
+static void on_partial_delivery(uint32_t session)
+{
+    web_count[WEB_DROP_MESSAGE]++;
+    events->on_end(session);
+}
+
 static int on_receive(struct socket *socket, union sctp_sockstore from, void *data, size_t size,
                       struct sctp_rcvinfo info, int flags, void *name)
 {
@@ -78,9 +90,11 @@ static int on_receive(struct socket *socket, union sctp_sockstore from, void *da
         events->on_end(session);
     else if (flags & MSG_NOTIFICATION)
         on_notification(session, data);
-    else if (flags & MSG_EOR && info.rcv_ppid == htonl(PPID_CONTROL))
+    else if (!(flags & MSG_EOR))
+        on_partial_delivery(session);
+    else if (info.rcv_ppid == htonl(PPID_CONTROL))
         on_control(session, info.rcv_sid, data, size);
-    else if (flags & MSG_EOR && info.rcv_ppid == htonl(PPID_BINARY))
+    else if (info.rcv_ppid == htonl(PPID_BINARY))
         events->on_message(session, info.rcv_sid, data, (uint32_t)size);
     free(data);
     return 1;
@@ -168,10 +182,29 @@ void web_sctp_close(uint32_t session, web_channel *channel)
     channel->socket = NULL;
 }
 
+/* One FORWARD TSN can start a partial delivery, and a second one in the same packet would abandon
+ * it before the session ends. Browsers send one at most. */
+static bool has_several_forward_tsns(const uint8_t *packet, uint32_t size)
+{
+    uint32_t found = 0;
+    uint32_t at = sizeof(struct sctp_common_header);
+    while (at + CHUNK_HEADER_BYTES <= size) {
+        const uint32_t length =
+            (uint32_t)(packet[at + CHUNK_LENGTH_AT] << 8 | packet[at + CHUNK_LENGTH_AT + 1]);
+        if (length < CHUNK_HEADER_BYTES) break; /* usrsctp stops here too */
+        if (packet[at] == FORWARD_TSN) found++;
+        at += (length + 3) & ~3u; /* with its padding */
+    }
+    return found > 1;
+}
+
 void web_sctp_receive(uint32_t session, void *packet, uint32_t size)
 {
     struct sctp_common_header *header = packet;
-    if (size < sizeof *header) return;
+    if (size < sizeof *header || has_several_forward_tsns(packet, size)) {
+        web_count[WEB_DROP_MALFORMED]++;
+        return;
+    }
     header->destination_port = own_port_of(session);
     usrsctp_conninput(name_of(session), packet, size, 0);
 }

@@ -31,7 +31,7 @@ void web_sctp_start(const web_sctp_events *events);
 bool web_sctp_open(uint32_t session, web_channel *channel);
 void web_sctp_close(uint32_t session, web_channel *channel);
 
-/* A packet that DTLS has received. It is changed. */
+/* A packet that DTLS has received. It is changed. Never call this after on_end. */
 void web_sctp_receive(uint32_t session, void *packet, uint32_t size);
 
 /* Accepts the channel that the page opens. */

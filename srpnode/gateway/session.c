@@ -71,12 +71,20 @@ web_session *web_session_at(const web_path *path)
     return NULL;
 }
 
+bool web_session_is_in_handshake(const web_session *session)
+{
+    return session->dtls != NULL && !SSL_is_init_finished(session->dtls);
+}
+
 web_session *web_session_of_user(uint64_t user)
 {
+    web_session *found = NULL;
     for (uint32_t at = SRP_NONE, place;
          user != 0 && (place = srp_index_next(&table.by_user, user, &at)) != SRP_NONE;)
-        if (table.at[place]->user == user) return table.at[place];
-    return NULL;
+        if (table.at[place]->user == user &&
+            (found == NULL || web_session_is_in_handshake(table.at[place])))
+            found = table.at[place];
+    return found;
 }
 
 web_session *web_session_next(uint32_t *place)
@@ -229,7 +237,8 @@ static void read_records(web_session *session)
     uint8_t packet[WEB_DATAGRAM_ROOM];
     int size;
     if (!shake_hands(session)) return;
-    while ((session->link.received_size != 0 || SSL_has_pending(session->dtls)) &&
+    while (!session->has_ended &&
+           (session->link.received_size != 0 || SSL_has_pending(session->dtls)) &&
            (size = SSL_read(session->dtls, packet, sizeof packet)) > 0) {
         session->heard_ms = web_now_ms;
         web_meter_count(session, WEB_CARRIED_BYTES, (uint32_t)size + WEB_DTLS_HEADERS);
@@ -347,8 +356,7 @@ void web_sessions_tick(void)
         if (web_now_ms - session->heard_ms > SILENCE_MS ||
             (!is_open && web_now_ms - session->started_ms > WEB_HANDSHAKE_MS))
             web_session_end(session);
-        else if (session->dtls != NULL && !SSL_is_init_finished(session->dtls) &&
-                 DTLSv1_handle_timeout(session->dtls) < 0)
+        else if (web_session_is_in_handshake(session) && DTLSv1_handle_timeout(session->dtls) < 0)
             web_session_end(session);
     }
 }

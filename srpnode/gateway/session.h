@@ -76,7 +76,10 @@ void web_sessions_end_denied(void);
 /* NULL: there is none. */
 web_session *web_session_of(uint32_t id);
 web_session *web_session_at(const web_path *path);
-web_session *web_session_of_user(uint64_t user);
+web_session *web_session_of_user(uint64_t user); /* prefers a session in its handshake */
+
+/* Whether the DTLS handshake of a session is unfinished. */
+bool web_session_is_in_handshake(const web_session *session);
 
 /* Starts a session. Returns NULL if a rule or a limit refuses it (counted). */
 web_session *web_session_start(const web_path *path);

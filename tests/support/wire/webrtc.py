@@ -75,10 +75,13 @@ def first_hello(client: SSL.Connection) -> bytes:
     return next(records(client.bio_read(65536)))
 
 
+def encode_chunk(kind: int, value: bytes, flags: int = 0) -> bytes:
+    return struct.pack("!BBH", kind, flags, 4 + len(value)) + value + bytes(-len(value) % 4)
+
+
 def packet(kind: int, value: bytes, tag: int = 0, flags: int = 0) -> bytes:
     """A packet of SCTP with one chunk. The gateway does not check the sum, because DTLS has."""
-    chunk = struct.pack("!BBH", kind, flags, 4 + len(value)) + value + bytes(-len(value) % 4)
-    return struct.pack("!HHII", 5000, 5000, tag, 0) + chunk
+    return struct.pack("!HHII", 5000, 5000, tag, 0) + encode_chunk(kind, value, flags)
 
 
 def init(tsn: int) -> bytes:

@@ -434,7 +434,9 @@ function explain({ address, port }, wasConnected, isRefused) {
     )
   }
   if (wasConnected) {
-    return new FullError(`${place} has reached a session limit: try again later`)
+    return new FullError(
+      `the handshake with ${place} did not finish, probably at a session limit: try again later`
+    )
   }
   if (!isAddress(address)) {
     return new UnreachableError(
