@@ -1,11 +1,43 @@
 """A limit that turns a client away shows in the node's conditions, with the key to raise."""
 
+import dataclasses
+import re
+import typing
+
 import pytest
 
-from srpnode.daemon.health.reached_limits import Ceilings
+from srpnode.config.schema import Config
+from srpnode.daemon.health.reached_limits import SETTINGS, Ceilings
 from tests.support.core.world import Peer, World
 
 RELAY = {"identities": [], "uptime": 1, "web": None, "http": None}
+NOT_NAMED = {
+    "It is no limit.": "history.replicas http.servers limits.volume_warn_percent",
+    "history_full reports it.": "application.history_bytes application.history_room_bytes",
+    "The writer gets an error.": "application.history_source_bytes",
+    "A healthy node reaches it, and refuses nobody.": (
+        "cache.ttl limits.gate_entries limits.saved_peers limits.introductions "
+        "limits.room_members limits.publish_fan_out limits.cross_cluster_per_minute"
+    ),
+    "It paces synchronisation.": "limits.sync_per_minute limits.sync_summaries_per_minute",
+    "It bounds what forged packets cause, and honest peers ask again.": (
+        "limits.parked limits.return_routes limits.probes_per_minute"
+    ),
+}
+
+
+def numeric_keys():
+    """All keys of sections whose value is an integer, except ports."""
+    for section in dataclasses.fields(Config):
+        (kind,) = typing.get_args(section.type) or [section.type]
+        for key in dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else []:
+            if key.type is int and not key.name.endswith("port"):
+                yield f"{section.name}.{key.name}"
+
+
+def test_every_limit_is_named_when_it_is_reached_or_has_a_reason_why_not():
+    named = set(re.findall(r"\w+\.\w+", " ".join(SETTINGS.values())))
+    assert set(numeric_keys()) ^ named == set(" ".join(NOT_NAMED.values()).split())
 
 
 @pytest.mark.parametrize(
@@ -16,6 +48,12 @@ RELAY = {"identities": [], "uptime": 1, "web": None, "http": None}
         ("web", "drop_sessions", "web.sessions"),
         ("web", "drop_address", "web.sessions_per_address"),
         ("web", "drop_prefix", "web.sessions_per_prefix"),
+        ("web", "drop_rate", "web.connections_per_minute"),
+        (
+            "web",
+            "drop_tcp_limit",
+            "web.sessions, web.sessions_per_address or web.sessions_per_prefix",
+        ),
     ],
 )
 def test_a_connection_limit_raises_limit_reached(part, counter, setting):

@@ -13,7 +13,7 @@ from OpenSSL import SSL
 from srpnode.core import codec
 from tests.gateway.scene import SILENCE_S, await_count, introduced
 from tests.support.base import needs
-from tests.support.base.waiting import IS_LONG
+from tests.support.base.waiting import IS_LONG, eventually
 from tests.support.core.world import Peer, named
 from tests.support.servers.gateway import Gateway, Outside, Page
 from tests.support.wire.forge import Forger
@@ -87,6 +87,10 @@ def test_a_copied_datagram_moves_no_session(gateway: Gateway) -> None:
 # --- too many, too large, too slow
 
 
+def await_limit_reached(gateway: Gateway, key: str) -> None:
+    eventually(lambda: f"{key} was reached" in str(gateway.node.ask("status")), key)
+
+
 @pytest.mark.parametrize(
     ("limit", "sources", "reason"),
     [
@@ -110,6 +114,7 @@ def test_a_browser_too_many_is_refused_at_its_next_check(
         await_count(gateway, reason)
         assert is_refusal(three.check())
         assert not is_refusal(two.check())
+    await_limit_reached(gateway, f"web.{limit}")
 
 
 @pytest.mark.parametrize(
@@ -142,6 +147,7 @@ def test_pages_use_no_more_of_the_line_than_their_limit(
             page.send(outside.peer.endpoint, bytes(1400))
         await_count(gateway, "drop_bandwidth")
         assert outside.received().count(bytes(1400)) < 8
+    await_limit_reached(gateway, "web.bytes_per_second")
 
 
 def test_a_browser_that_gives_up_in_the_handshake_leaves_nothing(gateway: Gateway) -> None:
@@ -169,9 +175,9 @@ def test_messages_that_are_no_datagram_are_dropped(gateway: Gateway) -> None:
         page.send_data(b"short")
         page.send(node, bytes(1422))
         page.send_data(bytes(1000), UNORDERED | FIRST)
-        for _ in range(100):
+        for _ in range(64):
             page.send_data(bytes(1000), UNORDERED)
-        page.send_data(bytes(1000), UNORDERED | LAST)
+        page.send_data(bytes(536), UNORDERED | LAST)  # 64 KiB in all
         page.send(node, Peer("0.0.0.0").ping(isReflection=True))
         assert page.receive()[0] == node
     assert gateway.count("drop_message") >= 2

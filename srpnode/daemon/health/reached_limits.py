@@ -33,6 +33,9 @@ SETTINGS = {
     "drop_sessions": "web.sessions",
     "drop_address": "web.sessions_per_address",
     "drop_prefix": "web.sessions_per_prefix",
+    "drop_tcp_limit": "web.sessions, web.sessions_per_address or web.sessions_per_prefix",
+    "drop_rate": "web.connections_per_minute",
+    "drop_bandwidth of the gateway": "web.bytes_per_second",
     "drop_memory": "http.memory_bytes",
     "drop_memory_limit": "http.memory_bytes",
     "drop_session_memory": "web.memory_bytes",
@@ -60,6 +63,9 @@ IN_GATEWAY = {
     "drop_sessions": "drop_sessions",
     "drop_address": "drop_address",
     "drop_prefix": "drop_prefix",
+    "drop_tcp_limit": "drop_tcp_limit",
+    "drop_rate": "drop_rate",
+    "drop_bandwidth of the gateway": "drop_bandwidth",
 }
 
 
