@@ -30,7 +30,7 @@ class Nodes:
         self, config: Config, selector: selectors.BaseSelector, stack: contextlib.ExitStack
     ) -> None:
         self.configure(config)
-        self._told: dict[int, Identity] = {}  # by port
+        self._told: dict[tuple[str, int], Identity] = {}  # by the endpoint that is asked
         self._socket = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
         self._socket.setblocking(False)
         self._socket.bind((str(ipaddress.IPv4Network(config.web.network)[1]), 0))
@@ -38,14 +38,14 @@ class Nodes:
 
     def configure(self, config: Config) -> None:
         """The next answers use these advertised ports."""
-        self._listen = {listen.port: listen for listen in config.listen}
+        self._listen = {(_inside(listen), listen.port): listen for listen in config.listen}
 
     def ask(self) -> None:
         """Asks all nodes."""
         ping = encode_ping()
-        for listen in self._listen.values():
+        for endpoint in self._listen:
             with contextlib.suppress(OSError):  # it does not run
-                self._socket.sendto(ping, (_inside(listen), listen.port))
+                self._socket.sendto(ping, endpoint)
 
     def are_known(self) -> bool:
         """Whether all have answered."""
@@ -54,15 +54,15 @@ class Nodes:
     def _read(self) -> None:
         """Takes an answer. Local programs alone can send one here."""
         with contextlib.suppress(OSError, codec.Malformed, KeyError):
-            data, (_, port) = self._socket.recvfrom(2_048)
-            if codec.decode(data)["type"] != codec.PONG or port not in self._listen:
+            data, source = self._socket.recvfrom(2_048)
+            if codec.decode(data)["type"] != codec.PONG or source not in self._listen:
                 return
             address = str(codec.read_message(data)["address"])
-            listen = self._listen[port]
-            self._told[port] = Identity(
+            listen = self._listen[source]
+            self._told[source] = Identity(
                 address,
                 _inside(listen),
-                port,
+                listen.port,
                 listen.probe_port,
                 advertised_port(listen),
                 _is_local(address),

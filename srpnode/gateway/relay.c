@@ -29,9 +29,8 @@ enum {
     CONTACT_MS = 120000,     /* after an introduction, or the last datagram */
     DATAGRAMS_MAX = 32,      /* of one port in one turn */
     RECEIVE_BYTES = 1 << 20, /* holds a burst while other sessions are served */
-    LOOPBACK = 0x7f000001,
-    PORTS_MAX = 16,         /* contacts of one address, besides those that were introduced */
-    PRIVILEGED_PORTS = 1024 /* all below */
+    PORTS_MAX = 16,          /* contacts of one address, besides those that were introduced */
+    PRIVILEGED_PORTS = 1024  /* all below */
 };
 
 typedef struct place {
@@ -415,13 +414,11 @@ static void receive_from_peer(web_session *session, place from, const uint8_t *d
         send_to_page(session, from, data, size);
 }
 
-/* The node that a datagram came from; NULL: another peer. A node that listens on all addresses
- * answers from 127.0.0.1. */
+/* The node that a datagram came from; NULL: another peer. */
 static const web_node *find_sending_node(place from)
 {
     for (const web_node *n = relay.nodes; n < relay.nodes + relay.node_count; n++)
-        if ((from.address == n->inside || from.address == LOOPBACK) &&
-            (from.port == n->port || from.port == n->probe_port))
+        if (from.address == n->inside && (from.port == n->port || from.port == n->probe_port))
             return n;
     return NULL;
 }

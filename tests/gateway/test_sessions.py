@@ -2,6 +2,7 @@
 
 import pytest
 
+from srpnode.core import codec
 from tests.gateway.scene import SILENCE_S, await_count, introduced
 from tests.support.base.waiting import eventually
 from tests.support.core.world import Peer
@@ -89,3 +90,19 @@ def test_clients_reach_a_node_at_its_advertised_port(gateway):
         assert tuple(page.dial()["nodes"][0]) == node
         page.send(node, Peer("0.0.0.0").ping(isReflection=True))
         assert page.receive()[0] == node
+
+
+def test_clients_reach_two_identities_on_one_port_of_two_addresses(gateway):
+    gateway.end()
+    gateway.node.end()
+    first, second = gateway.node.ports[:2]
+    text = gateway.file.read_text().replace('address = "127.0.0.1"', 'address = "127.0.0.2"', 1)
+    gateway.file.write_text(text.replace(f"port = {second}", f"port = {first}"))
+    gateway.node.start()
+    gateway.start()
+    nodes = [("127.0.0.2", first), ("127.0.0.1", first)]
+    with Page(gateway.at) as page:
+        assert [tuple(node) for node in page.dial()["nodes"]] == nodes
+        for node in nodes:
+            page.send(node, Peer("0.0.0.0").ping(isReflection=True))
+            assert page.await_type(codec.PONG)[0] == node
