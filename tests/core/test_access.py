@@ -51,6 +51,16 @@ def test_a_refused_client_learns_why_and_gets_no_service(counter):
     assert (sent, world.cached()) == (only(sent, codec.PING, codec.PONG), 0)
 
 
+@pytest.mark.parametrize("counter", REFUSED)
+def test_a_reference_peer_gets_a_verdict_only_if_it_shows_claims(counter):
+    world, token = refusing(counter), REFUSED[counter]
+    peer = Holder("198.51.100.1", token=token, cookie=1, traits=0)
+
+    told = verdicts(world.send(peer, peer.ping(), follow=True))
+
+    assert told == (world.told if token else [])
+
+
 @pytest.mark.parametrize("row", VECTORS["tokens"])
 def test_both_ends_agree_with_the_vectors(row):
     token = tokens.read(row["text"])

@@ -60,7 +60,7 @@ async def test_each_refusal_of_a_token_is_a_typed_error(make_node):
     codes = await asyncio.gather(*(refusal(node, token) for token in given))
     assert codes == ["token_missing", "token_invalid", "token_expired", "token_revoked"]
     for line in (
-        "refused a client at 127.0.0.1: it has no access token",
+        "refused a client at 127.0.0.1: it has no access token(?!. If)",
         "refused a client that claims to be node:bob at 127.0.0.1: its token was not minted",
         r"refused node:ann at 127.0.0.1: its token expired \d+ s ago",
         "refused node:eve at 127.0.0.1: its subject is revoked",

@@ -194,7 +194,7 @@ def test_a_client_without_a_token_is_unknown_and_the_token_is_the_first_cause(sc
     reference = ReferenceProcess()
     try:
         client = Client(reference, "tokenless", "127.0.0.1", scene.entries)
-        scene.node.wait_for("it has no access token")
+        scene.node.wait_for("it has no access token. If it is a Socket program, pass `token`")
 
         text = " ".join(scene.run("peers", client.peer_id).stdout.split())
     finally:

@@ -155,9 +155,13 @@ cdef inline uint32_t counter_of(uint8_t code) noexcept nogil:
     return counters.DROP_TOKEN_MISSING + code - verdicts.TOKEN_MISSING
 
 cdef inline void count_refusal(State *s, uint8_t code, const Packet *pong) noexcept nogil:
+    """The event has a peer ID only for a reference peer, which needs another remedy."""
     cdef srp.Span claims = pong.frame.field[srp.SIG]
+    cdef const uint8_t *peer_id = NULL
+    if pong.frame.clock == srp.NO_COOKIE:
+        peer_id = &pong.message.responder_peer_id[0]
     state.drop(s, counter_of(code))
-    events.log(s, events.REFUSED, <uint8_t>counter_of(code), pong.source, NULL,
+    events.log(s, events.REFUSED, <uint8_t>counter_of(code), pong.source, peer_id,
                pong.data + claims.at, claims.len if claims.len < sizeof(Holder) else 0)
 
 cdef inline void expel(State *s, srp.Peer *p, uint8_t code) noexcept nogil:

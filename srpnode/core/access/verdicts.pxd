@@ -133,8 +133,10 @@ cdef inline void tell_admitted(State *s, const Packet *pong) noexcept nogil:
     send(s, &v, pong.sender)
 
 cdef inline void refuse_pong(State *s, Packet *pong, uint8_t code) noexcept nogil:
+    """socket-relay.js shows claims, but no traits."""
     cdef Verdict v
-    if traits.shown_in(pong) & traits.READS_VERDICTS:
+    if traits.shown_in(pong) & traits.READS_VERDICTS \
+            or not srp.is_unset(pong.data, pong.frame.field[srp.SIG]):
         start(s, &v, code, pong.message.responder_peer_id, pong.frame.clock)
         reply(s, &v, pong)
 

@@ -71,7 +71,8 @@ class Monitor:
             return
         verdict = (event["reason"] or "").removeprefix("drop_")
         if verdict == "token_missing":
-            self._missing_tokens.hold(event["address"], event["port"])
+            is_reference = bool(event["peerId"].strip("0"))  # see count_refusal() of the core
+            self._missing_tokens.hold(event["address"], event["port"], is_reference)
             return
         if event["event"] == "validated":
             self._missing_tokens.forget(event["address"], event["port"])

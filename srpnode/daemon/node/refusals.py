@@ -14,6 +14,7 @@ REASONS = {
     "token_revoked": "its subject is revoked or blocked",
     "subject_peers": "its subject has reached issuer.peers_per_subject",
 }
+SOCKET_REMEDY = ". If it is a Socket program, pass `token` to connect() of socket-relay.js"
 UNPROVEN_LINES = 16  # a minute for each reason: anybody can cause these
 UNITS_S = {"days": 86_400, "hours": 3_600, "minutes": 60, "s": 1}
 GRACE_S = 5.0
@@ -28,24 +29,27 @@ class MissingTokens:
 
     def __init__(self, log: Journal) -> None:
         self._log = log
-        self._due_s: dict[tuple[str, int], float] = {}  # by endpoint
+        # By endpoint: when the line is due, and its remedy.
+        self._held: dict[tuple[str, int], tuple[float, str]] = {}
 
-    def hold(self, address: str, port: int) -> None:
-        if len(self._due_s) < HELD_MAX:
-            self._due_s.setdefault((address, port), time.monotonic() + GRACE_S)
+    def hold(self, address: str, port: int, is_reference: bool = False) -> None:
+        remedy = SOCKET_REMEDY if is_reference else ""
+        if len(self._held) < HELD_MAX:
+            self._held.setdefault((address, port), (time.monotonic() + GRACE_S, remedy))
         else:
-            log_refusal(self._log, "token_missing", "", address)
+            log_refusal(self._log, "token_missing", "", address, remedy)
 
     def forget(self, address: str, port: int) -> None:
-        self._due_s.pop((address, port), None)
+        self._held.pop((address, port), None)
 
     def flush(self, until_s: float = math.inf) -> None:
-        for address, port in [at for at, due_s in self._due_s.items() if due_s <= until_s]:
-            self.forget(address, port)
-            log_refusal(self._log, "token_missing", "", address)
+        for (address, port), (due_s, remedy) in list(self._held.items()):
+            if due_s <= until_s:
+                self.forget(address, port)
+                log_refusal(self._log, "token_missing", "", address, remedy)
 
 
-def log_refusal(log: Journal, verdict: str, claims: str, address: str) -> bool:
+def log_refusal(log: Journal, verdict: str, claims: str, address: str, remedy: str = "") -> bool:
     """Returns False, and logs nothing, if the verdict is not about a token."""
     if verdict not in REASONS:
         return False
@@ -67,7 +71,7 @@ def log_refusal(log: Journal, verdict: str, claims: str, address: str) -> bool:
     source = subject if is_proven else hash(address) % UNPROVEN_LINES
     log.write(
         journal.TOKEN,
-        f"refused {who} at {where}: {reason}",
+        f"refused {who} at {where}: {reason}{remedy}",
         source=f"{verdict} {source}",
         fields={"subject": subject, "address": where, "reason": verdict},
     )
