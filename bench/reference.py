@@ -13,6 +13,7 @@ import itertools
 import math
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from statistics import mean, median
 
@@ -83,6 +84,7 @@ def compare(version: str, options: argparse.Namespace) -> None:
     with Model(version) as model:
         for name, server in itertools.product(names, options.servers):
             population = POPULATIONS[name]
+            population = replace(population, servers=options.linked or population.servers)
             runs = [
                 asyncio.run(run_behind_kernel_nats(population, seed, server))
                 if options.kernel
@@ -103,13 +105,14 @@ def main() -> None:
     parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3, 4, 5])
     parser.add_argument("--details", action="store_true", help="list the losses of each member")
     parser.add_argument("--module", action="store_true", help="use connect() of socket-relay.js")
-    parser.add_argument("--watch", action="store_true", help="use watchMembers(), and a lobby")
+    parser.add_argument("--watch", action="store_true", help="use watchMembers() in each room")
+    parser.add_argument("--linked", type=int, metavar="N", help="use N linked servers")
     either = parser.add_mutually_exclusive_group()
     either.add_argument("--habit", type=Path, help="JavaScript that members run in each room")
     either.add_argument("--kernel", action="store_true", help=f"only {KERNEL_POPULATION}")
     options = parser.parse_args()
-    if options.kernel and (options.module or options.watch):
-        parser.error("--module and --watch work only in the model, so leave out --kernel")
+    if options.kernel and (options.module or options.watch or options.linked):
+        parser.error("--module, --watch and --linked work only in the model, so leave out --kernel")
 
     print_row(*HEADS)
     print("|---" * len(HEADS) + "|")

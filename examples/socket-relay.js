@@ -4,7 +4,8 @@
 // From srpnode 0.15.0
 // SPDX-License-Identifier: Apache-2.0
 
-import { Encryption, Packet, network } from 'socket:network'
+import { Buffer } from 'socket:buffer'
+import { Encryption, Packet, network, sha256 } from 'socket:network'
 
 const TICK_MS = 1000
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
@@ -14,14 +15,24 @@ const OFFLINE_PING_TICKS = 4
 const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
 const WAITING_PACKETS = 10_000 // about 12 MB
 const BATCH_PACKETS = 8
-const BATCH_ID = '000000000001' // the reflection ID of the ping before a batch
+const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
+const REFUSALS = 4 // the first pongs after a start say "not admitted" too
+const RETRY_MAX_MS = 30_000
+const RENEW_AT = 0.8 // of the time that a token has left
 const PAUSED = 'paused'
 const PONG = 2
+const JOIN = 4
 const PUBLISH = 5
+const TYPE_AT = 4
 const REFLECTION_ID_DIGITS = 12
+const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
+const CODES = {
+  3: 'token_invalid', 4: 'token_expired', 5: 'token_revoked', 6: 'subject_full', 7: 'node_full'
+}
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 
 const warnings = new Set()
+const watchedRooms = new WeakMap() // with their members
 let calls = 0
 
 /**
@@ -29,15 +40,16 @@ let calls = 0
  *
  * @param {object} options those of `network()`, or a saved state
  * @param {object[]} nodes the output of `srpnode info --json`
- * @returns {Promise<object>} the peer that `network()` returns
+ * @param {{token?: string | (() => string | Promise<string>)}} [access] for a private server
+ * @returns {Promise<object>} the peer that `network()` returns. A refusal fires its `#error`.
  */
-export async function connect(options, nodes) {
+export async function connect(options, nodes, { token } = {}) {
   if (!Array.isArray(nodes) || nodes.length < DISCOVERY_ENTRIES) {
     throw new TypeError('connect() needs two entries or more: pass all of `srpnode info --json`')
   }
-  // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
-  // probing the first entry, even if only others respond.
-  const entries = nodes.map(node => ({ ...node, clusters: {}, lastUpdate: 0 }))
+  const credential = new Credential(token)
+  const entries = []
+  for (const node of nodes) entries.push(new Entry(node, await Encryption.createId()))
   calls += 1
   const isFirstCall = calls === 1
   const { peer, core } = await start(options, entries)
@@ -48,7 +60,10 @@ export async function connect(options, nodes) {
   }
 
   core.getMetrics ??= async () => core.metrics // rc.8 has this method only with its worker
-  followNewKeys(peer, core, entries)
+  onServerPong(peer, entries, (entry, pong) => entry.readPong(core, pong))
+  proveToken(core, entries, credential)
+  watchAdmission(core, entries, credential)
+  if (peer.peer === core) meetInEveryRoom(peer, core, entries) // only 0.5.4 has `peer.peer`
   repeatEvents(peer, core, entries)
   leaveSilentRelays(peer, core, entries)
   supervise(core, entries)
@@ -59,6 +74,7 @@ export async function connect(options, nodes) {
  * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
  * event once more for each member there, and keeps that member's first path for ever.
  * That disables `member.on()`, and rc.8's `room.stream()`.
+ * It also lets members of 0.5.4 meet here if they have first met in another room.
  *
  * @param {object} room
  * @returns {Map<string, object>} everybody who has fired `#join`, by peer ID. That is no roster: it
@@ -66,6 +82,7 @@ export async function connect(options, nodes) {
  */
 export function watchMembers(room) {
   const members = new Map()
+  watchedRooms.set(room, members)
   room.on('#join', member => {
     members.set(member.peerId, member)
     room.peers.clear()
@@ -97,25 +114,235 @@ async function start(options, entries) {
 }
 
 /**
- * A server that is installed again has new peer IDs. The peer would ignore its pongs, and not use
- * it as a relay. Anybody can forge a pong, so the new ID must come with our random challenge.
+ * One identity of a server. Anybody can forge a pong, so a pong without our random challenge only
+ * starts a check. Only one with it changes the peer ID, counts as a refusal, or ends the refusals.
+ * The fields of that check are private, so that no saved state has them.
  */
-function followNewKeys(peer, core, entries) {
-  const challenges = new Map()
-  onServerPong(peer, entries, async (entry, message) => {
-    if (entry.peerId === message.responderPeerId) return
-    if (!challenges.has(entry)) {
-      const random = await Encryption.createId()
-      challenges.set(entry, random.slice(0, REFLECTION_ID_DIGITS))
+class Entry {
+  #shippedId
+  #challenge
+  #checksLeft = 0
+  #isChecking = false
+  #refusals = 0
+  #code
+
+  constructor(node, random) {
+    // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
+    // probing the first entry, even if only others respond.
+    Object.assign(this, node, { clusters: {}, lastUpdate: 0 })
+    this.#shippedId = node.peerId
+    this.#challenge = random.slice(0, REFLECTION_ID_DIGITS)
+  }
+
+  /** The code of a lasting refusal. Servers up to 0.14.0 seldom tell it. */
+  get refusal() {
+    return this.#refusals >= REFUSALS ? (this.#code ?? 'denied') : undefined
+  }
+
+  get isAdmitted() {
+    return this.#refusals === 0 && this.#checksLeft === 0
+  }
+
+  hasShippedId(claimedId) {
+    return claimedId === this.#shippedId && this.peerId === this.#shippedId
+  }
+
+  isEchoedIn({ message }) {
+    return message.reflectionId === this.#challenge
+  }
+
+  /** A server that has not admitted us responds to a ping by asking for the token. */
+  ping(core) {
+    core.ping(this, false, { message: { reflectionId: this.#challenge } })
+  }
+
+  check(core) {
+    if (this.#checksLeft === 0) return
+    this.#checksLeft -= 1
+    this.#isChecking = true
+    this.ping(core)
+  }
+
+  offerNewToken(core) {
+    if (this.#refusals === 0) return
+    this.#refusals = 0
+    this.#checksLeft = REFUSALS
+    this.ping(core)
+  }
+
+  readPong(core, pong) {
+    const { responderPeerId, rejected } = pong.message
+    const isRefused = showsRefusal(pong)
+    if (rejected) this.#code = CODES[pong.usr1[0]]
+    if (isRefused !== Boolean(this.refusal) || rejected === false) this.#checksLeft = REFUSALS
+    if (!this.isEchoedIn(pong)) {
+      if (responderPeerId !== this.peerId) this.ping(core)
+      return
     }
-    const reflectionId = challenges.get(entry)
-    if (message.reflectionId === reflectionId) {
-      entry.peerId = message.responderPeerId
-      challenges.delete(entry)
+
+    // A server that is installed again has new IDs. The peer would not use it as a relay.
+    this.peerId = responderPeerId
+    if (isRefused) {
+      if (this.#isChecking) this.#refusals += 1
     } else {
-      core.ping(entry, false, { message: { reflectionId } })
+      if (this.#checksLeft > 0 || this.#isChecking) joinAgain(core, this)
+      this.#checksLeft = 0
+      this.#refusals = 0
+      this.#code = undefined
     }
+    this.#isChecking = false
+  }
+}
+
+/** The token, and when to call the function that supplies it. */
+class Credential {
+  token = null
+  failure
+  awaitedUntilMs = 0 // a refusal is no error during the first call
+  #source
+  #dueMs = 0
+  #earliestMs = 0
+  #pauseMs = TICK_MS
+
+  constructor(source) {
+    if (typeof source === 'function') {
+      this.#source = source
+      this.awaitedUntilMs = Date.now() + RETRY_MAX_MS
+    } else if (source) {
+      this.token = readToken(source)
+    }
+  }
+
+  /** Returns whether a token has come. */
+  async renewIfDue(isRefused, isAdmitted) {
+    const isDue = isRefused || Date.now() >= this.#dueMs
+    if (isAdmitted && !isDue) this.#pauseMs = TICK_MS
+    if (!this.#source || !isDue || Date.now() < this.#earliestMs) return false
+    this.#earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
+    try {
+      this.token = readToken(await this.#source.call(undefined))
+      this.failure = undefined
+      const leftMs = this.token.expiresMs - Date.now() // negative if our clock is ahead
+      this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+    } catch (error) {
+      this.failure = error ?? new Error('the token function failed')
+      warnOnce('the token function failed, and will be called again.', error)
+    }
+    this.awaitedUntilMs = 0
+    this.#earliestMs = Date.now() + this.#pauseMs
+    this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)
+    return !this.failure
+  }
+}
+
+function readToken(text) {
+  const match = TOKEN.exec(String(text).trim())
+  if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
+  const [, claims, expiry, guestExpiry = expiry, key] = match
+  return { claims, key: Buffer.from(key, 'hex'), expiresMs: 1000 * Math.min(expiry, guestExpiry) }
+}
+
+/** Adds the proof to each response to an entry's ping. It must not add a cookie. */
+function proveToken(core, entries, credential) {
+  const send = core.send.bind(core)
+  core.send = (data, port, address, ...rest) => {
+    const entry = data[TYPE_AT] === PONG && findEntry(entries, { address, port })
+    const pong = entry && credential.token && Packet.decode(data)
+    if (!pong?.message?.pingId) return send(data, port, address, ...rest)
+    addProof(pong, entry, credential.token).then(proof => send(proof, port, address, ...rest))
+  }
+}
+
+async function addProof(pong, entry, { claims, key }) {
+  const { pingId, requesterPeerId, responderPeerId } = pong.message
+  const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
+  const context = [Buffer.from(`srp-access1${pingId}`), ids]
+  // The next owner of the address must not be able to pass the proof on to another server.
+  if (!entry.hasShippedId(requesterPeerId)) {
+    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...entry.address.split('.')]
+    pong.usr3 = Buffer.from([...mappedAddress, entry.port >> 8, entry.port & 0xff].map(Number))
+    context.push(pong.usr3)
+  }
+  return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
+}
+
+/** HMAC-SHA-256 of RFC 2104, for a key of at most one block. */
+async function hmac(key, parts) {
+  const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
+  const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))
+  return hash(pad(0x5c), await hash(pad(0x36), ...parts))
+}
+
+/** A server's packet ID has "srp1", and later the bits "checks tokens" and "admits you". */
+function showsRefusal({ packetId }) {
+  return packetId.toString('latin1', 20, 24) === 'srp1' && (packetId[25] & 0b11) === 0b01
+}
+
+/** Renews the token, and tells the program if all servers that respond refuse it. */
+async function watchAdmission(core, entries, credential) {
+  let reported
+  for (; !core.closing; await waitOneTick(core)) {
+    const live = entries.filter(entry => !isSilent(core, entry))
+    const refusals = live.map(entry => entry.refusal).filter(Boolean)
+    const isShutOut = refusals.length > 0 && refusals.length === live.length
+    const isAdmitted = live.some(entry => entry.isAdmitted)
+    const code = credential.token ? refusals[0] : 'token_missing'
+    if (isAdmitted) reported = undefined
+    if (isAdmitted && refusals.length > 0) warnOnce('only some servers admit this program.')
+    if (isShutOut && code !== reported && Date.now() >= credential.awaitedUntilMs) {
+      reported = code
+      reportRefusal(core, code, credential.failure)
+    }
+    for (const entry of entries) entry.check(core)
+    credential.renewIfDue(refusals.length > 0, isAdmitted).then(hasCome => {
+      if (hasCome) entries.forEach(entry => entry.offerNewToken(core))
+    })
+  }
+}
+
+async function reportRefusal(core, code, cause) {
+  const remedy = "Give connect() a valid `token`, or ask the server's operator."
+  const error = new Error(`the server does not admit this program (${code}). ${remedy}`, { cause })
+  warnOnce(error.message)
+  core.onError(Object.assign(error, { name: 'AccessError', code }))
+}
+
+/** A server forgets the rooms of a peer that it has not admitted. */
+function joinAgain(core, entry) {
+  if (!core.natType) return
+  core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
+  for (const room of Object.values(core.clusters).flatMap(Object.values)) {
+    core.join(room.sharedKey, room)
+  }
+}
+
+/** 0.5.4 fires `#join` only for a new connection, although a server's joins name further rooms. */
+function meetInEveryRoom(peer, core, entries) {
+  const roomOf = join => peer.subclusters.get(join.subclusterId.toString('base64'))
+  const membersOf = join => watchedRooms.get(roomOf(join))
+
+  peer.on('#data', async (packet, port, address) => {
+    if (packet.type !== JOIN || !findEntry(entries, { address, port })) return
+    if (!membersOf(packet) || !core.clusters[packet.clusterId.toString('base64')]) return
+    const peerId = packet.message?.requesterPeerId
+    for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
+    const partner = core.getPeer(peerId)
+    const isNew = partner?.write && membersOf(packet).get(peerId)?._peer !== partner
+    if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
   })
+
+  // A join goes to random peers, so the members of a room may seldom reach the same server.
+  const mcast = core.mcast.bind(core)
+  core.mcast = (packet, ...rest) => {
+    if (packet.type === JOIN && packet.hops === 0) copyJoin({ ...packet, hops: 1 })
+    return mcast(packet, ...rest)
+  }
+
+  async function copyJoin(join) {
+    const data = await Packet.encode(join)
+    const entry = entries.find(each => !isLost(core, each))
+    if (entry && membersOf(join)) core.send(data, entry.port, entry.address)
+  }
 }
 
 /**
@@ -136,12 +363,13 @@ function repeatEvents(peer, core, entries) {
     return mcast(packet, ...rest)
   }
 
-  onServerPong(peer, entries, async (entry, { reflectionId }) => {
+  onServerPong(peer, entries, async (entry, pong) => {
+    if (showsRefusal(pong)) return
     // A round trip precedes each batch. It paces them, and lets a restarted server validate us.
-    const batch = reflectionId === BATCH_ID ? waiting.splice(0, BATCH_PACKETS) : []
+    const batch = entry.isEchoedIn(pong) ? waiting.splice(0, BATCH_PACKETS) : []
     const datagrams = await Promise.all(batch)
     for (const data of datagrams.filter(Boolean)) core.send(data, entry.port, entry.address)
-    if (waiting.length > 0) core.ping(entry, false, { message: { reflectionId: BATCH_ID } })
+    if (waiting.length > 0) entry.ping(core)
   })
 }
 
@@ -156,8 +384,8 @@ function leaveSilentRelays(peer, core, entries) {
 
   function write(...message) {
     const relay = findEntry(entries, this.proxy ?? this) ?? this.proxy
-    const live = entries.find(entry => !isSilent(core, entry))
-    if (relay && isSilent(core, relay) && live) {
+    const live = entries.find(entry => !isLost(core, entry))
+    if (relay && isLost(core, relay) && live) {
       this.proxy = live
       delete this.socket // the servers know only the main socket
     }
@@ -227,10 +455,10 @@ function canSpare(entries, isDead) {
 }
 
 function onServerPong(peer, entries, listener) {
-  peer.on('#data', ({ type, message }, port, address) => {
+  peer.on('#data', (packet, port, address) => {
     const entry = findEntry(entries, { address, port })
     // A relay sends connection pongs in the names of our partners.
-    if (entry && type === PONG && !message.isConnection) listener(entry, message)
+    if (entry && packet.type === PONG && !packet.message.isConnection) listener(entry, packet)
   })
 }
 
@@ -240,6 +468,10 @@ function findEntry(entries, { address, port }) {
 
 function isSilent(core, other) {
   return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
+}
+
+function isLost(core, other) {
+  return isSilent(core, other) || Boolean(other.refusal)
 }
 
 function waitOneTick(core) {

@@ -45,7 +45,8 @@ CUTS = {
     "the only one, between heartbeats": {"servers": 1, "outages": [Outage(0, 35, 55)]},
     "the only one, twice": {"servers": 1, "outages": [Outage(0, 20, 45), Outage(0, 55, 70)]},
 }
-COPIES = [pytest.param(True, id="now"), "0.13.0"]
+RELEASES = "0.13.0", "0.14.0"
+COPIES = [pytest.param(True, id="now"), *RELEASES]
 
 
 class Reinstalled(Cores):
@@ -84,7 +85,9 @@ def test_peers_start_and_meet_through_any_server_that_responds(model, case, modu
     assert run.errors == []
 
 
-@pytest.mark.parametrize("module", [True, pytest.param("0.13.0", marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "module", [True, *(pytest.param(each, marks=pytest.mark.long) for each in RELEASES)]
+)
 @pytest.mark.parametrize("population", LOSSES)
 def test_relayed_peers_talk_again_within_a_minute(model, population, module):
     run = model.run(population, SEED, module=module)
@@ -125,7 +128,8 @@ def test_a_pong_without_the_challenge_changes_no_entry(model, fields):
     habit = """
     const [entry] = core.peers
     const message = { responderPeerId: 'ab'.repeat(32), FIELDS }
-    setInterval(() => core.onData({ type: 2, message }, entry.port, entry.address), 1000)
+    const pong = { type: 2, packetId: Buffer.alloc(32), message }
+    setInterval(() => core.onData(pong, entry.port, entry.address), 1000)
     setInterval(() => entry.peerId === message.responderPeerId && console.warn('adopted'), 10)"""
 
     population = replace(PAIR, length_s=0, offline_s=7)

@@ -5,15 +5,15 @@ import dataclasses
 import pytest
 
 from tests.manual import earlier_socket_samples as earlier
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import WATCH_LOBBY, WATCH_MEMBERS
 from tests.support.lab.model.outcome import count, describe
-from tests.support.lab.model.populations import POPULATIONS
+from tests.support.lab.model.populations import POPULATIONS, PORT, Member, Population
 from tests.support.lab.model.runner import Model
 
 pytestmark = pytest.mark.full
 
 WITHOUT_SAMPLE = "return { publish: (event, value) => room.emit(event, value) }"
-EARLIER = {"habit": earlier.WATCH_MEMBERS + WATCH_MEMBERS}
+EARLIER = {"habit": earlier.WATCH_MEMBERS + WATCH_LOBBY}
 MODULE = {"habit": WATCH_MEMBERS, "module": True}
 # The peer asks its `firewall` about each packet. The NAT discovery needs two of these pongs.
 LOSE_ONE_PONG = """
@@ -32,7 +32,6 @@ def run(name, seeds, **program):
     ("name", "advice", "seeds"),
     [
         ("phone", MODULE, [1]),
-        ("rooms", MODULE, [1]),
         # It sends few messages, so the losses of one seed vary by more than the margin.
         pytest.param("forgetful", MODULE, [1, 2, 3], marks=pytest.mark.long),
         ("forgetful", EARLIER, [1]),
@@ -48,6 +47,34 @@ def test_the_sample_saves_the_events_and_nearly_all_direct_messages(name, advice
     assert before.lost_publishes > before.publishes / 2
     assert after.lost_publishes == 0
     assert after.lost_percent < min(5, before.lost_percent / 2), "\n".join(describe(advised[0]))
+
+
+@pytest.mark.parametrize(
+    ("name", "servers"),
+    [("lobby", 2), ("rooms", 1), pytest.param("rooms", 2, marks=pytest.mark.long)],
+)
+def test_members_meet_in_each_watched_room(name, servers):
+    population = dataclasses.replace(POPULATIONS[name], length_s=120, servers=servers)
+
+    with Model("0.5.4") as model:
+        result = model.run(population, seed=1, **MODULE)
+
+    outcome = count([result])
+    assert (outcome.lost_publishes, result.errors) == (0, [])
+    assert outcome.lost_percent < 2, "\n".join(describe(result))
+
+
+def test_a_room_without_the_function_gets_no_further_members():
+    members = [Member(PORT, ["lobby", "private"])] * 2
+
+    with Model("0.5.4") as model:
+        runs = [
+            model.run(Population(members, length_s=70), seed=1, module=module)
+            for module in (True, "0.14.0")
+        ]
+
+    now, before = ([{room for _, room, _ in each.joins} for each in r.journals] for r in runs)
+    assert now == before == [{"lobby"}] * 2
 
 
 @pytest.mark.parametrize(

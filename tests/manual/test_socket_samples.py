@@ -7,8 +7,9 @@ import subprocess
 import pytest
 
 from tests.manual import earlier_socket_samples as earlier
+from tests.support.base.needs import ROOT
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.clients.manual import blocks, shell, talking
+from tests.support.clients.manual import blocks, shell, substitute, talking
 from tests.support.clients.socket_runtime import FIRST_PROGRAM, PAGE, fill_in_sample, make_command
 from tests.support.servers.command import srpnode
 from tests.support.wire.reference import VERSIONS
@@ -169,3 +170,54 @@ def test_a_peer_in_nodejs_can_open_its_sockets_for_hole_punching(version, node):
     done = run_to_end(version, node.ask("info"), OPTIONS + reveal + MOVE + punch)
 
     assert done.stdout == "256 sockets\n", done.stderr
+
+
+PROVE = """
+import { Encryption, Packet } from 'socket:network'
+import { connect } from './socket-relay.js'
+const { peerId, nodeId, pingId, endpoint: { address, port } } = VECTORS
+const signingKeys = await Encryption.createKeyPair()
+const options = { peerId, clusterId: Buffer.alloc(32), signingKeys }
+const message = { pingId, requesterPeerId: nodeId, responderPeerId: peerId }
+let core
+options.onListening = function () {
+  core = this
+  core.send = data => {
+    const { type, clock, sig, usr1, usr3 } = Packet.decode(data)
+    const proof = [usr1, usr3].map(field => field.toString('hex'))
+    if (type === 2) console.log('pong', clock, String(sig), ...proof)
+  }
+}
+const entry = { address, port, peerId: SHIPPED_ID, natType: 31, indexed: true }
+await connect(options, [entry, { ...entry, port: port + 1 }], { token: TOKEN })
+core.send(await Packet.encode(new Packet({ type: 2, message })), port, address)
+"""
+ACCESS = json.loads((ROOT / "tests/vectors/access.json").read_text())
+
+
+def make_prover(version, shipped_id, token):
+    """Its `send` only prints, so no datagram goes to the vectors' address."""
+    values = {"VECTORS": ACCESS, "SHIPPED_ID": shipped_id, "TOKEN": token}
+    source = substitute(PROVE, {name: json.dumps(value) for name, value in values.items()})
+    return make_command(version, source)
+
+
+@pytest.mark.parametrize("row", ACCESS["tokens"], ids=["user", "guest"])
+@pytest.mark.parametrize("has_new_id", [False, True])
+def test_the_proof_agrees_with_the_vectors_and_has_no_cookie(version, row, has_new_id):
+    shipped_id = "ab" * 32 if has_new_id else ACCESS["nodeId"]
+
+    with talking(make_prover(version, shipped_id, row["text"])) as program:
+        _, clock, claims, *proof = program.wait_for("pong").split()
+
+    bound = [row["endpointProof"], ACCESS["endpoint"]["bytes"]]
+    assert (clock, claims) == ("1", row["text"].partition(".")[0])
+    assert proof == (bound if has_new_id else [row["proof"], "00"])
+
+
+def test_a_text_that_is_no_token_fails_at_once(version):
+    command = make_prover(version, ACCESS["nodeId"], ACCESS["tokens"][0]["text"][:-1])
+
+    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+
+    assert "RangeError: this is no access token" in done.stderr

@@ -90,7 +90,7 @@ class Scene(contextlib.AsyncExitStack):
         self.push_async_callback(program.stop)
         return program
 
-    async def server(self, site=None, settings="", skew_s=0):
+    async def server(self, site=None, settings="", skew_s=0, command=(SRPNODE,)):
         """Runs a node on the first host of a site. Returns the site, with `node` and `config`."""
         site = site or self.site(NatKind.NONE)
         site.config = self.folder / f"{site.name}.toml"
@@ -99,7 +99,7 @@ class Scene(contextlib.AsyncExitStack):
             f'state_dir = "{self.folder / site.name}"\n{settings}\n'
             f'[metrics]\nlisten = ""\n[control]\nsocket = "{control}"\n'
         )
-        argv = [SRPNODE, "run", "-c", site.config]
+        argv = [*command, "run", "-c", site.config]
         site.node = await self.start(Program, site.hosts[0], argv, skew_s)
         async with asyncio.timeout(DEADLINE_S):
             while not control.exists():

@@ -1,7 +1,7 @@
 /** Runs the populations that runner.py asks for, one after the other, and returns the journals. */
 
 import { Clock } from './clock.mjs'
-import { Member } from './member.mjs'
+import { Member, importModule } from './member.mjs'
 import { Host } from './network.mjs'
 import { ask } from './pipe.mjs'
 import * as servers from './servers.mjs'
@@ -17,14 +17,14 @@ const errors = new Set()
 
 async function arrive(world, population, settings) {
   const members = []
-  for (const { nat, rooms, mistakes } of population.members) {
+  for (const { nat, rooms, mistakes, token } of population.members) {
     const shared = population.shares_address ? members[0]?.host : null
     // A long address makes the largest pongs, which the node's reply budget must allow.
     const address = `198.18.${100 + members.length}.100`
     const host = shared ?? new Host(world, address, nat, LINE_DELAY_MS)
     host.loss = population.loss
     if (population.offline_s) host.planOutage(0, 1000 * population.offline_s)
-    const member = new Member(host, rooms, settings, mistakes)
+    const member = new Member(host, rooms, { ...settings, token }, mistakes)
     members.push(member)
     await member.start()
     await world.clock.pass(uniform(ARRIVAL_MIN_MS, 1000 * population.arrival_s))
@@ -78,6 +78,7 @@ async function talk(clock, turns, members) {
 }
 
 async function run({ population, server, habit, module, seed: number }) {
+  const instance = await importModule(module)
   seed(String(number))
   errors.clear()
   // The peer's rate limits follow the minutes of the calendar.
@@ -90,7 +91,7 @@ async function run({ population, server, habit, module, seed: number }) {
   const { hosts, entries } = await servers[server](world, population.servers)
   await clock.pass(SERVER_START_MS)
   const countsFromMs = planOutages(clock, population, hosts)
-  const settings = { entries, cluster: population.cluster, habit, module }
+  const settings = { entries, cluster: population.cluster, habit, module, instance }
   const members = await arrive(world, population, settings)
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)

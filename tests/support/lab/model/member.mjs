@@ -2,12 +2,18 @@
 
 import { Encryption, sha256 } from '../../../reference/load.mjs'
 import { Program } from './network.mjs'
+import { ask } from './pipe.mjs'
 import { randomId } from './standins.mjs'
 
 // These imports need the hooks that load.mjs has registered.
 const { network, useDgram } = await import('socket:network')
-const present = await import('../../../../examples/socket-relay.js')
-const RELEASED = { '0.13.0': await import('../../../reference/0.13.0/socket-relay.js') }
+let instances = 0
+
+/** Returns a new instance of socket-relay.js, because each gives a warning only once. */
+export function importModule(release) {
+  const folder = typeof release === 'string' ? `reference/${release}` : '../examples'
+  return import(`../../../${folder}/socket-relay.js?${++instances}`)
+}
 
 const EVENT = 'said'
 const RESTART_MS = 1500
@@ -21,13 +27,14 @@ export class Member {
   #program
   #rooms = new Map()
 
-  /** `settings` is { entries, cluster, habit, module }. outcome.py describes the journal. */
+  /** `settings` is { entries, cluster, habit, module, instance, token }. */
   constructor(host, rooms, settings, mistakes) {
     this.host = host
     this.clock = host.clock
     this.#settings = settings
     this.#mistakes = mistakes
-    this.#module = RELEASED[settings.module] ?? present
+    this.#module = settings.instance
+    // outcome.py describes the journal.
     this.journal = {
       peer_id: randomId(),
       rooms,
@@ -37,7 +44,9 @@ export class Member {
       sent: [],
       received: [],
       joins: [],
-      forgotten: []
+      forgotten: [],
+      errors: [],
+      token_calls_ms: []
     }
   }
 
@@ -55,6 +64,8 @@ export class Member {
     const peer = await this.#open(options, entries.slice(0, entryCount))
     if (isFirstStart) peer.once('#ready', () => (this.journal.ready_ms = this.clock.ms))
 
+    peer.on('#error', error => this.journal.errors.push([this.clock.ms, error.code]))
+
     const onForgotten = ([other]) => this.journal.forgotten.push([this.clock.ms, other?.peerId])
     peer.on('#disconnection', onForgotten)
     this.#program.peer.onDisconnect = onForgotten // 0.5.4 fires no event
@@ -63,10 +74,22 @@ export class Member {
 
   #open(options, entries) {
     useDgram(this.#program)
-    if (this.#settings.module) return this.#module.connect(options, entries)
+    const token = this.#settings.token ? () => this.#fetchToken() : undefined
+    if (this.#settings.module) return this.#module.connect(options, entries, { token })
     options.peers = entries.map(entry => ({ ...entry, clusters: {} }))
     options.worker = false
     return network(options)
+  }
+
+  #fetchToken() {
+    const { journal, clock } = this
+    journal.token_calls_ms.push(clock.ms)
+    const scope = {
+      seconds: (clock.ms - journal.started_ms) / 1000,
+      sleep: s => new Promise(resolve => this.#program.timers.setTimeout(resolve, 1000 * s)),
+      mint: (subject, validS) => ask('mint', subject, Math.floor(clock.wallMs / 1000) + validS)
+    }
+    return new AsyncFunction(...Object.keys(scope), this.#settings.token)(...Object.values(scope))
   }
 
   async #join(name, peer, options) {

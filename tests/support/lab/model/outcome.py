@@ -26,6 +26,8 @@ class Journal:
     forgotten: list[tuple[float, str]] = field(default_factory=list)  # peer ID
     received_bytes: int = 0  # by its address, with IP headers
     proxies: dict[str, str] = field(default_factory=dict)  # of its partners at the end, by ID
+    errors: list[tuple[float, str]] = field(default_factory=list)  # the code of each `#error`
+    token_calls_ms: list[float] = field(default_factory=list)
     started_ms: float = 0
     nat_type: int | None = None  # that it has discovered
 

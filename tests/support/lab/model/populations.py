@@ -14,6 +14,9 @@ class Member:
     # Wrong settings of its first start, which a restart repairs: cluster, secret, peerId, and the
     # number of the node's entries that it lists as entryCount.
     mistakes: dict[str, Any] = field(default_factory=dict)
+    # The body of its token function. It can use the `seconds` since its start, sleep(seconds) and
+    # mint(subject, seconds).
+    token: str = ""
 
 
 @dataclass(frozen=True)
@@ -73,6 +76,10 @@ TWO_ROOMS = "ab", "bc", "cd", "da", "ac", "bd", "ca", "db"
 IN_THREE_ROOMS = [
     Member(nat, ["all", *rooms]) for nat, rooms in zip(MIXED_NATS * 2, TWO_ROOMS, strict=False)
 ]
+IN_LOBBY = [
+    Member(nat, ["lobby", f"private {number // 2}"])
+    for number, nat in enumerate([*MIXED_NATS, SYMMETRIC, SYMMETRIC])
+]
 
 POPULATIONS = {
     "homes": Population([Member(PORT)] * 2, cluster="TEST"),
@@ -84,6 +91,7 @@ POPULATIONS = {
     "phone": Population(MIXED, [Disruption("sleep", 1, earliest_s=20, latest_s=50)]),
     "reboot": Population(MIXED, [Disruption("reboot", 0), Disruption("reboot", 1)]),
     "rooms": Population(IN_THREE_ROOMS, every_s=10),
+    "lobby": Population(IN_LOBBY, every_s=10),
     "quiet": Population(MIXED, every_s=60, longest_turn_s=300, length_s=1200),
     "outage": Population([Member(SYMMETRIC)] * 4, servers=2, outages=[Outage(0, from_s=80)]),
 }

@@ -10,6 +10,8 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Literal, Self
 
+from srpnode.core import tokens
+from srpnode.core.access_settings import Issuer
 from srpnode.core.node import ADD_BOOTSTRAP, Node, pack_bootstrap
 from srpnode.net.stepper import Stepper
 from tests.support.lab.model.outcome import Journal, Run
@@ -18,6 +20,7 @@ from tools.node import node, reference_dir
 
 SERVERS = "srpnode", "reference"
 NODE_OPTIONS = "--min-semi-space-size=16", "--single-threaded-gc"  # less CPU time for garbage
+ISSUER = Issuer("node", bytes(range(32)))  # of the members' tokens
 MAIN = Path(__file__).with_name("main.mjs")
 
 
@@ -94,7 +97,7 @@ class Model:
         server: str = "srpnode",
         *,
         habit: str = "",
-        module: bool | Literal["0.13.0"] = False,
+        module: bool | Literal["0.13.0", "0.14.0"] = False,
         limits: dict[str, int] | None = None,
         cores: Cores | None = None,
     ) -> Run:
@@ -119,6 +122,9 @@ class Model:
                 case ["start", *values]:
                     cores.start(*values)
                     self._write(None)
+                case ["mint", subject, expires_s]:
+                    claims = f"{ISSUER.name}:{expires_s}:{subject}"
+                    self._write(tokens.derive(ISSUER.secret, claims).text)
                 case ["result", result]:
                     journals = [Journal(**journal) for journal in result.pop("journals")]
                     counters = [core.counters() for core in cores.nodes]

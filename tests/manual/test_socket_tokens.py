@@ -1,0 +1,213 @@
+"""Unmodified reference peers with examples/socket-relay.js on private servers, in virtual time."""
+
+import itertools
+import json
+from dataclasses import replace
+
+import pytest
+
+from srpnode.core import node
+from srpnode.core.access_settings import AccessSettings
+from tests.support.base.needs import ROOT
+from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.outcome import count, describe
+from tests.support.lab.model.populations import SYMMETRIC, Member, Outage, Population
+from tests.support.lab.model.runner import ISSUER, Cores, Model
+from tests.support.wire.reference import VERSIONS
+
+pytestmark = pytest.mark.full
+
+VECTORS = json.loads((ROOT / "tests/vectors/access.json").read_text())
+PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
+OPTIONAL = replace(PRIVATE, requires_token=False)
+WITHOUT_BOB = replace(PRIVATE, revoked=frozenset({"node:bob"}))
+ANN = "return mint('ann', 3600)"
+BOB = "return mint('bob', 3600)"
+FORGED = "return mint('bob', 3600).replace('bob', 'eve')"
+HANGS = "await sleep(1e6)"
+RESTART, NEW_KEYS = "restart", "new keys"
+
+
+class Servers(Cores):
+    """changes: at each second, the new settings of all servers, RESTART or NEW_KEYS"""
+
+    def __init__(self, access=PRIVATE, changes=None):
+        super().__init__({"checks_access": 1})
+        self._access = access
+        self._changes = sorted((changes or {}).items())
+
+    def start(self, entries, mono_us, wall_ms):
+        self._entries, self._started_us = entries, mono_us
+        super().start(entries, mono_us, wall_ms)
+        self._configure()
+
+    def step(self, identity, mono_us, wall_ms, datagram):
+        if self._changes and mono_us >= self._started_us + 1e6 * self._changes[0][0]:
+            _, change = self._changes.pop(0)
+            if change == NEW_KEYS:
+                for entry in self._entries:
+                    entry["peerId"] = entry["peerId"][1:] + "0"
+            if change in (RESTART, NEW_KEYS):
+                super().start(self._entries, mono_us, wall_ms)
+            else:
+                self._access = change
+            self._configure()
+        return super().step(identity, mono_us, wall_ms, datagram)
+
+    def _configure(self):
+        for core, entry in zip(self.nodes, self._entries, strict=True):
+            packed = self._access.pack([entry["address"]], entry["port"])
+            core.run_command(node.ACCESS_SETTINGS, bytearray(packed))
+
+
+@pytest.fixture(scope="module", params=VERSIONS)
+def model(request):
+    with Model(request.param) as model:
+        yield model
+
+
+def talk(model, tokens, cores=None, habit="", seed=1, **settings):
+    members = [Member(SYMMETRIC, token=token) for token in tokens]
+    population = Population(members, **{"arrival_s": 1, "length_s": 40} | settings)
+    habit += WATCH_MEMBERS
+    return model.run(population, seed, module=True, habit=habit, cores=cores or Servers())
+
+
+def list_codes(run):
+    return [[code for _, code in journal.errors] for journal in run.journals]
+
+
+def assert_no_loss(run):
+    outcome = count([run])
+    assert (outcome.lost_percent, outcome.lost_publishes) == (0, 0), "\n".join(describe(run))
+
+
+def test_members_renew_their_tokens_without_loss(model):
+    run = talk(model, ["return mint('ann', 50)"] * 2, length_s=200)
+
+    assert_no_loss(run)
+    assert (run.errors, list_codes(run)) == ([], [[], []])
+    assert [len(each.token_calls_ms) for each in run.journals] == [6, 6]
+
+
+@pytest.mark.parametrize(
+    ("token", "code"),
+    [
+        ("", "token_missing"),
+        (FORGED, "token_invalid"),
+        ("return mint('eve', -1)", "token_expired"),
+        (BOB, "token_revoked"),
+    ],
+)
+def test_a_stranger_gets_one_error_and_nothing_else(model, token, code):
+    run = talk(model, [ANN, token], Servers(WITHOUT_BOB), length_s=100)
+
+    member, stranger = run.journals
+    assert list_codes(run) == [[], [code]]
+    assert [code in warning for warning in run.errors] == [True]
+    assert member.joins == stranger.joins == []
+    assert not any(text.startswith(member.peer_id[:8]) for text in stranger.received)
+    assert len(stranger.token_calls_ms) < 10
+
+
+@pytest.mark.parametrize("access", [AccessSettings(), OPTIONAL], ids=["open", "optional"])
+def test_a_server_that_requires_no_token_causes_no_error(model, access):
+    run = talk(model, ["", ANN], Servers(access))
+
+    assert_no_loss(run)
+    assert (run.errors, list_codes(run)) == ([], [[], []])
+
+
+def test_a_server_that_requires_no_token_refuses_a_bad_one(model):
+    assert list_codes(talk(model, [FORGED], Servers(OPTIONAL))) == [["token_invalid"]]
+
+
+@pytest.mark.parametrize("servers", [1, 2])
+@pytest.mark.parametrize("delay_s", [2, 20, 47])
+def test_a_late_token_brings_the_members_together_within_five_seconds(model, delay_s, servers):
+    late = f"await sleep({delay_s} - seconds); {BOB}"
+
+    run = talk(model, [ANN, late], length_s=60, servers=servers)
+
+    token_ms = run.journals[1].started_ms + 1000 * delay_s
+    assert all(0 < each.joins[0][0] - token_ms < 5000 for each in run.journals)
+    assert count([run]).lost_publishes == 0
+    assert list_codes(run) == [[], ["token_missing"] * (delay_s > 30)]
+
+
+@pytest.mark.parametrize("token", ["throw new Error('no login')", "return 'a typo'", HANGS])
+def test_a_broken_function_is_called_ever_less_often_and_stops_nothing(model, token):
+    run = talk(model, [ANN, token], Servers(OPTIONAL), length_s=130)
+
+    pauses_ms = [b - a for a, b in itertools.pairwise(run.journals[1].token_calls_ms)]
+    assert_no_loss(run)
+    assert 30_000 <= pauses_ms[-1] < 32_000
+    assert len(run.errors) == (token != HANGS)
+
+
+def test_each_revocation_is_reported_and_ends_without_a_lost_event(model):
+    changes = {20: WITHOUT_BOB, 60: PRIVATE, 110: WITHOUT_BOB, 130: PRIVATE}
+
+    run = talk(model, [ANN, BOB], Servers(changes=changes), length_s=220)
+
+    assert list_codes(run) == [[], ["token_revoked"] * 2]
+    run.counts_from_ms = run.start_ms + 165_000
+    assert_no_loss(run)
+
+
+@pytest.mark.parametrize(
+    ("changes", "settings"),
+    [
+        ({20: RESTART, 50: RESTART}, {}),
+        ({20: NEW_KEYS}, {}),
+        ({}, {"servers": 2, "outages": [Outage(0, from_s=20)]}),
+    ],
+    ids=["restarts", "new keys", "a lost server"],
+)
+def test_members_talk_again_without_an_error(model, changes, settings):
+    run = talk(model, [ANN, BOB], Servers(changes=changes), length_s=140, **settings)
+
+    run.counts_from_ms = run.start_ms + 90_000
+    assert_no_loss(run)
+    assert (run.errors, list_codes(run)) == ([], [[], []])
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_a_lossy_line_causes_no_error(model, seed):
+    assert list_codes(talk(model, [ANN] * 4, seed=seed, loss=0.1, length_s=10)) == [[]] * 4
+
+
+@pytest.mark.parametrize("fields", ["rejected: true", "reflectionId: '0123456789ab'"])
+def test_a_refusal_without_the_challenge_is_not_believed(model, fields):
+    habit = """
+    const packetId = Buffer.alloc(32)
+    packetId.write('srp1\\0\\x01', 20)
+    for (const { peerId, port, address } of core.peers) {
+      const pong = { type: 2, packetId, usr1: [5], message: { responderPeerId: peerId, FIELDS } }
+      setInterval(() => core.onData(pong, port, address), 300)
+    }"""
+
+    run = talk(model, [ANN], habit=habit.replace("FIELDS", fields))
+
+    assert (run.errors, list_codes(run), len(run.journals[0].token_calls_ms)) == ([], [[]], 1)
+
+
+def test_the_token_reaches_no_member_and_no_saved_state(model):
+    habit = """
+    const { inspect } = await import('node:util')
+    peer.on('#send', ({ type, sig }, port, address) => {
+      if (type === 2 && sig.length > 1 && address.startsWith('198.18.')) console.warn('to a member')
+    })
+    setTimeout(async () => {
+      const message = () => ({ pingId: '0123456789ab' })
+      for (const other of core.peers) core.ping(other, false, { message: message() })
+      const text = inspect([options, await core.getState(), core.peers], { depth: 5 })
+      console.warn(text.includes(':ann') ? 'saved' : 'not saved')
+    }, 10_000)"""
+    members = [Member("none", token=ANN)] * 2
+    population = Population(members, arrival_s=1, length_s=10)
+
+    run = model.run(population, 1, module=True, habit=habit, cores=Servers())
+
+    assert all(each.joins for each in run.journals)
+    assert run.errors == ["not saved"]
