@@ -1,5 +1,6 @@
 """The paths of srpnode.js, with kernel NATs, real nodes and real browsers."""
 
+import json
 import sys
 from contextlib import closing
 
@@ -18,6 +19,7 @@ from tests.support.clients.internet import (
 )
 from tests.support.clients.pages import WebServer
 from tests.support.lab.fixtures import laboratory
+from tests.support.lab.link import Link
 from tests.support.lab.names import NameServer
 from tests.support.lab.nat import NatKind, NatOptions, rules
 from tests.support.wire.reference import Client, ReferenceProcess
@@ -27,6 +29,7 @@ pytestmark = pytest.mark.full
 __all__ = ["laboratory"]
 
 SERVER6 = "2001:db8::10"
+VISITS = 4
 IN_NODEJS = pytest.param("nodejs", marks=pytest.mark.long)
 IN_FIREFOX = pytest.param("firefox", marks=pytest.mark.long)
 
@@ -50,8 +53,8 @@ def dual_stack(laboratory):
         yield made
 
 
-def add_ipv6(internet, namespace, address):
-    internet.world.attach(namespace, "wan6")
+def add_ipv6(internet, namespace, address, link=None):
+    internet.world.attach(namespace, "wan6", link=link)
     namespace.ip(f"addr add {address}/64 dev wan6 nodad", "route add ::/0 dev wan6")
     return namespace
 
@@ -107,6 +110,27 @@ def test_ipv6_connects_peers_behind_symmetric_nats(dual_stack, kinds, path):
     wait_path(pair, path)
 
     assert_talking(pair)
+
+
+@pytest.mark.parametrize("browser", ["chromium", IN_FIREFOX])
+def test_every_handshake_of_a_distant_browser_with_both_families_finishes(dual_stack, browser):
+    """The browser changes to IPv6 while its cookie is on the way over IPv4."""
+    server = dual_stack.server
+    dual_stack.link = Link(delay_ms=60)
+    host = dual_stack.home("home").namespace
+    add_ipv6(dual_stack, host, "2001:db8::20", Link(delay_ms=60))
+    first = start(dual_stack, browser, host)
+
+    for i in range(VISITS - 1):
+        visitor = Client(first.process, f"visitor{i}", "::", server.entries)
+        visitor.ready()
+        visitor.close()
+
+    def counters():
+        return json.loads(server.run("status", "--json"))["web"]["counters"]
+
+    eventually(lambda: counters()["opened"] >= VISITS, "the gateway's report")
+    assert counters()["connections"] == counters()["opened"]
 
 
 @pytest.mark.parametrize("browser", ["chromium", IN_FIREFOX])

@@ -1,5 +1,6 @@
 """A long message ends at most its own session, whichever of its fragments are lost."""
 
+import secrets
 import struct
 
 import pytest
@@ -32,8 +33,10 @@ def neighbour(gateway):
 
 def talk(page):
     node = tuple(page.greeting["nodes"][0])
-    page.send(node, Peer("0.0.0.0").ping(isReflection=True))
-    assert page.receive()[0] == node
+    ping_id = secrets.token_hex(6)
+    page.send(node, Peer("0.0.0.0").ping(isReflection=True, pingId=ping_id))
+    while ping_id.encode() not in page.receive()[1]:
+        pass
 
 
 def send_message(page, fragments, lost=(), sequence=None):
