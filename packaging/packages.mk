@@ -15,7 +15,7 @@ PACKAGE_STAMPS := $(wildcard $(addprefix $(STAMPS)/,sdist deb-* relay-* wheel-* 
 $(foreach stamp,$(PACKAGE_STAMPS),$(if $(call missing,$(file <$(stamp))),$(stamp))): always
 
 # The build's peak, and a margin of about 20 MB.
-DEB_MEMORY_MB := 350
+DEB_MEMORY_MB := 360
 ifneq ($(and $(filter deb deb-relay image wheel,$(MAKECMDGOALS)),$(shell [ $(FREE_MB) -ge $(DEB_MEMORY_MB) ] || echo yes)),)
 $(info Warning: the build needs $(DEB_MEMORY_MB) MB of memory, but only $(FREE_MB) MB are free, so the kernel may kill it or another program.)
 $(info Add swap, or build on another machine and copy the package, as docs/server/relay.md shows.)

@@ -59,7 +59,7 @@ def test_a_32_bit_system_is_refused_before_the_first_step(tmp_path, goal, capfd)
 def test_a_lack_of_memory_is_reported_before_the_first_step(tmp_path, goal):
     warning, remedy, *_ = plan(tmp_path, goal, "FREE_MB=250").splitlines()
 
-    assert "needs 350 MB of memory, but only 250 MB are free" in warning
+    assert "needs 360 MB of memory, but only 250 MB are free" in warning
     assert "build on another machine" in remedy
 
 
