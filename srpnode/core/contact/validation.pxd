@@ -86,15 +86,19 @@ cdef inline bint is_from_inner_subnet(const State *s, const srp.Endpoint *source
             return True
     return False
 
+cdef inline bint is_configured(State *s, srp.Endpoint at) noexcept nogil:
+    cdef const srp.Peer *p = srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, at), at)
+    return p != NULL and p.flags & srp.PEER_INDEXED != 0
+
 cdef inline bint may_be_answered(State *s, srp.Endpoint source) noexcept nogil:
     """Whether an unvalidated source gets answers.
 
     Its address must be public, on this machine, of the same scope as ours or in an inner subnet,
-    and its port not privileged. The kernel refuses datagrams of other machines with a loopback
-    address.
+    and only a configured peer may have a privileged port. The kernel refuses datagrams of other
+    machines with a loopback address.
     """
     cdef int scope = srp.scope_at(source)
-    return is_port_allowed(s, source.port) \
+    return (is_port_allowed(s, source.port) or is_configured(s, source)) \
         and (scope == srp.SCOPE_PUBLIC or scope == srp.SCOPE_LOOPBACK
              or scope == local_scope(s, source) or is_from_inner_subnet(s, &source))
 
