@@ -9,7 +9,7 @@ Payloads are in the slab or in the receive buffers. Several datagrams may share 
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, srp, state
-from srpnode.core.access cimport applications, rate, volume
+from srpnode.core.access cimport applications, fairness, rate, volume
 from srpnode.core.state cimport Packet, State
 
 cdef enum:
@@ -143,13 +143,15 @@ cdef inline void add_hop(Packet *packet) noexcept nogil:
 cdef inline bint queue(State *s, const srp.Endpoint *to, uint8_t *data,
                        uint32_t size) noexcept nogil:
     """Queues one datagram. Returns False (counted) at a limit. Only this file calls it."""
+    cdef const srp.Rate *limit = &s.limits.bandwidth_out_bytes_per_second
     cdef srp.Datagram *d
     if s.out.count == s.out.capacity:
         state.drop(s, counters.DROP_QUEUE_FULL)
         return False
-    if applications.are_configured(s) and not applications.allow_sending(s, data, size):
+    if applications.are_configured(s) and not applications.allow_sending(s, to.addr, data, size):
         return False
-    if not rate.take(s, &s.out.bytes, &s.limits.bandwidth_out_bytes_per_second, size, rate.ALL):
+    if limit.unit_ps != 0 \
+            and not fairness.allow_datagram(s, &s.out.bytes, limit, 0, to.addr, data, size):
         state.drop(s, counters.DROP_BANDWIDTH)
         return False
     if data == s.out.slab + s.out.slab_used:

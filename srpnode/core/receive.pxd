@@ -209,7 +209,9 @@ cdef inline void handle(State *s, Packet *packet) noexcept nogil:
             handle_parked(s, packet.sender)
     elif packet.sender != NULL:
         note_life(s, packet)
+        s.out.cause = packet
         handle_validated(s, packet)
+        s.out.cause = NULL
     else:
         volume.exempt_outsider(s, NULL, packet.size)
         handle_unvalidated(s, packet)

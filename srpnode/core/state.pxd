@@ -100,6 +100,7 @@ ctypedef struct Output:
     uint32_t slab_size
     srp.Bucket bytes
     srp.Bucket outsiders
+    const Packet *cause         # the validated packet in hand, or NULL
     uint64_t drawn_id           # the last random packetId
 
 ctypedef struct Events:

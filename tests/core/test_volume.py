@@ -93,8 +93,12 @@ def test_outsiders_together_get_a_quarter_of_the_bandwidth():
 
 def test_a_response_that_the_bandwidth_limit_has_dropped_is_not_deducted():
     world = private(bandwidth_out_bytes_per_second=10_000)
-    member, outsider = world.connect(Holder("198.51.100.1", token=mint())), Peer("192.0.2.1")
-    for _ in range(50):
+    members = [Holder(f"198.51.100.{i + 1}", token=mint()) for i in range(50)]
+    for member in members:
+        world.pass_time(2)
+        world.connect(member)
+    outsider = Peer("192.0.2.1")
+    for member in members:
         world.send(member, member.ping())
 
     left_out, _ = exempted(world, outsider, outsider.ping())

@@ -2,7 +2,7 @@
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, srp, state
-from srpnode.core.access cimport rate
+from srpnode.core.access cimport fairness
 from srpnode.core.state cimport Packet, State
 
 # Rows of the commands APPLICATIONS and USAGE. daemon/node/applications.py packs and unpacks them.
@@ -31,15 +31,16 @@ cdef inline void count_received(State *s, const Packet *packet) noexcept nogil:
     if are_configured(s):
         find(s, packet.data, packet.size).in_bytes += packet.size
 
-cdef inline bint allow_sending(State *s, const uint8_t *data, uint32_t size) noexcept nogil:
+cdef inline bint allow_sending(State *s, uint32_t receiver, const uint8_t *data,
+                               uint32_t size) noexcept nogil:
     """Charges a datagram to its application. Returns False (counted) above the bandwidth limit.
 
     Only payload is refused, so that the peers of a busy application can still connect.
     """
     cdef srp.Application *a = find(s, data, size)
-    cdef uint8_t kind = data[srp.TYPE_OFFSET] if size > srp.TYPE_OFFSET else 0
-    if (kind == srp.PUBLISH or kind == srp.STREAM or kind == srp.QUERY) \
-            and not rate.take(s, &a.sent, &a.bandwidth, size, rate.ALL):
+    cdef uint32_t slot = <uint32_t>(a - s.applications.slot)
+    if a.bandwidth.unit_ps != 0 and fairness.is_payload(data, size) \
+            and not fairness.allow_datagram(s, &a.sent, &a.bandwidth, slot, receiver, data, size):
         a.dropped += 1
         state.drop(s, counters.DROP_APPLICATION_BANDWIDTH)
         return False

@@ -16,6 +16,9 @@ cdef enum:
     NAMES = 8                   # further names that an endpoint takes
     QUESTIONS = 9               # questions of an endpoint
     FAILURES = 10               # refused tokens of an endpoint
+    SEND_USAGE = 11             # the three accounts of an address (fairness.pxd)
+    FETCH_USAGE = 12
+    CONTROL_USAGE = 13
 
 # The part of a bucket that a caller may use, in sixteenths. The rest remains for other callers.
 cdef enum:
