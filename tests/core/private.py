@@ -46,7 +46,8 @@ class Holder(Peer):
 
     def pong(self, ping, **fields):
         if self.token:
-            context = b"srp-access1" + ping.message["pingId"].encode() + NODE_ID + self.peer_id
+            node_id = bytes.fromhex(ping.message["requesterPeerId"])
+            context = b"srp-access1" + ping.message["pingId"].encode() + node_id + self.peer_id
             proof = self.token.prove(context + fields.get("usr3", b""))
             fields = {"sig": self.token.claims.encode(), "usr1": proof} | fields
         return codec.encode(

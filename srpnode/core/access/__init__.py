@@ -4,9 +4,11 @@
     cluster_rules.pxd  the index in which it finds the rule for a cluster or room
     token_check.pxd    checks a token or the federation secret, in a peer's pong
     token_proof.pxd    the other end: proves ours
+    takeover.pxd       lets a device replace its old endpoint at peers_per_subject
     verdicts.pxd       tells a client that it is admitted, or why it is refused
     admission.pxd      rate limits on what a source may send
     applications.pxd   the limits of each [[application]]
+    fairness.pxd       makes the heaviest users of a bandwidth limit lose first
     volume.pxd         the traffic that the monthly quota leaves out
     rate.pxd           token buckets
 
@@ -107,7 +109,8 @@ QUEUE     queue_datagrams                                     drop_queue_full
             monthly quota lowers
 
 So a relayed stream packet meets control_per_minute, address_out_bytes_per_second, queue_datagrams,
-application.bytes_per_second and bandwidth_out_bytes_per_second.
+application.bytes_per_second and bandwidth_out_bytes_per_second. At the last two, the heaviest users
+lose first (fairness.pxd).
 
 CONTROL and GOSSIP drain one bucket of the sender, each at its own rate; only questions have another
 one. So a large burst of publishes can briefly drop the sender's stream packets.

@@ -7,7 +7,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
 from srpnode.core cimport counters, ipv6, peers, srp, state
-from srpnode.core.access cimport admission, permissions, rate, token_proof, verdicts
+from srpnode.core.access cimport admission, permissions, rate, takeover, token_proof, verdicts
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.control cimport events
 from srpnode.core.state cimport AccessSettings, Holder, Packet, State, Token
@@ -207,6 +207,8 @@ cdef inline srp.Peer *admit_client(State *s, srp.Peer *p, Packet *pong) noexcept
     code = judge_token(s, pong, &grant)
     if code == verdicts.ADMITTED and (p == NULL or p.subject != grant.subject) \
             and is_subject_full(s, &grant):
+        if takeover.postpone_refusal(s, pong, grant.subject):
+            return NULL
         code = verdicts.SUBJECT_FULL
     if code == verdicts.ADMITTED:
         if p != NULL and p.subject == grant.subject:

@@ -12,6 +12,7 @@ cdef enum:
     RELAY                       # a relayed join that waits for the direct join of the same peer
     REMIND                      # a join whose reminders wait
     ASK                         # a ping that lets a moved peer claim its peer ID again
+    TAKEOVER                    # pings to the old endpoint of a device (access/takeover.pxd)
 
 # Handles an entry that is due. Returns whether the entry stays, with a later time.
 ctypedef bint (*Handler)(State *s, Deferred *entry) noexcept nogil

@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport choices, counters, dedup, ipv6, membership, output, peers, selection, srp
 from srpnode.core cimport state
-from srpnode.core.access cimport applications, rate, verdicts
+from srpnode.core.access cimport applications, rate, takeover, verdicts
 from srpnode.core.cache cimport publish, sync
 from srpnode.core.client cimport parting, punch, subscriptions
 from srpnode.core.contact cimport traits, validation
@@ -368,6 +368,8 @@ cdef inline void resume_join(State *s, srp.Peer *p, Deferred *entry) noexcept no
 
 cdef inline bint handle_deferred(State *s, Deferred *entry) noexcept nogil:
     cdef srp.Peer *p = srp.peer_of(&s.peers, entry.peer)
+    if entry.kind == deferred.TAKEOVER:
+        return takeover.continue_check(s, entry)
     if p != NULL and validation.is_validated(s, p):
         if entry.kind == deferred.ECHO or entry.kind == deferred.ECHO_TWICE:
             echoes.send(s, p, entry)
