@@ -84,7 +84,8 @@ class Peer:
 @dataclass(slots=True)
 class Application:
     """A named cluster, shown separately in status and metrics. Its limits apply to each identity.
-    A cluster ID is visible on the wire; it is not a password.
+    A cluster ID is visible on the wire; it is not a password. If cache.max_bytes is above 500 MB,
+    a change needs a restart.
     """
 
     name: str = key("", form="name", required=True, example='"chat"')
@@ -96,7 +97,7 @@ class Application:
     its end.
     """
     peers: int = rate(0, 1_000_000)
-    """Peers that may join the cluster."""
+    """Peers that may join the cluster. Lowering it removes no member."""
     cache_bytes: int = key(0, low=0, high=64_000_000_000, unit="bytes", zero="the shared cache")
     """Part of cache.max_bytes reserved for this application, which uses no more than that."""
     cache_retention: str = key("off", form="cache_retention")
@@ -140,7 +141,10 @@ class Issuer:
     revoked: list[str] = field(default_factory=list, metadata=about())
     """User IDs whose tokens are refused, or their subjects as `srpnode peers` shows them."""
     peers_per_subject: int = rate(0, 1_000_000)
-    """Peers with tokens of one subject, guests included."""
+    """Peers with tokens of one subject, guests included. A device that keeps its peer ID replaces
+    its own old endpoint. Leave a margin for clients that save no peer ID: after a restart, their
+    old one counts for up to two minutes. Lowering it removes no connected peer.
+    """
 
 
 @dataclass(slots=True)
@@ -192,9 +196,11 @@ class Limits:
     peers: int = size(100_000, 16, 1_000_000)
     """Size of the peer table."""
     peers_per_address: int = rate(4_096)
-    """Peers behind one IP address. The node refuses further ones (drop_peers_address)."""
+    """Peers behind one IP address. The node refuses further ones (drop_peers_address). Lowering it
+    removes no connected peer.
+    """
     peers_per_prefix: int = rate(16_384)
-    """Peers in one /24. The node refuses further ones (drop_peers_prefix)."""
+    """The same for one /24 (drop_peers_prefix)."""
     gate_entries: int = size(262_144, 1_024, 100_000_000)
     """Packet IDs remembered for duplicate detection."""
     parked: int = size(1_024, 16, 1_000_000)
@@ -255,7 +261,9 @@ class Limits:
     further ones (drop_rate_unvalidated). Raise it if that happens without an attack.
     """
     bandwidth_out_bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")
-    """UDP payload sent to all peers. The node drops further packets (drop_bandwidth)."""
+    """UDP payload sent to all peers. The node drops further packets (drop_bandwidth), first those
+    of the heaviest users.
+    """
     address_out_bytes_per_second: int = rate(2_000_000, 4_000_000_000, "bytes per second")
     """UDP payload sent to one IP address, except direct responses such as pongs. The node drops
     further packets (drop_address_bandwidth). Relayed stream packets give way to heartbeats.
@@ -272,7 +280,9 @@ class Limits:
     receiver relays them to all its peers.
     """
     privileged_ports: bool = key(False)
-    """Whether to send to ports below 1024 that another peer reported."""
+    """Whether to serve peers on ports below 1024, and to send to such ports that a packet names.
+    The node's identities and each [[peer]] may have any port.
+    """
     kernel_filter: str = key("auto", choices=("auto", "on", "off"), core=False)
     """Whether a socket filter drops non-SRP datagrams before they fill the receive buffer; they
     count as in_kernel_drops. auto: during a flood and for a minute after it.
