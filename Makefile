@@ -74,7 +74,7 @@ make web        Build srpnode.js, in web/dist.
 make docs       Build the manual, in build/docs.
 
 make quick      Run the unit tests. They take minutes; `pytest FILE` takes seconds.
-make test       Run the tests for everybody. They take about five minutes.
+make test       Run the tests for everybody. They take four to seven minutes.
 make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
 make test-long  Also run all combinations, releases and platforms, in parts.
 make repeat     Run the tests in ARGS until one fails.
@@ -220,7 +220,7 @@ $(STAMPS)/ngtcp2: packaging/build-ngtcp2 packaging/ngtcp2.patch $(STAMPS)/ngtcp2
 # Python prefers leftovers of a build for one version of Python.
 $(STAMPS)/extensions: $(EXTENSION_SOURCES) $(STAMPS)/venv $(STAMPS)/ngtcp2
 	@find srpnode -name '*.cpython-*.so' -delete
-	@echo "Compiling the node, which takes about a minute the first time"
+	@echo "Compiling the node, which takes a minute or two the first time"
 	@SRPNODE_QUICK=$(IS_QUICK) SRPNODE_STRICT=1 SRPNODE_WEB=1 PYTHONWARNINGS=ignore python setup.py --quiet build_ext --inplace
 	@touch $@
 
