@@ -332,9 +332,11 @@ function meetInEveryRoom(peer, core, entries) {
   })
 
   // A join goes to random peers, so the members of a room may seldom reach the same server.
+  // A single room needs no copy, and would lose more messages behind NATs with short mappings.
   const mcast = core.mcast.bind(core)
   core.mcast = (packet, ...rest) => {
-    if (packet.type === JOIN && packet.hops === 0) copyJoin({ ...packet, hops: 1 })
+    const isOwnJoin = packet.type === JOIN && packet.hops === 0
+    if (isOwnJoin && peer.subclusters.size > 1) copyJoin({ ...packet, hops: 1 })
     return mcast(packet, ...rest)
   }
 
