@@ -1,10 +1,11 @@
 """A daemon follows "Serve only your own users", for Socket programs behind symmetric kernel NATs.
 
-tests/manual/test_socket_tokens.py has the slow cases, in virtual time.
+tests/manual/test_socket_tokens.py has further cases, in virtual time.
 """
 
 import itertools
 import json
+import secrets
 import textwrap
 
 import pytest
@@ -36,6 +37,18 @@ const partners = watchMembers(second)
 second.on('said', value => console.log(value.toString()))
 setInterval(() => partners.forEach(member => member.emit('said', 'message of NAME')), 500)
 """
+(LINK,) = blocks("docs/server/relay.md", "toml", "Survive the loss of a server")
+# It stands in for a backend, whose first response is late and whose tokens last 20 s.
+BACKEND = """async () => {
+  const { createHmac } = await import('node:crypto')
+  await (globalThis.login ??= new Promise(resolve => setTimeout(resolve, 8000)))
+  const claims = `node:${Math.floor(Date.now() / 1000) + 20}:NAME`
+  return `${claims}.${createHmac('sha256', Buffer.from('KEY', 'hex')).update(claims).digest('hex')}`
+}"""
+COUNT = """
+let count = 0
+setInterval(() => members.forEach(member => member.emit('said', `count ${count++}`)), 1000)
+"""
 
 
 class Programs:
@@ -51,12 +64,16 @@ class Programs:
         assert status == 0
         return text
 
-    async def write(self, user):
-        token = (await self.ask("token", user, "--for", "365d")).strip() if user else None
+    async def mint(self, user):
+        """Returns a token function."""
+        token = (await self.ask("token", user, "--for", "365d")).strip()
         if user == "eve":  # the command mints no token for a blocked user
             await self.ask("block", "node:eve", "--for", "1h")
-        fetch = f"async () => {json.dumps(token)}" if user else "undefined"
-        sample = fill_in_sample(json.loads(await self.ask("info", "--json")))
+        return f"async () => {json.dumps(token)}"
+
+    async def write(self, user, fetch=None):
+        fetch = fetch or (await self.mint(user) if user else "undefined")
+        sample = fill_in_sample(json.loads(await self.ask("info", "--json", "--linked")))
         connect = CONNECT.partition("NODES")[2].replace("fetchToken", fetch)
         source = sample.replace("}, nodes)", "}, nodes" + connect) + TALK
         return source.replace("from JavaScript", "from NAME").replace("NAME", user)
@@ -66,8 +83,9 @@ class Programs:
         site = self._scene.world.site(f"home{next(self._numbers)}", NatKind.SYMMETRIC)
         return site.hosts[0].namespace
 
-    async def start(self, version, user):
-        command = make_command(version, await self.write(user), INTERNET)
+    async def start(self, version, user, fetch=None, more=""):
+        source = await self.write(user, fetch) + more
+        command = make_command(version, source, INTERNET)
         return self._scene.enter_context(talking(self.add_home().enter(command)))
 
 
@@ -98,6 +116,51 @@ async def test_members_talk_and_strangers_are_told(version, release, code):
 
         await programs.ask("block", "node:bob", "--for", "1h")
         await wait_for(bob, "token_revoked")
+
+
+async def wait_for_counts(members, number):
+    """Returns the next numbers that each member gets."""
+    starts = [len(each.lines) for each in members]
+
+    def list_counts():
+        tails = (each.lines[start:] for each, start in zip(members, starts, strict=True))
+        return [[int(line[6:]) for line in tail if line.startswith("count ")] for tail in tails]
+
+    await eventually_async(lambda: min(map(len, list_counts())) >= number, "direct messages")
+    return list_counts()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("version", VERSIONS)
+@asynchronous
+async def test_late_and_renewed_tokens_outlast_a_restart_and_a_lost_server(version):
+    async with Scene() as scene:
+        key, file = secrets.token_hex(32), scene.folder / "issuer.secret"
+        file.touch(mode=0o600)
+        file.write_text(key)
+        settings = f'{PRIVATE}secret_file = "{file}"\n{textwrap.dedent(LINK)}'
+        first, second = servers = [scene.world.site(name, NatKind.NONE) for name in ("one", "two")]
+        scene.hosts.write_text(
+            f"{first.address} node1.example.org\n{second.address} node2.example.org\n"
+        )
+        for server in servers:
+            await scene.server(server, settings)
+        programs, fetch = Programs(scene, second), BACKEND.replace("KEY", key)
+        members = [await programs.start(version, user, fetch, COUNT) for user in ("ann", "bob")]
+
+        await wait_for_counts(members, 3)
+        for counts in await wait_for_counts(members, 65):
+            assert sorted(counts) == list(range(min(counts), max(counts) + 1))
+
+        for server in servers:
+            server.node.process.terminate()
+            await server.node.process.wait()
+            await scene.server(server, settings)
+        await wait_for_counts(members, 5)
+
+        first.node.process.kill()
+        await wait_for_counts(members, 5)
+        assert not any(each.find("token_") or each.find("denied") for each in members)
 
 
 @pytest.mark.long
