@@ -214,7 +214,9 @@ cdef inline void handle(State *s, Packet *packet) noexcept nogil:
         s.out.cause = NULL
     else:
         volume.exempt_outsider(s, NULL, packet.size)
+        s.out.cause = packet
         handle_unvalidated(s, packet)
+        s.out.cause = NULL
 
 # --- receiving ---
 

@@ -100,7 +100,7 @@ ctypedef struct Output:
     uint32_t slab_size
     srp.Bucket bytes
     srp.Bucket outsiders
-    const Packet *cause         # the validated packet in hand, or NULL
+    const Packet *cause         # the packet in hand, except a pong; or NULL
     uint64_t drawn_id           # the last random packetId
 
 ctypedef struct Events:

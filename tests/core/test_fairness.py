@@ -109,6 +109,16 @@ def test_the_limit_of_an_application_spares_its_light_users():
     assert world.count("drop_application_bandwidth") > 0
 
 
+def test_unvalidated_sources_count_as_one_user():
+    scene = Scene("ping", 1, 5)
+    scene.heavy = [Peer(f"198.18.{i % 250}.{i // 250 + 1}") for i in range(2000)]
+
+    scene.run()
+
+    assert set(scene.lost) <= {"newcomer"}
+    assert 0.95 < scene.sent_bytes / (SECONDS * LIMIT) < 1.05
+
+
 def test_the_pings_of_a_heavy_user_are_answered():
     scene = Scene("stream", 1, 5).run()
     (caller,) = scene.heavy
@@ -166,10 +176,13 @@ def test_a_single_user_keeps_a_burst_of_one_second():
 
 def test_any_number_of_light_users_overdraws_half_a_second_at_most():
     scene = Scene("ping", 1, 0)
-    scene.world.pass_time(1)
+    users = []
+    for i in range(250):
+        scene.world.pass_time(0.05)
+        users.append(scene.world.connect(Peer(f"198.18.{i}.1")))
+    scene.world.pass_time(2)
 
-    for i in range(500):
-        stranger = Peer(f"198.18.{i % 250}.{i // 250 + 1}")
-        scene.send(stranger, stranger.ping())
+    for user in 2 * users:
+        scene.send(user, user.ping())
 
     assert LIMIT < scene.sent_bytes <= 1.5 * LIMIT

@@ -6,6 +6,7 @@ users then wait until the overdraft is repaid, so the rate holds.
 
 An address has separate accounts for what it sends, what it fetches, and its control packets. So a
 call costs neither its own heartbeats nor the events that its address fetches from the cache.
+Unvalidated sources share one account, because a flood may forge a new address for each ping.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
@@ -18,6 +19,7 @@ cdef enum:
     LIGHT_BITS = 23             # a usage below 2**23 ns, which is 8 ms, is the lightest
     HALVINGS = 7                # from a usage of one second down to that
     LIMIT_SHIFT = 8             # in the key of an account, above the uses of rate.pxd
+    UNVALIDATED = 0             # in place of an address
 
 cdef inline bint is_payload(const uint8_t *data, uint32_t size) noexcept nogil:
     return size > srp.TYPE_OFFSET and data[srp.TYPE_OFFSET] in (srp.PUBLISH, srp.STREAM, srp.QUERY)
@@ -32,7 +34,9 @@ cdef inline srp.Bucket *find_account(State *s, uint32_t limit_number, uint32_t r
     cdef const Packet *cause = s.out.cause
     cdef uint32_t payer = receiver
     cdef uint32_t use = rate.CONTROL_USAGE if is_control else rate.FETCH_USAGE
-    if not is_control and cause != NULL:
+    if cause != NULL and cause.sender == NULL:
+        payer = UNVALIDATED
+    elif cause != NULL and not is_control:
         payer = cause.source.addr
         if cause.frame.type == srp.PUBLISH or cause.frame.type == srp.STREAM:
             use = rate.SEND_USAGE
