@@ -69,10 +69,10 @@ def test_repeated_greetings_cause_neither_a_refusal_nor_more_pings(world, old):
         world.send(new, new.connection_ping(), follow=True)
 
     assert verdicts(new.received) == ["admitted"]
-    assert len(only(old.received, codec.PING)) == 4
+    assert len(only(old.received, codec.PING)) == 8
 
 
-@pytest.mark.parametrize("deaf_s", [0, 1.2])
+@pytest.mark.parametrize("deaf_s", [0, 1.2, 1.7])
 def test_a_live_holder_keeps_its_place_even_if_it_misses_pings(world, old, deaf_s):
     new = arrive(world, old)
     old.alive = False

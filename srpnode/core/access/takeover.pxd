@@ -14,8 +14,8 @@ from srpnode.core.meeting cimport deferred
 from srpnode.core.state cimport Deferred, Packet, State
 
 cdef enum:
-    PINGS = 4
-    PING_US = 500000
+    PINGS = 8                   # with 30 % loss each way, one live holder in 200 misses all
+    PING_US = 250000
     CHECK_AGAIN_MS = 5000       # for one newcomer and holder; longer than a check
 
 # The data of a deferred entry. Its peer is the holder.
