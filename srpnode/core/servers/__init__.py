@@ -1,12 +1,12 @@
 """What a node does with other servers.
 
-Each identity knows its siblings, and has a link to each remote identity (links.pxd). Both are
-indexed peers, which contact/bootstrap.pxd adds and removes.
+Each identity knows its siblings, the other identities of its server, and has a link to each remote
+identity (links.pxd). Both are indexed peers, which contact/bootstrap.pxd adds and removes.
 
 Which servers get a packet? (relaying.pxd)
     A new publish goes to the siblings and to two other servers, from the identity at which it
     enters a server. Summaries repair what a link loses (cache/sync.pxd). A join or a query goes to
-    a few random indexed peers.
+    a few random indexed peers; meeting/join.pxd and selection.pxd say how many.
 
 A refill gets the caches of the linked servers (refill.pxd)
     It starts   for each remote identity when its first pong arrives, after our start or after the
