@@ -6,6 +6,8 @@ crash_handler.c writes the report, and packaging/resolve-crash turns its frames 
 import faulthandler
 import sys
 
+from posix.unistd cimport STDERR_FILENO
+
 from srpnode import __version__
 from srpnode.net.fatal import FATAL_SIGNALS
 from srpnode.process.journal import Journal, Level
@@ -20,12 +22,11 @@ def install(str process):
     """Installs the handlers. Call it once, in the main thread. `process` names it in reports."""
     if sys.stderr is None:  # its descriptor may come to belong to any file
         return
-    faulthandler.enable()
+    faulthandler.enable(STDERR_FILENO)  # this also gives the main thread a signal stack
     priority = f"<{Level.ERROR.value}>" if Journal().structured else ""
     for number in FATAL_SIGNALS:
         heading = f"{priority}crash: {process} of srpnode {__version__} got {number.name}".encode()
         crash_catch(number, heading)
-    crash_prepare_thread()
 
 
 def prepare_thread():

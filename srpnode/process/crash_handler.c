@@ -23,6 +23,7 @@
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
+#include <ucontext.h>
 #include <unistd.h>
 
 #ifdef __GLIBC__
@@ -125,11 +126,28 @@ static void print_frame(int number, uintptr_t address)
           names.dli_sname ? names.dli_sname : "");
 }
 
+/* A call through NULL or a wild pointer faults outside the code, where backtrace() would stop.
+ * So this moves the saved registers back into the call, which becomes the first frame. */
+static void undo_bad_call(uintptr_t fault_address, mcontext_t *saved)
+{
+#if defined(__x86_64__)
+    if ((uintptr_t)saved->gregs[REG_RIP] != fault_address) return;
+    const greg_t *stack = (const greg_t *)saved->gregs[REG_RSP];
+    saved->gregs[REG_RIP] = stack[0] - 1;
+    saved->gregs[REG_RSP] = (greg_t)&stack[1];
+#elif defined(__aarch64__)
+    enum { LINK_REGISTER = 30 };
+    if (saved->pc == fault_address) saved->pc = saved->regs[LINK_REGISTER] - 1;
+#endif
+}
+
 /* A corrupt stack makes backtrace() fault. The frames that it has found by then remain. */
-static void collect_frames(void)
+static void collect_frames(const siginfo_t *info, ucontext_t *context)
 {
     if (sigsetjmp(after_unwinding, true) == 0) {
         is_unwinding = true;
+        if (info->si_signo == SIGSEGV)
+            undo_bad_call((uintptr_t)info->si_addr, &context->uc_mcontext);
         backtrace(frames, FRAMES_MAX);
     }
     is_unwinding = false;
@@ -208,13 +226,12 @@ static void print_python_frames(int number)
 
 static void on_fatal_signal(int number, siginfo_t *info, void *context)
 {
-    (void)context;
     const int self = (int)syscall(SYS_gettid);
     start_deadline(number);
     if (number == SIGABRT && info->si_pid != getpid()) pass_to_stuck_thread(self);
     claim_report(self);
     print_heading(number, self);
-    collect_frames();
+    collect_frames(info, context);
     print_frames(__builtin_return_address(0));
     print_python_frames(number);
     die(number);
@@ -236,7 +253,10 @@ void crash_prepare_thread(void)
 {
     static _Thread_local char memory[SIGNAL_STACK_BYTES];
     const stack_t stack = {.ss_sp = memory, .ss_size = sizeof memory};
-    sigaltstack(&stack, NULL);
+    stack_t present;
+    /* AddressSanitizer brings its own stack, and unmaps whichever it finds when the thread ends. */
+    if (sigaltstack(NULL, &present) == 0 && present.ss_flags == SS_DISABLE)
+        sigaltstack(&stack, NULL);
 }
 
 void crash_set_stuck_thread(int thread_id) { stuck_thread = thread_id; }

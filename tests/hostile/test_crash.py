@@ -52,7 +52,9 @@ def files_of(report):
     return re.findall(r"^  #\d+ (\S+)\+0x[0-9a-f]+ \(build [0-9a-f]{8}\)", report, re.M)
 
 
-@pytest.mark.parametrize(("fault", "name"), [("null", "SIGSEGV"), ("abort", "SIGABRT")])
+@pytest.mark.parametrize(
+    ("fault", "name"), [("null", "SIGSEGV"), ("null function", "SIGSEGV"), ("abort", "SIGABRT")]
+)
 def test_a_crash_in_a_loop_is_reported_with_its_frames(node, fault, name):
     start(node)
 
@@ -147,6 +149,29 @@ def test_the_other_processes_report_a_crash(part, name, fault, place):
     assert report.startswith(f"{name} of srpnode {__version__} got SIGSEGV in the main thread")
     assert files_of(report)[0] == "planted.so"
     assert place in report
+
+
+def test_the_loops_stop_cleanly_under_addresssanitizer(node):
+    """The sanitizer unmaps the signal stack of each thread that ends."""
+    runtime = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
+    node.start(environment={"LD_PRELOAD": runtime, "ASAN_OPTIONS": "detect_leaks=0"})
+
+    assert node.end() == 0
+    assert not [line for line in node.lines if "AddressSanitizer" in line]
+
+
+CAPTURING = """
+import contextlib, io
+from srpnode.cli.main import main
+with contextlib.redirect_stderr(io.StringIO()) as captured:
+    print(main(), captured.getvalue())
+"""
+
+
+def test_a_program_that_runs_the_command_can_capture_its_errors(tmp_path):
+    command = [sys.executable, "-c", CAPTURING, "run", "-c", tmp_path / "missing.toml"]
+
+    assert subprocess.check_output(command, text=True).startswith(f"1 {tmp_path}/missing.toml")
 
 
 def signals_of(status, field):

@@ -16,6 +16,7 @@
 #include "wire.h"
 
 static int *volatile nowhere;
+static void (*volatile no_function)(void);
 static volatile int forever = 1;
 
 static int recurse(volatile const char *outer)
@@ -52,6 +53,7 @@ static void run_fault(const char *place)
     if (size <= 0) return;
     unlink(path);
     if (strcmp(fault, "abort") == 0) abort();
+    if (strcmp(fault, "null function") == 0) no_function();
     if (strcmp(fault, "stack overflow") == 0) recurse(fault);
     if (strcmp(fault, "corrupt stack") == 0) corrupt_stack();
     if (strcmp(fault, "blocked journal") == 0) block_stderr();
