@@ -103,7 +103,7 @@ def _fill(
     if is_http_optional:
         _give_up_http_port(validator, config)
     _warn_of_http(validator, config)
-    if locations.is_default(path):
+    if document.files and locations.is_default(path):
         _warn_of_temporary(validator, config)
     locations.follow_state_dir(config, path)
     return Loaded(config, tuple(document.files), (*warnings, *validator.warnings), is_http_optional)

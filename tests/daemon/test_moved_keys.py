@@ -129,6 +129,12 @@ def test_a_second_instance_gets_no_warning(node, stderr_of, command):
     assert "state_dir" not in stderr_of(command)
 
 
+def test_a_trial_without_a_file_may_use_a_temporary_directory(tmp_path, monkeypatch):
+    monkeypatch.setattr(schema, "DEFAULT_FILE", str(tmp_path / "missing.toml"))
+
+    assert "temporary" not in str(load(None, ["state_dir=/tmp/trial"]).warnings)
+
+
 @pytest.mark.parametrize("key", ["state_dir", "web.state_dir", "http.state_dir"])
 @pytest.mark.parametrize("folder", ["/tmp", "/var/tmp", "/run/srpnode", "/dev/shm"])
 def test_only_the_services_are_warned_of_a_temporary_directory(tmp_path, monkeypatch, key, folder):
