@@ -5,7 +5,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Buffer } from 'socket:buffer'
-import { Encryption, Packet, network, sha256 } from 'socket:network'
+import { randomBytes } from 'socket:crypto'
+import { Packet, network, sha256 } from 'socket:network'
 
 const TICK_MS = 1000
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
@@ -16,7 +17,7 @@ const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
 const WAITING_PACKETS = 10_000 // about 12 MB
 const BATCH_PACKETS = 8
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
-const REFUSALS = 4 // the first pongs after a start say "not admitted" too
+const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
 const RETRY_MAX_MS = 30_000
 const RENEW_AT = 0.8 // of the time that a token has left
 const PAUSED = 'paused'
@@ -24,7 +25,8 @@ const PONG = 2
 const JOIN = 4
 const PUBLISH = 5
 const TYPE_AT = 4
-const REFLECTION_ID_DIGITS = 12
+const REFLECTION_ID_BYTES = 6
+// ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
 const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
 const CODES = {
   3: 'token_invalid', 4: 'token_expired', 5: 'token_revoked', 6: 'subject_full', 7: 'node_full'
@@ -43,13 +45,12 @@ let calls = 0
  * @param {{token?: string | (() => string | Promise<string>)}} [access] for a private server
  * @returns {Promise<object>} the peer that `network()` returns. A refusal fires its `#error`.
  */
-export async function connect(options, nodes, { token } = {}) {
+export async function connect(options, nodes, access) {
   if (!Array.isArray(nodes) || nodes.length < DISCOVERY_ENTRIES) {
     throw new TypeError('connect() needs two entries or more: pass all of `srpnode info --json`')
   }
-  const credential = new Credential(token)
-  const entries = []
-  for (const node of nodes) entries.push(new Entry(node, await Encryption.createId()))
+  const credential = new Credential(access?.token)
+  const entries = nodes.map(node => new Entry(node))
   calls += 1
   const isFirstCall = calls === 1
   const { peer, core } = await start(options, entries)
@@ -114,24 +115,26 @@ async function start(options, entries) {
 }
 
 /**
- * One identity of a server. Anybody can forge a pong, so a pong without our random challenge only
- * starts a check. Only one with it changes the peer ID, counts as a refusal, or ends the refusals.
- * The fields of that check are private, so that no saved state has them.
+ * One identity of a server. Anybody can forge a pong, so a pong without our random challenge can
+ * only put the entry in doubt. We then send the challenge once a tick, until a pong with it admits
+ * us, or REFUSALS such pongs refuse us. Private fields stay out of the saved state.
  */
 class Entry {
   #shippedId
-  #challenge
-  #checksLeft = 0
-  #isChecking = false
+  #challenge = randomBytes(REFLECTION_ID_BYTES).toString('hex')
+  #isInDoubt = false
   #refusals = 0
   #code
 
-  constructor(node, random) {
+  constructor(node) {
     // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
     // probing the first entry, even if only others respond.
     Object.assign(this, node, { clusters: {}, lastUpdate: 0 })
     this.#shippedId = node.peerId
-    this.#challenge = random.slice(0, REFLECTION_ID_DIGITS)
+    // The peer moves an entry to any sender that claims its ID. That sender would get our proofs.
+    for (const [key, value] of Object.entries({ address: node.address, port: node.port })) {
+      Object.defineProperty(this, key, { get: () => value, set() {} })
+    }
   }
 
   /** The code of a lasting refusal. Servers up to 0.14.0 seldom tell it. */
@@ -140,15 +143,15 @@ class Entry {
   }
 
   get isAdmitted() {
-    return this.#refusals === 0 && this.#checksLeft === 0
+    return this.#refusals === 0 && !this.#isInDoubt
   }
 
-  hasShippedId(claimedId) {
-    return claimedId === this.#shippedId && this.peerId === this.#shippedId
+  isShippedId(peerId) {
+    return peerId === this.#shippedId
   }
 
-  isEchoedIn({ message }) {
-    return message.reflectionId === this.#challenge
+  isEchoedIn(pong) {
+    return pong.message.reflectionId === this.#challenge
   }
 
   /** A server that has not admitted us responds to a ping by asking for the token. */
@@ -156,48 +159,40 @@ class Entry {
     core.ping(this, false, { message: { reflectionId: this.#challenge } })
   }
 
-  check(core) {
-    if (this.#checksLeft === 0) return
-    this.#checksLeft -= 1
-    this.#isChecking = true
-    this.ping(core)
+  pingIfInDoubt(core) {
+    if (this.#isInDoubt) this.ping(core)
   }
 
   offerNewToken(core) {
-    if (this.#refusals === 0) return
+    if (this.#refusals > 0) this.#doubt(core)
     this.#refusals = 0
-    this.#checksLeft = REFUSALS
-    this.ping(core)
   }
 
   readPong(core, pong) {
     const { responderPeerId, rejected } = pong.message
     const isRefused = showsRefusal(pong)
-    if (rejected) this.#code = CODES[pong.usr1[0]]
-    if (isRefused !== Boolean(this.refusal) || rejected === false) this.#checksLeft = REFUSALS
-    if (!this.isEchoedIn(pong)) {
-      if (responderPeerId !== this.peerId) this.ping(core)
-      return
-    }
+    if (rejected !== undefined) this.#code = CODES[pong.usr1[0]]
 
-    // A server that is installed again has new IDs. The peer would not use it as a relay.
-    this.peerId = responderPeerId
-    if (isRefused) {
-      if (this.#isChecking) this.#refusals += 1
-    } else {
-      if (this.#checksLeft > 0 || this.#isChecking) joinAgain(core, this)
-      this.#checksLeft = 0
-      this.#refusals = 0
-      this.#code = undefined
+    if (this.isEchoedIn(pong)) {
+      // A server that is installed again has new IDs. The peer would not use it as a relay.
+      this.peerId = responderPeerId
+      if (!isRefused && !this.isAdmitted) joinAgain(core, this)
+      this.#refusals = isRefused ? this.#refusals + 1 : 0
+      this.#isInDoubt = isRefused && !this.refusal
+    } else if (responderPeerId !== this.peerId || isRefused !== Boolean(this.refusal)) {
+      this.#doubt(core)
     }
-    this.#isChecking = false
+  }
+
+  #doubt(core) {
+    if (!this.#isInDoubt) this.ping(core)
+    this.#isInDoubt = true
   }
 }
 
 /** The token, and when to call the function that supplies it. */
 class Credential {
   token = null
-  failure
   awaitedUntilMs = 0 // a refusal is no error during the first call
   #source
   #dueMs = 0
@@ -213,25 +208,22 @@ class Credential {
     }
   }
 
-  /** Returns whether a token has come. */
-  async renewIfDue(isRefused, isAdmitted) {
+  async renewIfDue(isRefused, onToken) {
     const isDue = isRefused || Date.now() >= this.#dueMs
-    if (isAdmitted && !isDue) this.#pauseMs = TICK_MS
-    if (!this.#source || !isDue || Date.now() < this.#earliestMs) return false
+    if (!this.#source || !isDue || Date.now() < this.#earliestMs) return
     this.#earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
     try {
       this.token = readToken(await this.#source.call(undefined))
-      this.failure = undefined
       const leftMs = this.token.expiresMs - Date.now() // negative if our clock is ahead
       this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      if (!isRefused) this.#pauseMs = TICK_MS
+      onToken()
     } catch (error) {
-      this.failure = error ?? new Error('the token function failed')
       warnOnce('the token function failed, and will be called again.', error)
     }
     this.awaitedUntilMs = 0
     this.#earliestMs = Date.now() + this.#pauseMs
     this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)
-    return !this.failure
   }
 }
 
@@ -242,7 +234,10 @@ function readToken(text) {
   return { claims, key: Buffer.from(key, 'hex'), expiresMs: 1000 * Math.min(expiry, guestExpiry) }
 }
 
-/** Adds the proof to each response to an entry's ping. It must not add a cookie. */
+/**
+ * Adds the proof to each response to an entry's ping. It adds no cookie, because the server would
+ * then stop working around the faults of this peer.
+ */
 function proveToken(core, entries, credential) {
   const send = core.send.bind(core)
   core.send = (data, port, address, ...rest) => {
@@ -258,7 +253,7 @@ async function addProof(pong, entry, { claims, key }) {
   const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
   const context = [Buffer.from(`srp-access1${pingId}`), ids]
   // The next owner of the address must not be able to pass the proof on to another server.
-  if (!entry.hasShippedId(requesterPeerId)) {
+  if (!entry.isShippedId(requesterPeerId)) {
     const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...entry.address.split('.')]
     pong.usr3 = Buffer.from([...mappedAddress, entry.port >> 8, entry.port & 0xff].map(Number))
     context.push(pong.usr3)
@@ -291,18 +286,19 @@ async function watchAdmission(core, entries, credential) {
     if (isAdmitted && refusals.length > 0) warnOnce('only some servers admit this program.')
     if (isShutOut && code !== reported && Date.now() >= credential.awaitedUntilMs) {
       reported = code
-      reportRefusal(core, code, credential.failure)
+      reportRefusal(core, code)
     }
-    for (const entry of entries) entry.check(core)
-    credential.renewIfDue(refusals.length > 0, isAdmitted).then(hasCome => {
-      if (hasCome) entries.forEach(entry => entry.offerNewToken(core))
+    for (const entry of live) entry.pingIfInDoubt(core)
+    credential.renewIfDue(refusals.length > 0, () => {
+      for (const entry of entries) entry.offerNewToken(core)
     })
   }
 }
 
-async function reportRefusal(core, code, cause) {
+/** It is asynchronous, so that a listener that throws does not end the caller's loop. */
+async function reportRefusal(core, code) {
   const remedy = "Give connect() a valid `token`, or ask the server's operator."
-  const error = new Error(`the server does not admit this program (${code}). ${remedy}`, { cause })
+  const error = new Error(`the server does not admit this program (${code}). ${remedy}`)
   warnOnce(error.message)
   core.onError(Object.assign(error, { name: 'AccessError', code }))
 }
@@ -366,7 +362,7 @@ function repeatEvents(peer, core, entries) {
   }
 
   onServerPong(peer, entries, async (entry, pong) => {
-    if (showsRefusal(pong)) return
+    if (!entry.isAdmitted) return
     // A round trip precedes each batch. It paces them, and lets a restarted server validate us.
     const batch = entry.isEchoedIn(pong) ? waiting.splice(0, BATCH_PACKETS) : []
     const datagrams = await Promise.all(batch)

@@ -29,11 +29,14 @@ RESTART, NEW_KEYS = "restart", "new keys"
 
 
 class Servers(Cores):
-    """changes: at each second, the new settings of all servers, RESTART or NEW_KEYS"""
+    """changes: at each second, the new settings of all servers, RESTART or NEW_KEYS
+    first: the settings of the first server, if they differ
+    """
 
-    def __init__(self, access=PRIVATE, changes=None):
+    def __init__(self, access=PRIVATE, changes=None, first=None):
         super().__init__({"checks_access": 1})
         self._access = access
+        self._first = first
         self._changes = sorted((changes or {}).items())
 
     def start(self, entries, mono_us, wall_ms):
@@ -56,7 +59,9 @@ class Servers(Cores):
 
     def _configure(self):
         for core, entry in zip(self.nodes, self._entries, strict=True):
-            packed = self._access.pack([entry["address"]], entry["port"])
+            is_first = entry["address"] == self._entries[0]["address"]
+            access = self._first if self._first and is_first else self._access
+            packed = access.pack([entry["address"]], entry["port"])
             core.run_command(node.ACCESS_SETTINGS, bytearray(packed))
 
 
@@ -155,6 +160,26 @@ def test_each_revocation_is_reported_and_ends_without_a_lost_event(model):
     assert_no_loss(run)
 
 
+def test_a_program_without_a_listener_is_warned_and_outlasts_a_private_period(model):
+    servers = Servers(AccessSettings(), {10: PRIVATE, 50: AccessSettings()})
+
+    run = talk(model, ["", HANGS], servers, "peer.removeAllListeners('#error');", length_s=90)
+
+    assert ["token_missing" in warning for warning in run.errors] == [True]
+    run.counts_from_ms = run.start_ms + 65_000
+    assert_no_loss(run)
+
+
+def test_a_refusal_by_one_of_two_servers_causes_a_warning_and_ever_fewer_calls(model):
+    run = talk(model, [ANN, BOB], Servers(first=WITHOUT_BOB), servers=2, length_s=70)
+
+    *_, earlier_ms, last_ms = run.journals[1].token_calls_ms
+    assert_no_loss(run)
+    assert list_codes(run) == [[], []]
+    assert ["only some servers" in warning for warning in run.errors] == [True]
+    assert last_ms - earlier_ms >= 30_000
+
+
 @pytest.mark.parametrize(
     ("changes", "settings"),
     [
@@ -190,6 +215,26 @@ def test_a_refusal_without_the_challenge_is_not_believed(model, fields):
     run = talk(model, [ANN], habit=habit.replace("FIELDS", fields))
 
     assert (run.errors, list_codes(run), len(run.journals[0].token_calls_ms)) == ([], [[]], 1)
+
+
+def test_a_stranger_that_claims_the_id_of_an_entry_gets_no_proof_and_stops_nothing(model):
+    habit = """
+    const { Packet } = await import('socket:network')
+    const stranger = { address: '198.18.0.9', port: 5000 }
+    peer.on('#send', ({ type, sig }, _port, address) => {
+      if (type === 2 && address === stranger.address) console.warn(sig[0] ? 'proof' : 'plain pong')
+    })
+    setTimeout(async () => {
+      for (const { peerId: requesterPeerId } of core.peers.filter(other => other.indexed)) {
+        const message = { requesterPeerId, isConnection: true, natType: 31, pingId: '0123456789ab' }
+        core._onMessage(await Packet.encode(new Packet({ type: 1, message })), stranger)
+      }
+    }, 10_000)"""
+
+    run = talk(model, [ANN, BOB], habit=habit)
+
+    assert run.errors == ["plain pong"]
+    assert_no_loss(run)
 
 
 def test_the_token_reaches_no_member_and_no_saved_state(model):
