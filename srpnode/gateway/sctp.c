@@ -26,7 +26,13 @@ enum {
     ACKNOWLEDGE_PACKETS = 2, /* RFC 9260, 6.2 */
     CHUNK_HEADER_BYTES = 4,
     CHUNK_LENGTH_AT = 2,
+    DATA = 0,      /* a chunk type */
+    UNORDERED = 4, /* its flag */
+    DATA_SSN_AT = 10,
+    UNORDERED_SSN = 0xffff,
     FORWARD_TSN = 192, /* a chunk type, RFC 3758 */
+    FORWARD_SSN_AT = 10,
+    FORWARD_ENTRY_BYTES = 4,
     PPID_CONTROL = 50,
     PPID_BINARY = 53,
     CHANNEL_ACK = 2,
@@ -36,6 +42,14 @@ enum {
 };
 
 static const web_sctp_events *events;
+
+static uint16_t read_u16(const uint8_t *at) { return (uint16_t)(at[0] << 8 | at[1]); }
+
+static void write_u16(uint8_t *at, uint16_t value)
+{
+    at[0] = (uint8_t)(value >> 8);
+    at[1] = (uint8_t)value;
+}
 
 static void *name_of(uint32_t session) { return (void *)(uintptr_t)session; }
 
@@ -67,8 +81,7 @@ static void on_notification(uint32_t session, const union sctp_notification *not
 static void on_control(uint32_t session, uint16_t stream, const uint8_t *message, size_t size)
 {
     if (size < CHANNEL_OPEN_BYTES || message[0] != CHANNEL_OPEN) return;
-    const uint32_t label_size =
-        (uint32_t)(message[LABEL_SIZE_AT] << 8 | message[LABEL_SIZE_AT + 1]);
+    const uint32_t label_size = read_u16(message + LABEL_SIZE_AT);
     if (label_size <= size - CHANNEL_OPEN_BYTES)
         events->on_channel(session, stream, message + CHANNEL_OPEN_BYTES, label_size);
 }
@@ -182,26 +195,38 @@ void web_sctp_close(uint32_t session, web_channel *channel)
     channel->socket = NULL;
 }
 
-/* One FORWARD TSN can start a partial delivery, and a second one in the same packet would abandon
- * it before the session ends. Browsers send one at most. */
-static bool has_several_forward_tsns(const uint8_t *packet, uint32_t size)
+/* A FORWARD TSN lists abandoned messages by their stream sequence number (SSN). If the list names
+ * an unordered message in partial delivery, usrsctp never frees the fragments queued behind it.
+ * The SSN of an unordered message has no meaning, so it gets a value that no list may contain. */
+static void reserve_unordered_ssn(uint8_t *chunk, uint32_t length)
 {
-    uint32_t found = 0;
+    if (chunk[0] == DATA && chunk[1] & UNORDERED && length >= DATA_SSN_AT + sizeof(uint16_t))
+        write_u16(chunk + DATA_SSN_AT, UNORDERED_SSN);
+    if (chunk[0] != FORWARD_TSN) return;
+    for (uint32_t at = FORWARD_SSN_AT; at + sizeof(uint16_t) <= length; at += FORWARD_ENTRY_BYTES)
+        if (read_u16(chunk + at) == UNORDERED_SSN) write_u16(chunk + at, UNORDERED_SSN - 1);
+}
+
+/* Keeps a packet from abandoning a partial delivery that its own FORWARD TSN starts, before the
+ * session can end. Returns false if it has a second FORWARD TSN, which no browser sends. */
+static bool sanitize(uint8_t *packet, uint32_t size)
+{
+    uint32_t forward_tsns = 0;
     uint32_t at = sizeof(struct sctp_common_header);
     while (at + CHUNK_HEADER_BYTES <= size) {
-        const uint32_t length =
-            (uint32_t)(packet[at + CHUNK_LENGTH_AT] << 8 | packet[at + CHUNK_LENGTH_AT + 1]);
-        if (length < CHUNK_HEADER_BYTES) break; /* usrsctp stops here too */
-        if (packet[at] == FORWARD_TSN) found++;
+        const uint32_t length = read_u16(packet + at + CHUNK_LENGTH_AT);
+        if (length < CHUNK_HEADER_BYTES || at + length > size) break; /* usrsctp stops here too */
+        if (packet[at] == FORWARD_TSN) forward_tsns++;
+        reserve_unordered_ssn(packet + at, length);
         at += (length + 3) & ~3u; /* with its padding */
     }
-    return found > 1;
+    return forward_tsns <= 1;
 }
 
 void web_sctp_receive(uint32_t session, void *packet, uint32_t size)
 {
     struct sctp_common_header *header = packet;
-    if (size < sizeof *header || has_several_forward_tsns(packet, size)) {
+    if (size < sizeof *header || !sanitize(packet, size)) {
         web_count[WEB_DROP_MALFORMED]++;
         return;
     }

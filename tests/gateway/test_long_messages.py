@@ -1,7 +1,9 @@
 """A long message ends at most its own session, whichever of its fragments are lost."""
 
+import mmap
 import secrets
 import struct
+from pathlib import Path
 
 import pytest
 
@@ -106,3 +108,22 @@ def test_a_packet_that_abandons_twice_stops_no_other_session(gateway, neighbour)
         page.flush()
         talk(neighbour)
     assert gateway.count("drop_malformed") == 1
+
+
+def resident_bytes(gateway):
+    return int(Path(f"/proc/{gateway.process.pid}/statm").read_text().split()[1]) * mmap.PAGESIZE
+
+
+@pytest.mark.parametrize("named", [0, 0xFFFF])
+def test_a_long_message_that_is_abandoned_at_once_leaks_no_memory(gateway, named):
+    """The FORWARD TSN that starts its partial delivery also lists its sequence number."""
+    resident = []
+    for i in range(40):
+        with Page(gateway.at, f"127.1.{i}.1") as page:
+            page.dial()
+            forward, _ = send_broken_messages(page)
+            page.send_chunk(FORWARD_TSN, forward + struct.pack("!HH", 0, named))
+            with pytest.raises(ConnectionError):
+                page.receive()
+        resident.append(resident_bytes(gateway))
+    assert resident[-1] - resident[9] < 30 * LONG * len(FRAGMENT) / 2
