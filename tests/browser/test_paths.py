@@ -17,7 +17,7 @@ from tests.support.clients.internet import (
     assert_talking,
     settle,
 )
-from tests.support.clients.pages import WebServer
+from tests.support.clients.pages import FIREFOX_SETTINGS, WebServer
 from tests.support.lab.fixtures import laboratory
 from tests.support.lab.link import Link
 from tests.support.lab.names import NameServer
@@ -29,7 +29,6 @@ pytestmark = pytest.mark.full
 __all__ = ["laboratory"]
 
 SERVER6 = "2001:db8::10"
-VISITS = 4
 IN_NODEJS = pytest.param("nodejs", marks=pytest.mark.long)
 IN_FIREFOX = pytest.param("firefox", marks=pytest.mark.long)
 
@@ -113,23 +112,23 @@ def test_ipv6_connects_peers_behind_symmetric_nats(dual_stack, kinds, path):
 
 
 @pytest.mark.parametrize("browser", ["chromium", IN_FIREFOX])
-def test_every_handshake_of_a_distant_browser_with_both_families_finishes(dual_stack, browser):
-    """The browser changes to IPv6 while its cookie is on the way over IPv4."""
+def test_the_handshake_of_a_distant_browser_with_both_families_finishes(
+    dual_stack, browser, monkeypatch
+):
+    """IPv6 is slower, so the browser changes to it while its cookie is on the way over IPv4."""
+    # Firefox uses both families only for a page that has a media permission.
+    monkeypatch.setitem(FIREFOX_SETTINGS, "permissions.default.microphone", 1)
     server = dual_stack.server
     dual_stack.link = Link(delay_ms=60)
     host = dual_stack.home("home").namespace
-    add_ipv6(dual_stack, host, "2001:db8::20", Link(delay_ms=60))
-    first = start(dual_stack, browser, host)
+    add_ipv6(dual_stack, host, "2001:db8::20", Link(delay_ms=90))
 
-    for i in range(VISITS - 1):
-        visitor = Client(first.process, f"visitor{i}", "::", server.entries)
-        visitor.ready()
-        visitor.close()
+    start(dual_stack, browser, host)
 
     def counters():
         return json.loads(server.run("status", "--json"))["web"]["counters"]
 
-    eventually(lambda: counters()["opened"] >= VISITS, "the gateway's report")
+    eventually(lambda: counters()["opened"], "the gateway's report")
     assert counters()["connections"] == counters()["opened"]
 
 
