@@ -55,7 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     static web_session page = {.endpoint.fd = -1, .endpoint.is_checked = true}; /* nothing leaves */
     const place friend = {0xc6336409, 4000};
-    const web_node node = {0xc6336401, LOOPBACK, 3511, 3513, 3511, false};
+    const web_node node = {0xc6336401, INADDR_LOOPBACK, 3511, 3513, 3511, false};
     uint16_t port;
     uint64_t ticket;
     if (len < 2 || len > 1500) return 0;
