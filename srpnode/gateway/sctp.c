@@ -124,6 +124,9 @@ void web_sctp_start(const web_sctp_events *handlers)
     usrsctp_sysctl_set_sctp_max_chunks_on_queue(QUEUE_CHUNKS);
     usrsctp_sysctl_set_sctp_initial_cwnd(INITIAL_WINDOW_PACKETS);
     usrsctp_sysctl_set_sctp_max_burst_default(INITIAL_WINDOW_PACKETS);
+    /* At this limit, a send aborts the association. Within a callback, that can lock a mutex twice.
+     * Only a session's first two messages are retransmitted, and the page has its own timeout. */
+    usrsctp_sysctl_set_sctp_max_retran_chunk(0);
 }
 
 static void apply_queue_limit(const web_channel *channel)
