@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <stdlib.h>
 #include <string.h>
+#include "counts.h"
 
 #define CHECK(x)                                                                                   \
     do {                                                                                           \
@@ -13,6 +14,8 @@
 enum { TAG_AT = 4, TYPE_AT = 12, INITIATE_TAG_AT = 16, HEADER = 12, INIT = 1, PACKET_MAX = 1500 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+uint64_t web_count[WEB_COUNTERS];
 
 static const uint8_t no_tag[4];
 static uint8_t tag[4]; /* that usrsctp wants to see in our packets */
