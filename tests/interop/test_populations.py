@@ -30,7 +30,7 @@ GOALS = dict.fromkeys(POPULATIONS, 1) | {"homes": 0, "pairs": 0.7}
 # In pairs, 0.5.4 now and then forgets its partner, which costs 4 % with this seed.
 STABLE_GOALS = GOALS | {"pairs": 5}
 # Here 0.5.4 loses messages on any server, unless its application follows socket-runtime.md.
-WITHOUT_GOAL = {(STABLE, name) for name in ("forgetful", "phone", "rooms", "quiet")}
+WITHOUT_GOAL = {(STABLE, name) for name in ("forgetful", "phone", "rooms", "lobby", "quiet")}
 
 
 @pytest.mark.parametrize("name", SHORT)
