@@ -65,14 +65,15 @@ def measure_gap(pair, disrupt):
 
 
 def move(site):
-    """Gives a host a new private and a new public address."""
+    """Gives a host a new private and a new public address.
+
+    The host leaves first. Otherwise its old address could take its public port at the new router,
+    and the other peer's pings would keep that mapping alive.
+    """
     host = site.hosts[0]
+    host.namespace.ip(f"addr del {host.address}/24 dev lan")
     site.change_address()
-    host.namespace.ip(
-        f"addr del {host.address}/24 dev lan",
-        "addr add 192.168.1.77/24 dev lan",
-        f"route replace default via {LAN_ROUTER}",
-    )
+    host.namespace.ip("addr add 192.168.1.77/24 dev lan", f"route replace default via {LAN_ROUTER}")
 
 
 def disrupt_in_turn(internet, kinds):
