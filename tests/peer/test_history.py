@@ -244,7 +244,7 @@ async def test_a_writer_is_told_what_a_member_without_history_misses(join):
             await eventually(lambda: room.peers, "#join")
             for value in numbers(10):
                 await room.emit("news", value)
-            await eventually(lambda: room.net.counters()["outbox_confirmed"] >= 10, "the commits")
+            await eventually(lambda: not room.net._parts.publisher.pending(), "the commits")
             with pytest.raises(StalledError, match="a member without history"):
                 await room.flush(0.1)
         assert (b"9", old.net.peer_id) in [(each.value, each.peer_id) for each in failures]
