@@ -1,7 +1,7 @@
 // Connects a Socket application to your own servers, and keeps it going when one of them is lost.
 // Copy this file unchanged. It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8.
 //
-// From srpnode 0.15.0
+// From srpnode 0.16.0
 // SPDX-License-Identifier: Apache-2.0
 
 import { Buffer } from 'socket:buffer'
