@@ -16,7 +16,7 @@ TESTS_history      := $(SHARED) tests/history tests/service
 TESTS_network      := $(SHARED) tests/hostile tests/interop tests/lab
 TESTS_packaging    := $(SHARED) tests/packaging --ignore=tests/packaging/test_small_server.py
 TESTS_platforms    := $(SHARED) tests/bench tests/platforms
-TESTS_rooms        := $(SHARED) tests/manual tests/rooms
+TESTS_rooms        := $(SHARED) tests/manual tests/rooms tests/socket
 NAMED_TESTS        := $(filter tests/%,$(foreach part,$(LONG_PARTS),$(TESTS_$(part))))
 TESTS_other        := $(SHARED) tests $(NAMED_TESTS:%=--ignore=%)
 TESTS_alone        := -m alone tests

@@ -23,7 +23,7 @@ LENGTHS_S = dict.fromkeys(POPULATIONS, 200) | {"phones": 60, "quiet": 300}
 SHORT = {
     name: dataclasses.replace(population, length_s=LENGTHS_S[name])
     for name, population in POPULATIONS.items()
-    if not population.outages  # these need the module: see tests/manual/test_socket_failover.py
+    if not population.outages  # these need the module: see tests/socket/test_failover.py
 }
 # The most direct messages that a population may lose, in percent.
 GOALS = dict.fromkeys(POPULATIONS, 1) | {"homes": 0, "pairs": 0.7}

@@ -1,6 +1,6 @@
 """Two daemons follow "Survive the loss of a server", for peers behind symmetric kernel NATs.
 
-The test prints how long each step takes. tests/manual/test_socket_failover.py checks these times.
+The test prints how long each step takes. tests/socket/test_failover.py checks these times.
 """
 
 import asyncio

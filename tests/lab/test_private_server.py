@@ -1,6 +1,6 @@
 """A daemon follows "Serve only your own users", for Socket programs behind symmetric kernel NATs.
 
-tests/manual/test_socket_tokens.py has further cases, in virtual time.
+tests/socket/test_tokens.py has further cases, in virtual time.
 """
 
 import itertools

@@ -4,7 +4,7 @@ import dataclasses
 
 import pytest
 
-from tests.manual import earlier_socket_samples as earlier
+from tests.socket import earlier_samples as earlier
 from tests.support.lab.model.habits import WATCH_LOBBY, WATCH_MEMBERS
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import POPULATIONS, PORT, Member, Population

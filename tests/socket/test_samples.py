@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.manual import earlier_socket_samples as earlier
+from tests.socket import earlier_samples as earlier
 from tests.support.base.needs import ROOT
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.manual import blocks, shell, substitute, talking

@@ -1,0 +1,1 @@
+"""socket-relay.js with both versions of the unmodified reference peer, mostly in virtual time."""
