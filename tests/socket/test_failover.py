@@ -45,7 +45,7 @@ CUTS = {
     "the only one, between heartbeats": {"servers": 1, "outages": [Outage(0, 35, 55)]},
     "the only one, twice": {"servers": 1, "outages": [Outage(0, 20, 45), Outage(0, 55, 70)]},
 }
-RELEASES = "0.13.0", "0.14.0"
+RELEASES = "0.13.0", "0.14.0", "0.15.0"
 COPIES = [pytest.param(True, id="now"), *RELEASES]
 
 

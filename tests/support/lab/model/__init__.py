@@ -12,6 +12,7 @@ main.mjs      one run: the members arrive and talk
 member.mjs    an application of the reference peer
 servers.mjs   the two kinds of server
 network.mjs   hosts, NATs and sockets
+names.mjs     the DNS
 clock.mjs     virtual time
 standins.mjs  seeded random numbers, ciphers that cost nothing, and faster built-ins
 pipe.mjs      the connection to the runner

@@ -2,6 +2,7 @@
 
 import { Clock } from './clock.mjs'
 import { Member, importModule } from './member.mjs'
+import { Names } from './names.mjs'
 import { Host } from './network.mjs'
 import { ask } from './pipe.mjs'
 import * as servers from './servers.mjs'
@@ -24,7 +25,11 @@ async function arrive(world, population, settings) {
     const host = shared ?? new Host(world, address, nat, LINE_DELAY_MS)
     host.loss = population.loss
     if (population.offline_s) host.planOutage(0, 1000 * population.offline_s)
-    const member = new Member(host, rooms, { ...settings, token }, mistakes)
+    // An import takes real time, so it cannot wait for the restart that needs it.
+    const starts = 1 + population.disruptions.filter(each => each.member === members.length).length
+    const modules = []
+    while (modules.length < starts) modules.push(await importModule(settings.module))
+    const member = new Member(host, rooms, { ...settings, token }, mistakes, modules)
     members.push(member)
     await member.start()
     await world.clock.pass(uniform(ARRIVAL_MIN_MS, 1000 * population.arrival_s))
@@ -78,20 +83,20 @@ async function talk(clock, turns, members) {
 }
 
 async function run({ population, server, habit, module, seed: number }) {
-  const instance = await importModule(module)
   seed(String(number))
   errors.clear()
   // The peer's rate limits follow the minutes of the calendar.
   const clock = new Clock(uniform(1e6, 2e6))
   Date.now = () => clock.wallMs
-  const world = { clock, hosts: new Map(), mappingMs: 1000 * population.mapping_s }
+  const dns = new Names(population.records)
+  const world = { clock, hosts: new Map(), dns, mappingMs: 1000 * population.mapping_s }
   // The peers draw from the same random numbers, so a later plan would depend on the server.
   const turns = planTurns(population)
 
   const { hosts, entries } = await servers[server](world, population.servers)
   await clock.pass(SERVER_START_MS)
   const countsFromMs = planOutages(clock, population, hosts)
-  const settings = { entries, cluster: population.cluster, habit, module, instance }
+  const settings = { entries, cluster: population.cluster, habit, module }
   const members = await arrive(world, population, settings)
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)
@@ -103,6 +108,7 @@ async function run({ population, server, habit, module, seed: number }) {
     counts_from_ms: countsFromMs,
     journals: members.map(member => member.report()),
     server_bytes: hosts.reduce((sum, host) => sum + host.sentBytes, 0),
+    lookups: dns.lookups,
     errors: [...errors]
   }
 }

@@ -5,11 +5,11 @@ import { Program } from './network.mjs'
 import { ask } from './pipe.mjs'
 import { randomId } from './standins.mjs'
 
-// These imports need the hooks that load.mjs has registered.
-const { network, useDgram } = await import('socket:network')
+// This import needs the hooks that load.mjs has registered.
+const { network } = await import('socket:network')
 let instances = 0
 
-/** Returns a new instance of socket-relay.js, because each gives a warning only once. */
+/** Returns a new instance of socket-relay.js, because each page has its own. */
 export function importModule(release) {
   const folder = typeof release === 'string' ? `reference/${release}` : '../examples'
   return import(`../../../${folder}/socket-relay.js?${++instances}`)
@@ -23,17 +23,18 @@ const AsyncFunction = (async () => {}).constructor
 export class Member {
   #settings
   #mistakes
+  #modules
   #module
   #program
   #rooms = new Map()
 
-  /** `settings` is { entries, cluster, habit, module, instance, token }. */
-  constructor(host, rooms, settings, mistakes) {
+  /** `settings` is { entries, cluster, habit, module, token }. Each start takes one of `modules`. */
+  constructor(host, rooms, settings, mistakes, modules) {
     this.host = host
     this.clock = host.clock
     this.#settings = settings
     this.#mistakes = mistakes
-    this.#module = settings.instance
+    this.#modules = modules
     // outcome.py describes the journal.
     this.journal = {
       peer_id: randomId(),
@@ -60,7 +61,9 @@ export class Member {
       signingKeys: await Encryption.createKeyPair()
     }
     const isFirstStart = !this.#program
+    this.#module = this.#modules.pop()
     this.#program = new Program(this.host)
+    this.#program.enter()
     const peer = await this.#open(options, entries.slice(0, entryCount))
     if (isFirstStart) peer.once('#ready', () => (this.journal.ready_ms = this.clock.ms))
 
@@ -73,7 +76,6 @@ export class Member {
   }
 
   #open(options, entries) {
-    useDgram(this.#program)
     const token = this.#settings.token ? () => this.#fetchToken() : undefined
     if (this.#settings.module) return this.#module.connect(options, entries, { token })
     options.peers = entries.map(entry => ({ ...entry, clusters: {} }))
@@ -101,7 +103,8 @@ export class Member {
 
     const imports = { Encryption, sha256, watchMembers: this.#module.watchMembers }
     const { peer: core, timers } = this.#program
-    const scope = { peer, core, room, sharedKey, options, ...imports, ...timers }
+    const surroundings = { device: this.host, dns: this.host.world.dns, ...timers }
+    const scope = { peer, core, room, sharedKey, options, ...imports, ...surroundings }
     const habit = new AsyncFunction(...Object.keys(scope), this.#settings.habit)
     this.#rooms.set(name, {
       async send(event, value) {
@@ -119,6 +122,7 @@ export class Member {
   /** `way` is 'send', for a direct message to each member of the room, or 'publish'. */
   async say(way, name) {
     if (this.host.isAsleep) return
+    this.#program.enter()
     const { sent, peer_id: peerId } = this.journal
     const text = `${peerId.slice(0, 8)} ${sent.length}`
     sent.push([this.clock.ms, way, name, text])

@@ -8,6 +8,9 @@
 import { EventEmitter } from 'node:events'
 import { uniform } from './standins.mjs'
 
+// This import needs the hooks that load.mjs has registered.
+const { enterPage, makePage } = await import('../../../reference/shims/page.mjs')
+
 const HEADER_BYTES = 28
 const JITTER = 0.2
 const TIMER_JITTER_MS = 0.5
@@ -16,19 +19,24 @@ const LOCAL_PORTS = [32768, 61000]
 
 const drawPort = range => Math.floor(uniform(...range))
 
+// The program whose code runs. Its promises settle before the clock calls another program.
+let running = null
+Object.defineProperty(navigator, 'onLine', { get: () => running.host.isLinkUp })
+
 export class Host {
   sockets = new Map() // listeners by port
   sentBytes = 0
   receivedBytes = 0
   wakesMs = 0
-  isOffline = false
+  isOffline = false // its line is cut, and the device does not know
+  isLinkUp = true // what `navigator.onLine` tells. Without a link, each send fails.
   loss = 0 // the share of datagrams that its line drops, in each direction
   #flows = new Map() // when each was last used
   #outerPorts = new Map()
   #innerPorts = new Map()
   #lastSentMs = 0
 
-  /** `world` is { clock, hosts, mappingMs }, and `nat` a NatKind of the laboratory. */
+  /** `world` is { clock, hosts, dns, mappingMs }, and `nat` a NatKind of the laboratory. */
   constructor(world, address, nat, delayMs) {
     Object.assign(this, { world, clock: world.clock, address, nat, delayMs })
     world.hosts.set(address, this)
@@ -53,7 +61,7 @@ export class Host {
 
   /** A line without loss draws no random numbers. */
   #drawLoss() {
-    return this.isOffline || (this.loss > 0 && uniform(0, 1) < this.loss)
+    return this.isOffline || !this.isLinkUp || (this.loss > 0 && uniform(0, 1) < this.loss)
   }
 
   send(data, innerPort, port, address) {
@@ -114,18 +122,36 @@ class Socket extends EventEmitter {
     this.#program = program
   }
 
-  bind(port) {
+  /** As in the runtime, an error has no code, and goes to the callback if there is one. */
+  bind(port, onBound = this.#emitError) {
     const { sockets } = this.#program.host
+    if (sockets.has(port)) {
+      Promise.resolve(new Error('address already in use')).then(onBound)
+      return this
+    }
     while (!port || sockets.has(port)) port = drawPort(LOCAL_PORTS)
     this.#port = port
-    sockets.set(port, (...datagram) => this.#program.isAlive && this.emit('message', ...datagram))
-    Promise.resolve().then(() => this.emit('listening'))
+    sockets.set(port, (...datagram) => this.#receive(...datagram))
+    Promise.resolve().then(() => {
+      onBound(null)
+      this.emit('listening')
+    })
+    return this
   }
 
-  send(data, port, address, onSent) {
+  #emitError = error => error && this.emit('error', error)
+
+  #receive(data, source) {
+    if (!this.#program.isAlive) return false
+    this.#program.enter()
+    return this.emit('message', data, source)
+  }
+
+  send(data, port, address, onSent = this.#emitError) {
+    const { host, isAlive } = this.#program
     if (!this.#port) this.bind()
-    if (this.#program.isAlive) this.#program.host.send(data, this.#port, port, address)
-    if (onSent) Promise.resolve().then(onSent)
+    if (isAlive) host.send(data, this.#port, port, address)
+    Promise.resolve(host.isLinkUp ? null : new Error('network is unreachable')).then(onSent)
   }
 
   address() {
@@ -137,12 +163,16 @@ class Socket extends EventEmitter {
   }
 
   close() {
+    if (!this.#port) {
+      throw Object.assign(new Error('Not running'), { code: 'ERR_SOCKET_DGRAM_NOT_RUNNING' })
+    }
     this.#program.host.sockets.delete(this.#port)
   }
 }
 
-/** The sockets and timers of one peer. It serves as the peer's module `dgram`. */
+/** The sockets, timers and resolver of one page. It serves as the peer's module `dgram`. */
 export class Program {
+  #page
   isAlive = true
   peer = null
   timers = {
@@ -154,11 +184,18 @@ export class Program {
 
   constructor(host) {
     this.host = host
+    this.#page = makePage(this, name => host.world.dns.resolve(this, name))
+  }
+
+  /** Call this before any code of the program. */
+  enter() {
+    running = this
+    enterPage(this.#page)
   }
 
   /** The peer's constructor calls this. Its timers are methods that tests may replace. */
   createSocket(_type, _listener, peer) {
-    if (!this.peer) {
+    if (peer && peer._setTimeout !== this.timers.setTimeout) {
       this.peer = peer
       for (const [name, method] of Object.entries(this.timers)) peer[`_${name}`] = method
     }
@@ -173,6 +210,7 @@ export class Program {
       if (timer.isStopped || !this.isAlive) return false
       if (this.host.isAsleep) return clock.at(this.host.wakesMs, fire)
       if (repeats) arm()
+      this.enter()
       action()
       return true
     }

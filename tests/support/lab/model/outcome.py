@@ -46,6 +46,7 @@ class Run:
     errors: list[str] = field(default_factory=list)  # the peers' unhandled rejections and warnings
     counters: list[dict[str, int]] = field(default_factory=list)  # of the node's identities
     counts_from_ms: float = 0  # earlier direct messages do not count
+    lookups: list[tuple[float, str]] = field(default_factory=list)  # of names, by all members
 
 
 @dataclass

@@ -59,6 +59,7 @@ class Population:
     offline_s: float = 0  # each member's network comes up this long after its start
     servers: int = 1  # they are linked, and the members have the entries of all
     outages: Sequence[Outage] = ()
+    records: dict[str, str] = field(default_factory=dict)  # the address of each name in the DNS
     recovery_s: float = 90  # direct messages count from this long after the last outage began
 
 

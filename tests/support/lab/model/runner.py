@@ -97,7 +97,7 @@ class Model:
         server: str = "srpnode",
         *,
         habit: str = "",
-        module: bool | Literal["0.13.0", "0.14.0"] = False,
+        module: bool | Literal["0.13.0", "0.14.0", "0.15.0"] = False,
         limits: dict[str, int] | None = None,
         cores: Cores | None = None,
     ) -> Run:
@@ -105,8 +105,9 @@ class Model:
 
         habit    JavaScript that each member runs after it has joined a room. It can use `peer`,
                  its `core`, `room`, `sharedKey`, the `options` of network(), Encryption, sha256,
-                 timers and watchMembers. To talk differently, it returns `send(event, value)`
-                 or `publish(event, value)` in an object.
+                 timers, watchMembers, its `device` (a Host of network.mjs) and `dns` (names.mjs).
+                 To talk differently, it returns `send(event, value)` or `publish(event, value)`
+                 in an object.
         module   whether the members start with connect() of examples/socket-relay.js, or the
                  release whose copy they use
         limits   those of the node that differ from the defaults

@@ -69,7 +69,9 @@ export async function reference(world, count) {
   const hosts = addHosts(world, 2 * count)
   const entries = hosts.map(host => makeEntry(host, PORT))
   for (const [index, host] of hosts.entries()) {
-    const peer = new Peer({ ...entries[index] }, new Program(host))
+    const program = new Program(host)
+    program.enter()
+    const peer = new Peer({ ...entries[index] }, program)
     peer.peers = entries.toSpliced(index, 1).map(entry => new RemotePeer({ ...entry }, peer))
     peer.onConnection = () => {} // without it an introducer never starts a sync
     await peer.init()
