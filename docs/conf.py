@@ -34,6 +34,7 @@ INCLUDED = {
     "README.md": "index.md",
     "CHANGELOG.md": "reference/changes.md",
     "CONTRIBUTING.md": "internals/contributing.md",
+    "packaging/README.md": "internals/releasing.md",
     "srpnode/gateway/README.md": "internals/gateway.md",
 }
 
@@ -49,6 +50,12 @@ def link_included_files(_: Sphinx, _page: str, text: list[str]) -> None:
         text[0] = text[0].replace(f"](../../{file}", f"](../{page}")
 
 
+def link_between_included_files(_: Sphinx, _file: Path, _page: str, text: list[str]) -> None:
+    """The same for a file at the top of the repository, whose links MyST corrects afterwards."""
+    for file, page in INCLUDED.items():
+        text[0] = text[0].replace(f"]({file}", f"](docs/{page}")
+
+
 def locate_readme_pictures(_: Sphinx, page: nodes.document) -> None:
     """MyST corrects the paths of an included file's pictures, but not those of its img tags."""
     for picture in page.findall(nodes.image):
@@ -58,4 +65,5 @@ def locate_readme_pictures(_: Sphinx, page: nodes.document) -> None:
 def setup(app: Sphinx) -> None:
     app.connect("source-read", link_included_files)
     app.connect("source-read", insert_reference)
+    app.connect("include-read", link_between_included_files)
     app.connect("doctree-read", locate_readme_pictures, priority=0)  # before Sphinx looks for them

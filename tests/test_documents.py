@@ -31,7 +31,9 @@ def test_a_page_that_has_moved_is_served_under_its_old_name():
 
 
 def test_each_link_leads_to_a_file_and_a_heading():
-    assert find_dead_links([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]) == []
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "packaging/README.md"]
+
+    assert find_dead_links(pages) == []
 
 
 def test_the_descriptions_for_registries_have_no_relative_link():
@@ -44,7 +46,12 @@ def test_the_descriptions_for_registries_have_no_relative_link():
 def test_the_contents_list_every_page():
     contents = (ROOT / "docs/README.md").read_text()
     pages = re.findall(r"^[a-z][a-z/-]+$", (ROOT / "docs/index.md").read_text(), re.M)
-    included = {"reference/changes", "internals/contributing", "internals/gateway"}
+    included = {
+        "reference/changes",
+        "internals/contributing",
+        "internals/gateway",
+        "internals/releasing",
+    }
 
     assert {page for page in pages if f"({page}.md)" not in contents} == included
 

@@ -1,4 +1,4 @@
-# A tag of `make release` becomes a release. CONTRIBUTING.md says how to turn on PyPI and npm.
+# A tag of `make release` becomes a release. packaging/README.md says how to turn on PyPI and npm.
 name: release
 on:
   push:
