@@ -20,14 +20,15 @@ from statistics import mean, median
 from tests.support.lab.introducers import introducers
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import Run, count, describe
-from tests.support.lab.model.populations import POPULATIONS, Population
-from tests.support.lab.model.runner import SERVERS, Model
+from tests.support.lab.model.populations import POPULATIONS, Disruption, Population
+from tests.support.lab.model.runner import RELEASES, SERVERS, Model
 from tests.support.lab.population import Homes
 from tests.support.lab.world import World
 from tests.support.wire.reference import VERSIONS
 
 KERNEL_POPULATION = "pairs"
 LATE_S = 10
+STALL_EVERY_S = 45
 HEADS = (
     "version",
     "population",
@@ -40,6 +41,7 @@ HEADS = (
     "median seconds to meet",
     f"met after {LATE_S} s, or never",
     "kB sent by the server",
+    "datagrams a minute from a member",
 )
 
 
@@ -60,18 +62,42 @@ def print_row(*cells: object) -> None:
     print(f"| {' | '.join(map(str, cells))} |", flush=True)
 
 
+def count_datagrams(run: Run) -> float:
+    """Returns those of an average member in a minute, or 0 outside the model."""
+    minutes = (run.end_ms - run.start_ms) / 60_000
+    return mean(journal.sent_datagrams for journal in run.journals) / minutes
+
+
 def summarize(runs: Sequence[Run]) -> tuple[object, ...]:
     outcome = count(runs)
     late = sum(seconds > LATE_S for seconds in outcome.meetings_s)
     return (
         outcome.messages,
-        f"{outcome.lost_percent:.1f}",
+        f"{outcome.lost_percent:.2f}" if outcome.messages else "-",
         ", ".join(str(count([run]).lost_messages) for run in runs),
         f"{outcome.lost_publishes} of {outcome.publishes}",
         outcome.repeats,
         f"{median(outcome.meetings_s):.1f}".replace(str(math.inf), "never"),
         f"{late} of {len(outcome.meetings_s)}",
         round(mean(run.server_bytes for run in runs) / 1000),
+        round(mean(map(count_datagrams, runs))) or "-",
+    )
+
+
+def vary(population: Population, options: argparse.Namespace) -> Population:
+    stalls = [
+        Disruption("stall", member, from_s, from_s + STALL_EVERY_S - options.stall, options.stall)
+        for member in range(len(population.members))
+        for from_s in range(0, int(population.length_s) - STALL_EVERY_S, STALL_EVERY_S)
+        if options.stall
+    ]
+    return replace(
+        population,
+        servers=options.linked or population.servers,
+        every_s=options.every or population.every_s,
+        loss=options.loss / 100,
+        is_idle=options.idle,
+        disruptions=[*population.disruptions, *stalls],
     )
 
 
@@ -83,8 +109,7 @@ def compare(version: str, options: argparse.Namespace) -> None:
     names = [KERNEL_POPULATION] if options.kernel else options.populations
     with Model(version) as model:
         for name, server in itertools.product(names, options.servers):
-            population = POPULATIONS[name]
-            population = replace(population, servers=options.linked or population.servers)
+            population = vary(POPULATIONS[name], options)
             runs = [
                 asyncio.run(run_behind_kernel_nats(population, seed, server))
                 if options.kernel
@@ -104,15 +129,33 @@ def main() -> None:
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=SERVERS)
     parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3, 4, 5])
     parser.add_argument("--details", action="store_true", help="list the losses of each member")
-    parser.add_argument("--module", action="store_true", help="use connect() of socket-relay.js")
+    parser.add_argument(
+        "--module",
+        nargs="?",
+        choices=RELEASES,
+        const=True,
+        default=False,
+        help="use connect() of socket-relay.js, or of a release's copy",
+    )
     parser.add_argument("--watch", action="store_true", help="use watchMembers() in each room")
     parser.add_argument("--linked", type=int, metavar="N", help="use N linked servers")
+    parser.add_argument("--every", type=float, metavar="S", help="seconds between direct messages")
+    parser.add_argument("--idle", action="store_true", help="the members send nothing")
+    parser.add_argument("--loss", type=float, default=0, metavar="PERCENT", help="on each line")
+    parser.add_argument(
+        "--stall",
+        type=float,
+        default=0,
+        metavar="S",
+        help=f"each member's downlink stalls for S seconds, once in {STALL_EVERY_S} s",
+    )
     either = parser.add_mutually_exclusive_group()
     either.add_argument("--habit", type=Path, help="JavaScript that members run in each room")
     either.add_argument("--kernel", action="store_true", help=f"only {KERNEL_POPULATION}")
     options = parser.parse_args()
-    if options.kernel and (options.module or options.watch or options.linked):
-        parser.error("--module, --watch and --linked work only in the model, so leave out --kernel")
+    for name in "module", "watch", "linked", "idle", "loss", "stall":
+        if options.kernel and getattr(options, name):
+            parser.error(f"--{name} works only in the model, so leave out --kernel")
 
     print_row(*HEADS)
     print("|---" * len(HEADS) + "|")

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import MIXED, POPULATIONS, Disruption, Outage
-from tests.support.lab.model.runner import Cores, Model
+from tests.support.lab.model.runner import RELEASES, Cores, Model
 from tests.support.wire.reference import VERSIONS
 
 pytestmark = pytest.mark.full
@@ -45,7 +45,6 @@ CUTS = {
     "the only one, between heartbeats": {"servers": 1, "outages": [Outage(0, 35, 55)]},
     "the only one, twice": {"servers": 1, "outages": [Outage(0, 20, 45), Outage(0, 55, 70)]},
 }
-RELEASES = "0.13.0", "0.14.0", "0.15.0"
 COPIES = [pytest.param(True, id="now"), *RELEASES]
 
 

@@ -8,28 +8,29 @@ import { ask } from './pipe.mjs'
 import * as servers from './servers.mjs'
 import { seed, uniform } from './standins.mjs'
 
-const LINE_DELAY_MS = 10
 const SERVER_START_MS = 3000
 const ARRIVAL_MIN_MS = 500
 const LAST_MESSAGE_MS = 10_000
 const TURNS_PER_PUBLISH = 4
 
 const errors = new Set()
+const warnings = []
 
 async function arrive(world, population, settings) {
   const members = []
-  for (const { nat, rooms, mistakes, token } of population.members) {
+  for (const { nat, rooms, mistakes, token, start } of population.members) {
     const shared = population.shares_address ? members[0]?.host : null
     // A long address makes the largest pongs, which the node's reply budget must allow.
     const address = `198.18.${100 + members.length}.100`
-    const host = shared ?? new Host(world, address, nat, LINE_DELAY_MS)
+    const host = shared ?? new Host(world, address, nat, population.delay_ms)
     host.loss = population.loss
     if (population.offline_s) host.planOutage(0, 1000 * population.offline_s)
     // An import takes real time, so it cannot wait for the restart that needs it.
-    const starts = 1 + population.disruptions.filter(each => each.member === members.length).length
+    const isRestart = ({ kind, member }) => kind === 'restart' && member === members.length
+    const starts = 1 + population.disruptions.filter(isRestart).length
     const modules = []
     while (modules.length < starts) modules.push(await importModule(settings.module))
-    const member = new Member(host, rooms, { ...settings, token }, mistakes, modules)
+    const member = new Member(host, rooms, { ...settings, token, start }, mistakes, modules)
     members.push(member)
     await member.start()
     await world.clock.pass(uniform(ARRIVAL_MIN_MS, 1000 * population.arrival_s))
@@ -38,9 +39,9 @@ async function arrive(world, population, settings) {
 }
 
 function planDisruptions(clock, disruptions, members) {
-  for (const { kind, member, earliest_s, latest_s } of disruptions) {
+  for (const { kind, member, earliest_s, latest_s, length_s } of disruptions) {
     clock.at(clock.ms + 1000 * uniform(earliest_s, latest_s), () => {
-      members[member][kind]()
+      members[member][kind](1000 * length_s)
       return true
     })
   }
@@ -57,6 +58,15 @@ function planOutages(clock, population, hosts) {
     countsFromMs = clock.ms + 1000 * (from_s + population.recovery_s)
   }
   return countsFromMs
+}
+
+function planMoves({ clock, dns }, moves, hosts, entries) {
+  for (const { server, at_s, address, name } of moves) {
+    clock.at(clock.ms + 1000 * at_s, () => {
+      servers.moveNode(hosts[server], entries, address)
+      dns.records[name] = address
+    })
+  }
 }
 
 /** Returns the length of each turn in seconds. Regular turns draw no random numbers. */
@@ -85,6 +95,7 @@ async function talk(clock, turns, members) {
 async function run({ population, server, habit, module, seed: number }) {
   seed(String(number))
   errors.clear()
+  warnings.length = 0
   // The peer's rate limits follow the minutes of the calendar.
   const clock = new Clock(uniform(1e6, 2e6))
   Date.now = () => clock.wallMs
@@ -96,25 +107,32 @@ async function run({ population, server, habit, module, seed: number }) {
   const { hosts, entries } = await servers[server](world, population.servers)
   await clock.pass(SERVER_START_MS)
   const countsFromMs = planOutages(clock, population, hosts)
-  const settings = { entries, cluster: population.cluster, habit, module }
+  planMoves(world, population.moves, hosts, entries)
+  const settings = { entries: structuredClone(entries), cluster: population.cluster, habit, module }
   const members = await arrive(world, population, settings)
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)
-  await talk(clock, turns, members)
+  for (const { host } of members) host.sentDatagrams = 0
+  await (population.is_idle ? clock.pass(1000 * population.length_s) : talk(clock, turns, members))
   await new Promise(setImmediate) // Node.js now reports the unhandled rejections
 
   return {
     start_ms: startMs,
+    end_ms: clock.ms,
     counts_from_ms: countsFromMs,
     journals: members.map(member => member.report()),
     server_bytes: hosts.reduce((sum, host) => sum + host.sentBytes, 0),
+    warnings,
     lookups: dns.lookups,
     errors: [...errors]
   }
 }
 
 process.on('unhandledRejection', error => errors.add(String(error)))
-console.warn = (...words) => errors.add(words.join(' '))
+console.warn = (...words) => {
+  errors.add(words.join(' '))
+  warnings.push(words.join(' '))
+}
 
 try {
   let request = ask('result', null)

@@ -26,9 +26,10 @@ export class Member {
   #modules
   #module
   #program
+  #peer
   #rooms = new Map()
 
-  /** `settings` is { entries, cluster, habit, module, token }. Each start takes one of `modules`. */
+  /** `settings` is { entries, cluster, habit, module, token, start }. Each start takes a module. */
   constructor(host, rooms, settings, mistakes, modules) {
     this.host = host
     this.clock = host.clock
@@ -44,6 +45,8 @@ export class Member {
       absences: [],
       sent: [],
       received: [],
+      received_ms: [],
+      notes: [],
       joins: [],
       forgotten: [],
       errors: [],
@@ -65,6 +68,7 @@ export class Member {
     this.#program = new Program(this.host)
     this.#program.enter()
     const peer = await this.#open(options, entries.slice(0, entryCount))
+    this.#peer = peer
     if (isFirstStart) peer.once('#ready', () => (this.journal.ready_ms = this.clock.ms))
 
     peer.on('#error', error => this.journal.errors.push([this.clock.ms, error.code]))
@@ -77,6 +81,9 @@ export class Member {
 
   #open(options, entries) {
     const token = this.#settings.token ? () => this.#fetchToken() : undefined
+    if (this.#settings.start) {
+      return this.#evaluate(this.#settings.start, { options, entries, token, earlier: this.#peer })
+    }
     if (this.#settings.module) return this.#module.connect(options, entries, { token })
     options.peers = entries.map(entry => ({ ...entry, clusters: {} }))
     options.worker = false
@@ -86,12 +93,27 @@ export class Member {
   #fetchToken() {
     const { journal, clock } = this
     journal.token_calls_ms.push(clock.ms)
+    return this.#evaluate(this.#settings.token, { seconds: (clock.ms - journal.started_ms) / 1000 })
+  }
+
+  /** Runs the body of a function from the test. Model.run() lists the names that it can use. */
+  #evaluate(body, names) {
+    const { journal, clock, host } = this
+    const { timers } = this.#program
     const scope = {
-      seconds: (clock.ms - journal.started_ms) / 1000,
-      sleep: s => new Promise(resolve => this.#program.timers.setTimeout(resolve, 1000 * s)),
-      mint: (subject, validS) => ask('mint', subject, Math.floor(clock.wallMs / 1000) + validS)
+      Encryption,
+      sha256,
+      ...this.#module,
+      ...timers,
+      device: host,
+      dns: host.world.dns,
+      sleep: s => new Promise(resolve => timers.setTimeout(resolve, 1000 * s)),
+      mint: (subject, validS) => ask('mint', subject, Math.floor(clock.wallMs / 1000) + validS),
+      note: value => journal.notes.push([clock.ms, value]),
+      ...names
     }
-    return new AsyncFunction(...Object.keys(scope), this.#settings.token)(...Object.values(scope))
+    // The block lets the body declare one of these names itself.
+    return new AsyncFunction(...Object.keys(scope), `{${body}\n}`)(...Object.values(scope))
   }
 
   async #join(name, peer, options) {
@@ -99,13 +121,12 @@ export class Member {
     const sharedKey = await Encryption.createSharedKey(this.#mistakes.secret ?? name)
     const room = await peer.subcluster({ sharedKey })
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
-    await room.on(EVENT, value => journal.received.push(String(value)))
+    await room.on(EVENT, value => {
+      journal.received.push(String(value))
+      journal.received_ms.push(clock.ms)
+    })
 
-    const imports = { Encryption, sha256, watchMembers: this.#module.watchMembers }
-    const { peer: core, timers } = this.#program
-    const surroundings = { device: this.host, dns: this.host.world.dns, ...timers }
-    const scope = { peer, core, room, sharedKey, options, ...imports, ...surroundings }
-    const habit = new AsyncFunction(...Object.keys(scope), this.#settings.habit)
+    const names = { peer, core: this.#program.peer, room, sharedKey, options }
     this.#rooms.set(name, {
       async send(event, value) {
         for (const other of room.peers.values()) await other.emit(event, value)
@@ -115,7 +136,7 @@ export class Member {
         options.sharedKey = sharedKey
         return peer.emit(event, value)
       },
-      ...(await habit(...Object.values(scope)))
+      ...(await this.#evaluate(this.#settings.habit, names))
     })
   }
 
@@ -150,6 +171,22 @@ export class Member {
     this.host.forgetFlows()
   }
 
+  /** The device has no network for a while, and knows that. */
+  disconnect(ms) {
+    this.host.isLinkUp = false
+    this.clock.at(this.clock.ms + ms, () => void (this.host.isLinkUp = true))
+  }
+
+  /** The line drops everything for a while, and the device does not know. */
+  cut(ms) {
+    this.host.planOutage(0, ms)
+  }
+
+  /** The downlink delivers nothing for a while, and then all at once. */
+  stall(ms) {
+    this.host.stallsUntilMs = this.clock.ms + ms
+  }
+
   #noteAbsence(ms) {
     this.journal.absences.push([this.clock.ms, this.clock.ms + ms])
   }
@@ -161,6 +198,7 @@ export class Member {
       nat: this.host.nat,
       nat_type: this.#program.peer.natType,
       received_bytes: this.host.receivedBytes,
+      sent_datagrams: this.host.sentDatagrams,
       proxies: Object.fromEntries(partners.map(other => [other.peerId, other.proxy?.peerId ?? '']))
     }
   }

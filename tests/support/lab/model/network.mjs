@@ -26,8 +26,10 @@ Object.defineProperty(navigator, 'onLine', { get: () => running.host.isLinkUp })
 export class Host {
   sockets = new Map() // listeners by port
   sentBytes = 0
+  sentDatagrams = 0
   receivedBytes = 0
   wakesMs = 0
+  stallsUntilMs = 0 // its downlink holds all datagrams back until then
   isOffline = false // its line is cut, and the device does not know
   isLinkUp = true // what `navigator.onLine` tells. Without a link, each send fails.
   loss = 0 // the share of datagrams that its line drops, in each direction
@@ -50,6 +52,12 @@ export class Host {
     this.#flows.clear()
   }
 
+  move(address) {
+    this.world.hosts.delete(this.address)
+    this.address = address
+    this.world.hosts.set(address, this)
+  }
+
   /** Cuts the host's line for a while, or for ever. Both times count from now. */
   planOutage(fromMs, untilMs) {
     const plan = (ms, isOffline) => this.clock.at(this.clock.ms + ms, () => {
@@ -65,6 +73,7 @@ export class Host {
   }
 
   send(data, innerPort, port, address) {
+    this.sentDatagrams++
     if (this.#drawLoss()) return
     const outerPort = this.nat === 'symmetric' ? this.#map(innerPort, port, address) : innerPort
     this.#flows.set(this.#nameFlow(outerPort, port, address), this.clock.ms)
@@ -81,6 +90,9 @@ export class Host {
   }
 
   #receive(data, port, source) {
+    if (this.stallsUntilMs > this.clock.ms) {
+      return this.clock.at(this.stallsUntilMs, () => this.#receive(data, port, source))
+    }
     if (this.#drawLoss()) return false
     const flow = this.#nameFlow(port, source.port, source.address)
     if (this.isAsleep || (this.nat !== 'none' && !this.#isOpen(flow))) return false

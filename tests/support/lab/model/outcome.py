@@ -5,6 +5,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from typing import Any
 
 # A message counts only if both ends were there for this long before and after it.
 PRESENT_BEFORE_MS = 10_000
@@ -22,12 +23,15 @@ class Journal:
     absences: list[tuple[float, float]] = field(default_factory=list)
     sent: list[tuple[float, str, str, str]] = field(default_factory=list)  # way, room, text
     received: list[str] = field(default_factory=list)  # only texts
+    received_ms: list[float] = field(default_factory=list)  # when each of them came
     joins: list[tuple[float, str, str]] = field(default_factory=list)  # room, peer ID
     forgotten: list[tuple[float, str]] = field(default_factory=list)  # peer ID
     received_bytes: int = 0  # by its address, with IP headers
+    sent_datagrams: int = 0  # by its address, since the members began to talk
     proxies: dict[str, str] = field(default_factory=dict)  # of its partners at the end, by ID
     errors: list[tuple[float, str]] = field(default_factory=list)  # the code of each `#error`
     token_calls_ms: list[float] = field(default_factory=list)
+    notes: list[tuple[float, Any]] = field(default_factory=list)  # from its habit
     started_ms: float = 0
     nat_type: int | None = None  # that it has discovered
 
@@ -46,6 +50,8 @@ class Run:
     errors: list[str] = field(default_factory=list)  # the peers' unhandled rejections and warnings
     counters: list[dict[str, int]] = field(default_factory=list)  # of the node's identities
     counts_from_ms: float = 0  # earlier direct messages do not count
+    end_ms: float = math.inf
+    warnings: list[str] = field(default_factory=list)  # unlike `errors`, with each repeat
     lookups: list[tuple[float, str]] = field(default_factory=list)  # of names, by all members
 
 

@@ -17,16 +17,21 @@ class Member:
     # The body of its token function. It can use the `seconds` since its start, sleep(seconds) and
     # mint(subject, seconds).
     token: str = ""
+    # The body of a function that returns its peer, in place of the usual call of connect(). It can
+    # use `options`, `entries`, `token`, the module's exports, `dns`, `device`, and the peer of its
+    # `earlier` start.
+    start: str = ""
 
 
 @dataclass(frozen=True)
 class Disruption:
     """A method of member.mjs, which is called at a random time after the last arrival."""
 
-    kind: Literal["restart", "reboot", "sleep"]
+    kind: Literal["restart", "reboot", "sleep", "disconnect", "cut", "stall"]
     member: int
     earliest_s: float = 30
     latest_s: float = 60
+    length_s: float = 0  # of the last three kinds
 
 
 @dataclass(frozen=True)
@@ -36,6 +41,16 @@ class Outage:
     server: int
     from_s: float
     until_s: float | None = None
+
+
+@dataclass(frozen=True)
+class Move:
+    """A node gets another address, which `name` then has. The time counts from the first arrival."""
+
+    server: int
+    at_s: float
+    address: str
+    name: str
 
 
 @dataclass(frozen=True)
@@ -56,11 +71,14 @@ class Population:
     shares_address: bool = False
     cluster: str = ""  # a name for createClusterId(); without one, the cluster ID is a hash
     loss: float = 0  # on each member's line, in each direction
+    delay_ms: float = 10  # of each member's line, in each direction
+    is_idle: bool = False  # the members send nothing
     offline_s: float = 0  # each member's network comes up this long after its start
     servers: int = 1  # they are linked, and the members have the entries of all
     outages: Sequence[Outage] = ()
+    moves: Sequence[Move] = ()
     records: dict[str, str] = field(default_factory=dict)  # the address of each name in the DNS
-    recovery_s: float = 90  # direct messages count from this long after the last outage began
+    recovery_s: float = 0  # direct messages count from this long after the last outage began
 
 
 ADDRESS = NatKind.ADDRESS_RESTRICTED

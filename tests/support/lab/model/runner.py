@@ -8,7 +8,7 @@ import socket
 import subprocess
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Any, Self
 
 from srpnode.core import tokens
 from srpnode.core.access_settings import Issuer
@@ -19,6 +19,7 @@ from tests.support.lab.model.populations import Population
 from tools.node import node, reference_dir
 
 SERVERS = "srpnode", "reference"
+RELEASES = "0.13.0", "0.14.0", "0.15.0"  # whose socket-relay.js tests/reference has
 NODE_OPTIONS = "--min-semi-space-size=16", "--single-threaded-gc"  # less CPU time for garbage
 ISSUER = Issuer("node", bytes(range(32)))  # of the members' tokens
 MAIN = Path(__file__).with_name("main.mjs")
@@ -97,7 +98,7 @@ class Model:
         server: str = "srpnode",
         *,
         habit: str = "",
-        module: bool | Literal["0.13.0", "0.14.0", "0.15.0"] = False,
+        module: bool | str = False,
         limits: dict[str, int] | None = None,
         cores: Cores | None = None,
     ) -> Run:
@@ -105,9 +106,9 @@ class Model:
 
         habit    JavaScript that each member runs after it has joined a room. It can use `peer`,
                  its `core`, `room`, `sharedKey`, the `options` of network(), Encryption, sha256,
-                 timers, watchMembers, its `device` (a Host of network.mjs) and `dns` (names.mjs).
-                 To talk differently, it returns `send(event, value)` or `publish(event, value)`
-                 in an object.
+                 the module's exports, timers, sleep(seconds), mint(subject, seconds), note(value),
+                 its `device` (a Host of network.mjs) and `dns` (names.mjs). To talk differently,
+                 it returns `send(event, value)` or `publish(event, value)` in an object.
         module   whether the members start with connect() of examples/socket-relay.js, or the
                  release whose copy they use
         limits   those of the node that differ from the defaults

@@ -64,6 +64,13 @@ export function srpnode(world, count) {
   return { hosts, entries }
 }
 
+/** The nodes restart with their keys, and know the new address. */
+export function moveNode(host, entries, address) {
+  for (const entry of entries.filter(each => each.address === host.address)) entry.address = address
+  host.move(address)
+  ask('start', entries, Math.ceil(host.clock.ms * 1000), host.clock.wallMs)
+}
+
 /** Each server is two reference introducers, each on its own address. */
 export async function reference(world, count) {
   const hosts = addHosts(world, 2 * count)
