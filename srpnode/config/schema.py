@@ -200,7 +200,7 @@ class Limits:
     removes no connected peer.
     """
     peers_per_prefix: int = rate(16_384)
-    """The same for one /24 (drop_peers_prefix)."""
+    """Peers in one /24 network. The node refuses further ones (drop_peers_prefix)."""
     gate_entries: int = size(262_144, 1_024, 100_000_000)
     """Packet IDs remembered for duplicate detection."""
     parked: int = size(1_024, 16, 1_000_000)
@@ -224,9 +224,9 @@ class Limits:
     use the reserve of introducer_per_minute. The node drops the rest (drop_rate_endpoint).
     """
     introducer_per_minute: int = rate(65_536)
-    """The same for one [[peer]], which carries the traffic of many clients. All peers also share
-    one reserve of this size. A [[peer]] gets at most this number of cached packets; further ones
-    wait (drop_sync_share).
+    """Replaces replicated_per_minute for one [[peer]], which carries the traffic of many clients.
+    All peers also share one reserve of this size. A [[peer]] gets at most this number of cached
+    packets; further ones wait (drop_sync_share).
     """
     control_per_minute: int = rate(1_048_576)
     """Packets from one peer other than publishes and joins, including the stream packets that the

@@ -9,7 +9,7 @@ from srpnode import parse
 from srpnode.config.load import load
 from srpnode.errors import OperatorError
 from tests.support.base.replay import dice
-from tests.support.clients.manual import blocks
+from tests.support.clients.manual import ROOT, blocks
 from tests.support.servers.command import EXECUTABLE
 from tests.support.servers.lists import long_list, write_lists
 
@@ -55,8 +55,12 @@ def test_the_refusal_of_two_long_lists_in_one_file_names_a_drop_in(file):
 
 
 def merge_lists(folder):
-    (script,) = blocks("docs/server/access.md", "sh", "Refuse addresses")
-    return subprocess.call(["sh", "-c", PRELUDE + script.replace("/etc/", "")], cwd=folder)
+    """Runs the manual's command, with the package's script, and `folder` in place of /etc."""
+    (command,) = blocks("docs/server/access.md", "sh", "Refuse addresses")
+    shell, installed, *lists = command.split()
+    source = installed.replace("/usr/share/doc/srpnode/", "packaging/debian/")
+    script = (ROOT / source).read_text().replace("/etc/", "")
+    return subprocess.call([shell, "-c", PRELUDE + script, installed, *lists], cwd=folder)
 
 
 BAD_DOWNLOADS = {

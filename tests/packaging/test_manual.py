@@ -23,4 +23,6 @@ def test_the_package_has_every_page_and_no_dead_link(tmp_path):
     assert [name for name in expected if not (folder / name).exists()] == []
     module = "examples/socket-relay.js"
     assert (folder / module).read_text() == (ROOT / module).read_text()
+    script = "examples/blocklist.sh"
+    assert (folder / script).read_text() == (ROOT / "packaging/debian" / script).read_text()
     assert find_dead_links(folder.rglob("*.md")) == []
