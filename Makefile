@@ -62,7 +62,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml examples/socket-relay.js $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-builds test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 
 all: build
@@ -73,7 +73,7 @@ make build      Compile the extensions, with a venv in .venv.
 make web        Build srpnode.js, in web/dist.
 make docs       Build the manual, in build/docs.
 
-make quick      Run the unit tests. They take minutes; `pytest FILE` takes seconds.
+make test-relay Run the tests of the relay. They take minutes; `pytest FILE` takes seconds.
 make test       Run the tests for everybody. They take four to seven minutes.
 make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
 make test-long  Also run all combinations, releases and platforms, in parts.
@@ -367,9 +367,12 @@ $(STAMPS)/inside: $(STAMPS)/extensions $(wildcard tests/support/core/inside.pyx 
 	@python -c 'from tests.support.core import inside'
 	@touch $@
 
-# Only the unit tests of `make test`.
-quick: basic-tools
-	$(PYTEST) --numprocesses=4 --tier=unit $(or $(ARGS),tests)
+# For a change to the relay. It needs no more than `make test`.
+RELAY_TESTS := $(addprefix tests/,cext config core daemon interop net sim socket cli/test_manual.py)
+test-relay: basic-tools
+	$(PYTEST) --numprocesses=4 --tier=relay $(or $(ARGS),$(RELAY_TESTS))
+
+quick: test-relay
 
 # For everybody: it needs no privileges, no browser, and no Debian package beyond those of the build.
 test: basic-tools
@@ -400,6 +403,9 @@ test-rest: test-builds
 	@$(if $(ABSENT_RELEASES),echo "Left out without git history: the tests with $(ABSENT_RELEASES).")
 
 prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg) released test-tools nats proxies compiled-tests $(if $(LONG_PART),,docs)
+# Its prerequisites inherit this shell, so each slow step prints its time.
+prepared: SHELL = tools/time-step
+prepared: .SHELLFLAGS = $@ -c
 
 compiled-tests: $(STAMPS)/pytest $(STAMPS)/ngtcp2
 	python -m tests.support.base.c_files

@@ -9,6 +9,9 @@
 
 The tests of the main job that use `shared_net` run again in the rest of `make test-all`, this time
 on the lossy link.
+
+`make test-relay` selects by component. It runs what `make test` runs in the relay's folders, and
+also the `full` tests of RELAY_FOLDERS that need neither a prepared machine nor a running node.
 """
 
 import os
@@ -25,11 +28,12 @@ MARKS = [
     "long: runs only with SRPNODE_LONG=1, as in `make test-long`",
 ]
 KINDS_BY_SELECTION = {
-    "unit": {"unit"},
     "basic": {"unit", "main_job", "main_job_on_link"},
-    "rest": {"main_job_on_link", "full"},
-    "all": {"unit", "main_job", "main_job_on_link", "full"},
+    "relay": {"unit", "main_job", "main_job_on_link", "full_for_relay"},
+    "rest": {"main_job_on_link", "full_for_relay", "full"},
+    "all": {"unit", "main_job", "main_job_on_link", "full_for_relay", "full"},
 }
+RELAY_FOLDERS = ("net", "socket")  # the I/O loop, and the module for the Socket runtime
 FULL_FILE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.full\b", re.MULTILINE)
 
 
@@ -38,7 +42,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--tier",
         choices=KINDS_BY_SELECTION,
         default="all",
-        help="unit: `make quick`; basic: `make test`; rest: what `make test-all` adds",
+        help="basic: `make test`; relay: `make test-relay`; rest: what `make test-all` adds",
     )
 
 
@@ -52,6 +56,13 @@ def is_for_everybody(config: pytest.Config) -> bool:
     return "full" not in KINDS_BY_SELECTION[config.getoption("tier")]
 
 
+def is_for_relay(item: pytest.Item) -> bool:
+    """The arguments of a `full` mark say what the test needs from the machine, as in needs.py."""
+    has_needs = any(mark.kwargs for mark in item.iter_markers("full"))
+    runs_node = "make_node" in item.fixturenames
+    return item.path.parent.name in RELAY_FOLDERS and not has_needs and not runs_node
+
+
 def kind_of(item: pytest.Item) -> str:
     """The marks of a test or its parameters take precedence over those of its class and file."""
     if item.get_closest_marker("long"):
@@ -59,7 +70,7 @@ def kind_of(item: pytest.Item) -> str:
     for node in reversed(item.listchain()):
         names = {mark.name for mark in node.own_markers}
         if "full" in names:
-            return "full"
+            return "full_for_relay" if is_for_relay(item) else "full"
         if "main_job" in names:
             return "main_job_on_link" if "shared_net" in item.fixturenames else "main_job"
     return "unit"
@@ -68,6 +79,8 @@ def kind_of(item: pytest.Item) -> str:
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """`make test` imports no file that is wholly `full`: the packages it uses may be absent."""
     if not is_for_everybody(config) or not collection_path.match("test_*.py"):
+        return None
+    if config.getoption("tier") == "relay" and collection_path.parent.name in RELAY_FOLDERS:
         return None
     source = collection_path.read_text(encoding="utf-8")
     if FULL_FILE.search(source) and "main_job" not in source:

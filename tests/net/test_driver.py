@@ -21,6 +21,7 @@ from srpnode.core import node as core
 from srpnode.net import sockets
 from srpnode.net.driver import Driver
 from srpnode.net.loop import prepare
+from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.core.echo import (
     Client,
@@ -36,9 +37,8 @@ from tests.support.core.echo import (
 from tests.support.lab.namespaces import Namespaces
 from tests.support.lab.requirements import missing
 
-pytestmark = pytest.mark.full
 
-
+@pytest.mark.full(sysctl="net.core.rmem_max")  # the default buffer is too small
 def test_what_waits_in_the_socket_survives_the_loop() -> None:
     """As in a restart that keeps the sockets: nothing that arrives in between is lost."""
     first = Running()
@@ -204,6 +204,7 @@ def test_without_a_running_loop_nobody_waits() -> None:
         at.close()
 
 
+@needs.root("a network namespace")
 def test_a_program_that_publishes_faster_than_its_link_is_told_to_wait() -> None:
     """Pings to a missing neighbour stay in the send buffer until the kernel gives up."""
     if reason := missing():

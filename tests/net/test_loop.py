@@ -32,8 +32,6 @@ from tests.support.core.echo import (
     until,
 )
 
-pytestmark = pytest.mark.full
-
 IP_PKTINFO, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE, IP_PMTUDISC_OMIT = 8, 10, 3, 5
 UDP_SEGMENT = 103
 ROOT = Path(__file__).parents[2]

@@ -19,8 +19,6 @@ from srpnode.net.sockets import Inherited, open_udp
 from tests.support.base import needs
 from tests.support.base.ports import free_port
 
-pytestmark = pytest.mark.full
-
 IP_MTU_DISCOVER, IP_PMTUDISC_OMIT = 10, 5
 IP_PKTINFO = 8
 
@@ -41,8 +39,8 @@ def test_a_socket_has_what_the_loop_needs() -> None:
         assert sock.getsockopt(socket.IPPROTO_IP, IP_PKTINFO) == 1
 
 
+@needs.root("changing the user")
 def test_buffers_without_privilege_are_as_large_as_allowed() -> None:
-    needs.require_root("changing the user")
     program = """
 import os, socket
 from srpnode.net.sockets import open_udp

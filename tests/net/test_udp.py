@@ -19,8 +19,6 @@ from tests.support.base import needs
 from tests.support.base.c_files import built
 from tests.support.base.waiting import DEADLINE_S
 
-pytestmark = pytest.mark.full
-
 IP_MTU_DISCOVER, IP_PMTUDISC_PROBE, IP_PMTUDISC_OMIT = 10, 3, 5
 
 
@@ -56,6 +54,7 @@ def nothing_waits(sock: socket.socket) -> bool:
 # --- what leaves ---
 
 
+@pytest.mark.full(sysctl="net.core.rmem_max")  # the default buffer is too small
 def test_a_large_output_leaves_whole_and_in_order(io: Udp) -> None:
     io.use(udp())
     with udp(receive_bytes=1 << 22) as peer:
@@ -67,6 +66,7 @@ def test_a_large_output_leaves_whole_and_in_order(io: Udp) -> None:
         assert counters["out_bytes"] == sum(map(len, sent))
 
 
+@pytest.mark.full(sysctl="net.core.rmem_max")  # the default buffer is too small
 def test_copies_for_several_peers_leave_as_one_message_for_each(io: Udp) -> None:
     io.use(udp())
     with udp() as first, udp() as second, udp("127.0.0.2") as third:
@@ -493,6 +493,7 @@ def test_errors_of_receiving_are_looked_past(io: Udp, inject: ctypes.CDLL) -> No
 # --- whatever the kernel does ---
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(4))
 def test_every_datagram_leaves_once_or_is_counted_once(seed: int) -> None:
     program = built("send_property")
@@ -502,6 +503,7 @@ def test_every_datagram_leaves_once_or_is_counted_once(seed: int) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.full
 def test_commands_pass_between_two_threads() -> None:
     program = built("mailbox_stress")
     done = subprocess.run([program, "50000"], capture_output=True, text=True, timeout=DEADLINE_S)

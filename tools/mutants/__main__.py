@@ -53,7 +53,7 @@ def main() -> None:
     tree.build(COPY)
     print("Running the tests. After an interruption, the next run continues.", flush=True)
     if tree.run_python(COPY, *PYTEST, f"--seconds={arguments.seconds}"):
-        sys.exit("The tests did not run to their end. If `make quick` fails too, repair it first.")
+        sys.exit("The tests ended early. If `make test-relay` fails too, repair it first.")
     report(conditions, list(results.load(COPY / RESULTS).values()))
 
 
