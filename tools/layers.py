@@ -4,6 +4,7 @@ Drawing needs the Debian package graphviz.
 """
 
 import ast
+import functools
 import re
 import subprocess
 import sys
@@ -114,6 +115,7 @@ def cython_imports(text: str) -> Iterator[tuple[str, str]]:
                 yield module, name.split()[0]
 
 
+@functools.cache
 def read_graph(package: Path) -> Graph:
     """Every module of the package, and the modules of the package that it imports."""
     files = [path for path in package.rglob("*") if path.suffix in SUFFIXES]
