@@ -142,7 +142,7 @@ def _report(status: Status, config: Config) -> Iterator[Finding]:
     for item in status["conditions"]:
         state = BAD if item["severity"] == CRITICAL else WARNING
         yield Finding(item["name"], state, item["text"], item["remedy"])
-    for note in status["notes"]:  # anybody can cause them, so they are no warnings
+    for note in status["notes"]:  # they are past, or anybody can cause them: no warnings
         yield Finding(note["name"], FINE, note["text"], note["remedy"])
     if status["blocks"]:
         yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")

@@ -167,7 +167,8 @@ class Daemon:
         )
         conditions = self._health.conditions(facts, config, signs)
         advice = advise(facts, config)
-        return {**facts, "advice": advice, "notes": self._stuck.notes, "conditions": conditions}
+        notes = [*self._parts.list_restarts(facts["processes"]), *self._stuck.notes]
+        return {**facts, "advice": advice, "notes": notes, "conditions": conditions}
 
     def _open_servers(self, config: Config) -> Iterator[StreamServer]:
         commands = self._commands.table()

@@ -71,6 +71,7 @@ def test_a_crash_loses_no_datagram_that_was_still_in_the_socket(machine: Machine
     assert result["answered"] >= result["sent"] - 2, result  # those being handled at that moment
     process_ids(machine)
     assert machine.run("srpnode", "info", "--json").stdout == info
+    assert "systemd restarted the node" in machine.run("srpnode", "status", "--json").stdout
 
 
 @on_both

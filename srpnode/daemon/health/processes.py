@@ -10,16 +10,20 @@ from collections.abc import Iterator
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import Config
 from srpnode.config.settings import fixed_at_start
-from srpnode.daemon.status import Part, PartState
+from srpnode.daemon.status import Note, Part, PartState
+from srpnode.net.fatal import FATAL_SIGNALS
 from srpnode.process import exchange, journal
 from srpnode.process.follower import TITLES
 from srpnode.process.journal import Journal
 from srpnode.process.status_files import Configuration, Status
+from srpnode.process.units import duration
 
 ENABLED = "/etc/systemd/system/srpnode.service.wants/srpnode-{}.service"
-FAILURE = "/run/srpnode-retry/srpnode-{}"  # written by systemd/retry
+UNITS = {"node": "srpnode", "web": "srpnode-web", "http": "srpnode-http"}
+FAILURES = "/run/srpnode-retry"  # systemd/retry writes the last failure of each unit here
 FAILURE_S = 15.0  # a part that cannot start fails again sooner
 START_S = 15.0  # the parts take longer than the node
+NOTE_S = 86_400.0  # how long the status mentions a restart
 
 
 class Parts:
@@ -69,6 +73,18 @@ class Parts:
                 text = f"{title} failed: {failure}"
                 self._log.write(journal.TROUBLE, text, source=text)
 
+    def list_restarts(self, processes: dict[str, Part]) -> Iterator[Note]:
+        """A note for each process that runs again. A condition would raise alerts for a day."""
+        for name, unit in UNITS.items():
+            failed_s, failure = self._read_failure(name)
+            age_s = max(time.time() - failed_s, 0)
+            if age_s < NOTE_S and processes[name]["state"] == "running":
+                title = TITLES.get(name, "the node")
+                text = f"systemd restarted {title} after a failure {duration(age_s)} ago: {failure}"
+                found = "the crash report" if _has_report(failure) else "the details"
+                remedy = f"`journalctl -u {unit}` has {found}"
+                yield {"name": "restarted", "text": text, "remedy": remedy}
+
     def _is_enabled(self, name: str) -> bool:
         return self.is_service and os.path.exists(ENABLED.format(name))
 
@@ -87,10 +103,16 @@ class Parts:
         if not self.is_service:
             return 0.0, ""
         try:
-            text, failed_s = exchange.read_bytes(FAILURE.format(name))
+            text, failed_s = exchange.read_bytes(f"{FAILURES}/{UNITS[name]}")
         except OSError:
             return 0.0, ""
         return failed_s, exchange.one_line(text.decode(errors="replace"))
+
+
+def _has_report(failure: str) -> bool:
+    """Whether the crash handler has run. A failure reads like "signal, status SEGV"."""
+    result, _, status = failure.partition(", status ")
+    return result == "watchdog" or any(f"SIG{status}" == each.name for each in FATAL_SIGNALS)
 
 
 def _read_report(path: str) -> Configuration | None:
