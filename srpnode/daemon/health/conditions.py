@@ -62,6 +62,10 @@ CACHE_REMEDY = (
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
+REWRITTEN_REMEDY = (
+    "use host networking; or --network=slirp4netns:port_handler=slirp4netns in rootless Podman, "
+    "or externalTrafficPolicy: Local in Kubernetes"
+)
 
 # name: (severity, remedy). A cause that needs another remedy brings its own.
 KINDS = {
@@ -100,7 +104,7 @@ KINDS = {
     "private_address": (WARNING, ADDRESS_REMEDY),
     "no_ipv4": (WARNING, "give the server a public IPv4 address, unless all clients have IPv6"),
     "advertise_unresolved": (WARNING, "check that name in DNS; the node keeps its last address"),
-    "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
+    "source_rewritten": (WARNING, REWRITTEN_REMEDY),
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
     "backup_failed": (WARNING, backup.REMEDY),
     "memory_short": (WARNING, MEMORY_REMEDY),
