@@ -5,6 +5,9 @@
  *   3. One thread writes the heading and its compiled frames. Any other waits for the end.
  *   4. Python's faulthandler adds the Python frames of all threads.
  *
+ * dladdr(), dl_iterate_phdr() and vsnprintf() are not async-signal-safe. They may wait for a lock
+ * that the interrupted code holds, which is one reason for the timer.
+ *
  * The heap may be corrupt, so the handler allocates nothing. It prints only places in the code,
  * and never data, which could be a key or a peer's address. */
 #include "crash_handler.h"

@@ -1,6 +1,7 @@
 """A process that crashes or hangs says where, and then ends."""
 
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -15,6 +16,7 @@ from srpnode.peer.transport.probe import Ping
 from tests.support.base import needs
 from tests.support.base.c_files import built
 from tests.support.base.waiting import DEADLINE_S
+from tests.support.servers.command import EXECUTABLE
 from tests.support.servers.node import Node
 from tests.support.servers.site import Site
 
@@ -115,6 +117,61 @@ def test_sigabrt_shows_where_a_loop_is_stuck(node):
     assert files_of(report)[0] == "planted.so"
     assert "node.abi3.so" in files_of(report)
     assert not [line for line in node.lines if "firewall" in line]
+
+
+def passes_the_health_check(node):
+    """Runs the command of the container image, with this node's port and configuration."""
+    image = (needs.ROOT / "packaging/Containerfile").read_text()
+    (command,) = re.findall(r"^HEALTHCHECK CMD (.*)", image, re.M)
+    command = command.replace("3511", str(node.ports[0]))
+    command = command.replace("status", f"status -c {node.file}").replace("srpnode ", '"$0" ')
+    return subprocess.run(["sh", "-c", command, EXECUTABLE], check=False).returncode == 0
+
+
+def test_a_container_is_unhealthy_while_its_second_identity_is_stuck(node):
+    start(node)
+    assert passes_the_health_check(node)
+
+    plant_in_loop(node, "endless loop")
+
+    node.wait_for("its I/O loop is stuck")
+    node.ping(0)
+    assert not passes_the_health_check(node)
+
+
+def test_a_container_with_one_identity_is_healthy_until_the_node_ends(node):
+    second = r"\[\[listen]][^[]*(?=\[metrics])"
+    node.file.write_text(re.sub(second, "", node.file.read_text()))
+    node.start()
+
+    assert len(node.ask("info")) == 1
+    assert passes_the_health_check(node)
+    node.end()
+    assert not passes_the_health_check(node)
+
+
+def resolve(text, tmp_path):
+    """Runs a copy of the script in a clone that has built no packages."""
+    (tmp_path / "srpnode").symlink_to(needs.ROOT / "srpnode")
+    (tmp_path / "packaging").mkdir()
+    script = shutil.copy(needs.ROOT / "packaging/resolve-crash", tmp_path / "packaging")
+    return subprocess.run([script], input=text, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    ("text", "status", "advice"),
+    [
+        ("crash: the node\n  #0 libc.so.6+0x108f26 (build 93ac61ec)\n", 0, "send the report as"),
+        ("crash: the node\n  #0 _sodium.abi3.so+0x2f26 (build 93ac61ec)\n", 0, "send the report"),
+        ("crash: the node\n  #0 node.abi3.so+0x49a5e (build 6c715e02)\n", 1, "name the -dbgsym"),
+        ("-- No entries --\n", 1, "no crash report"),
+    ],
+)
+def test_resolve_crash_asks_for_packages_only_for_our_frames(tmp_path, text, status, advice):
+    done = resolve(text, tmp_path)
+
+    assert (done.returncode, done.stdout) == (status, text)
+    assert advice in done.stderr
 
 
 @needs.root("a firewall")
