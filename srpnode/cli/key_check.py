@@ -1,15 +1,25 @@
-"""Tells `check` and `doctor` whether the next start would leave the identity keys behind."""
+"""Tells `check` and `doctor` whether the next start would leave keys or the certificate behind."""
+
+import copy
 
 from srpnode.config import locations, schema
 from srpnode.config.load import Loaded
 from srpnode.daemon.commands import control
 from srpnode.daemon.state import moved_keys
 from srpnode.errors import OperatorError
+from srpnode.process import certificate
 
 ANSWER_S = 2.0
 
 
 def find_warnings(loaded: Loaded) -> list[str]:
+    """Warns of a change of state_dir or web.state_dir."""
+    with_gateway = copy.deepcopy(loaded)  # `run --web` may have other default paths
+    locations.follow_with_gateway(with_gateway.config)
+    return _check_keys(loaded) + certificate.find_warnings(with_gateway)
+
+
+def _check_keys(loaded: Loaded) -> list[str]:
     """Asks the running node only if a key is missing."""
     if not loaded.files or not moved_keys.list_missing(loaded.config):
         return []

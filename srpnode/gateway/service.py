@@ -18,6 +18,7 @@ from srpnode.gateway import gateway, ports
 from srpnode.gateway.nodes import Nodes
 from srpnode.gateway.rules import Rules
 from srpnode.process import (
+    certificate,
     failure,
     follower,
     interfaces,
@@ -39,6 +40,8 @@ FIRST_ANSWERS_S = 2.0  # longest time to wait for them at the start
 def run(loaded: Loaded) -> int:
     """Runs the gateway in the foreground until SIGTERM or SIGINT; the exit status."""
     log = Journal(loaded.config.log.level, loaded.config.log.addresses)
+    for warning in certificate.find_warnings(loaded):
+        log.write(journal.CONFIGURATION, warning)
     try:
         with contextlib.ExitStack() as stack:
             Service(loaded.config, next(iter(loaded.files), None), log, stack).serve()
@@ -176,8 +179,7 @@ def _start(
     """Starts the gateway; the fingerprint as hexadecimal digits. Raises OperatorError."""
     web = config.web
     # Pages know the gateway by the certificate's fingerprint: a damaged file stays as it is.
-    path = os.path.join(web.state_dir, "gateway.pem")
-    pem = state_dir.load_or_make(path, gateway.make_certificate)
+    pem = state_dir.load_or_make(certificate.path_in(web.state_dir), gateway.make_certificate)
     try:
         fingerprint = gateway.start(
             pem,
@@ -200,7 +202,7 @@ def _start(
 
 def _explain(error: OSError, config: Config) -> str:
     if error.errno == errno.EINVAL:
-        path = os.path.join(config.web.state_dir, "gateway.pem")
+        path = certificate.path_in(config.web.state_dir)
         remedy = "restore it from a backup, or move it away for a new fingerprint"
         return f"{path}: key and certificate cannot be used; {remedy}"
     return f"the gateway cannot start: {error.strerror}"

@@ -85,6 +85,15 @@ def running_control_socket(state_dir: str) -> str:
         return ""
 
 
+def is_missing(path: str) -> bool:
+    """Whether a file is certainly absent. One that this user cannot see may exist."""
+    try:
+        os.stat(path)
+    except OSError as error:
+        return error.errno == errno.ENOENT
+    return False
+
+
 def load_or_make(path: str, make: Callable[[], bytes]) -> bytes:
     """Reads a secret file. Makes it if there is none. Raises OperatorError."""
     with contextlib.suppress(secret_files.MissingError):

@@ -25,7 +25,7 @@ from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.state import accepted, issuers, moved_keys
 from srpnode.daemon.status import Part
 from srpnode.errors import OperatorError
-from srpnode.process import journal, systemd
+from srpnode.process import certificate, journal, systemd
 from srpnode.process.journal import Journal
 
 SECRET_DIFFERS = "is not the secret in use: restore it first, unless you want to change it"
@@ -57,6 +57,7 @@ class Reloader:
             loaded = configuration.load(self.path)
             unsynced = accepted.sync(loaded, issuers.all_files(loaded.config))
             moved = moved_keys.find_warnings(loaded, self.identities.config.state_dir)
+            moved += certificate.find_warnings(loaded)
             loaded = replace(loaded, warnings=(*loaded.warnings, *unsynced, *moved))
             applied = self._take_over(loaded)
         except OperatorError as error:

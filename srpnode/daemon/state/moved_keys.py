@@ -6,19 +6,13 @@ from srpnode.config import locations, schema
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
 from srpnode.daemon.state import identity
+from srpnode.process.state_dir import is_missing
 
 
 def list_missing(config: Config) -> list[str]:
     """The identities that have no key in state_dir. A key that this user cannot see may exist."""
-    missing = []
-    for listen in config.listen:
-        try:
-            os.stat(identity.path_of(config.state_dir, listen.name))
-        except FileNotFoundError:
-            missing.append(listen.name)
-        except OSError:
-            continue
-    return missing
+    names = [listen.name for listen in config.listen]
+    return [name for name in names if is_missing(identity.path_of(config.state_dir, name))]
 
 
 def find_warnings(loaded: Loaded, running_dir: str = "") -> list[str]:
