@@ -254,7 +254,8 @@ cdef inline bint claim_name(State *s, srp.Peer *p, const uint8_t *peer_id,
     if p.named_us != 0 and not srp.is_same_id(p.id, peer_id) and not allow_rename(s, p):
         return False
     if holder != NULL:
-        is_silent = holder.last_ping_us >= 0 and s.now.us - holder.last_ping_us > YIELD_US
+        is_silent = validation.has_unanswered_ping(holder) \
+            and s.now.us - holder.last_ping_us > YIELD_US
         if holder.flags & srp.PEER_INDEXED \
                 or (not is_silent and since_us >= holder.named_us):
             return refuse_name(s, p, holder, peer_id)

@@ -33,7 +33,10 @@ cdef inline bint start_check(State *s, srp.Peer *holder, srp.Endpoint newcomer) 
     return True
 
 cdef inline bint postpone_refusal(State *s, const Packet *pong, uint64_t subject) noexcept nogil:
-    """Checks the holder of a pong's peerId. Returns whether the verdict waits for it (counted)."""
+    """Checks the holder of a pong's peerId. Returns whether the verdict waits for that check.
+
+    The pong is then dropped, and counts as drop_name_taken.
+    """
     cdef srp.Peer *holder = srp.peer_named(&s.peers, pong.message.responder_peer_id)
     cdef uint64_t key
     cdef bint is_checking
@@ -44,7 +47,7 @@ cdef inline bint postpone_refusal(State *s, const Packet *pong, uint64_t subject
     if dedup.remember(s, &s.dedup.others, key, CHECK_AGAIN_MS):
         is_checking = start_check(s, holder, pong.source)
     else:
-        is_checking = holder.deferred != 0 and holder.last_ping_us >= 0
+        is_checking = holder.deferred != 0 and validation.has_unanswered_ping(holder)
     if is_checking:
         state.drop(s, counters.DROP_NAME_TAKEN)
     return is_checking
@@ -58,7 +61,7 @@ cdef inline void ask_newcomer(State *s, srp.Endpoint at) noexcept nogil:
 cdef inline bint continue_check(State *s, Deferred *entry) noexcept nogil:
     """Returns whether the entry stays for another ping."""
     cdef srp.Peer *holder = srp.peer_of(&s.peers, entry.peer)
-    cdef bint is_silent = holder != NULL and holder.last_ping_us >= 0
+    cdef bint is_silent = holder != NULL and validation.has_unanswered_ping(holder)
     cdef Check check
     srp.memcpy(&check, entry.data, sizeof(check))
     if is_silent and check.pings < PINGS:

@@ -97,7 +97,7 @@ cdef inline srp.Peer *responsive(State *s, uint32_t first) noexcept nogil:
 
 cdef inline void check(State *s, srp.Peer *p) noexcept nogil:
     """Pings a node that traffic depends on. Its answer also shows whether our mapping holds."""
-    if p != NULL and s.reflection.ready and p.last_ping_us < 0 \
+    if p != NULL and s.reflection.ready and not validation.has_unanswered_ping(p) \
             and s.now.us - p.last_proof_us >= FRESH_US:
         validation.ask_peer(s, p, True)
         state.wake(s, state.BOOTSTRAP, s.now.us + RETRY_US)
@@ -170,7 +170,7 @@ cdef inline int64_t watch(State *s, Watched *node) noexcept nogil:
     """Repeats an unanswered ping, or measures the MTU. Returns when to look again."""
     cdef srp.Peer *p = node.peer
     cdef int64_t wait_us = max(validation.timeout_us(p), <int64_t>RETRY_US)
-    if p.last_ping_us < 0:
+    if not validation.has_unanswered_ping(p):
         return mtu.measure(s, p) if node.is_up else s.now.us + state.SECOND_US
     if p.retries >= DOWN_RETRIES:
         wait_us = OFFLINE_RETRY_US if s.bootstrap.up == 0 else s.keep_alive_us

@@ -44,9 +44,9 @@ cdef inline bint is_current(State *s, const srp.Peer *p) noexcept nogil:
 cdef inline bint may_be_sent(State *s, const srp.Peer *p) noexcept nogil:
     """Whether a ping would tell neither end more than a keep-alive."""
     cdef const Route *r
-    if not traits.own(s) & p.traits & traits.SHORT_KEEP_ALIVES or p.last_ping_us >= 0 \
-            or not is_current(s, p) or not p.flags & srp.PEER_NAMED \
-            or not p.flags & srp.PEER_LIVE or sync.may_start(s, p):
+    if not traits.own(s) & p.traits & traits.SHORT_KEEP_ALIVES \
+            or validation.has_unanswered_ping(p) or not is_current(s, p) \
+            or not p.flags & srp.PEER_NAMED or not p.flags & srp.PEER_LIVE or sync.may_start(s, p):
         return False
     if p.flags & srp.PEER_INDEXED:
         return s.reflection.ready and p.verdict == verdicts.ADMITTED
@@ -157,7 +157,7 @@ cdef inline void on_request(State *s, Packet *packet) noexcept nogil:
                   and digests.is_complete(body_of(packet) + DIGESTS_AT, size - DIGESTS_AT)):
         return
     p.challenge = srp.get32(body_of(packet))
-    if p.last_ping_us < 0 and is_current(s, p) and has_echo(s, packet):
+    if not validation.has_unanswered_ping(p) and is_current(s, p) and has_echo(s, packet):
         note_proof(s, packet)
     p.has_pinged = True
     same = compare_rooms(s, packet)

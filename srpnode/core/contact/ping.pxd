@@ -232,7 +232,7 @@ cdef inline void note_proof(State *s, Packet *packet) noexcept nogil:
     note_summary(p, m)
     if srp.has(m, srp.UPTIME):
         p.uptime_s = <uint32_t>min(max(m.uptime / 1000, <double>0), <double>UPTIME_MAX_S)
-        if p.last_ping_us >= 0:
+        if validation.has_unanswered_ping(p):
             peers.adapt_heartbeats(s, p)
     validation.note_answered(s, p)
 

@@ -25,9 +25,12 @@ cdef enum:
 cdef inline bint is_validated(State *s, const srp.Peer *p) noexcept nogil:
     return p.last_proof_us >= 0 and s.now.us - p.last_proof_us < VALID_KEEP_ALIVES * s.keep_alive_us
 
+cdef inline bint has_unanswered_ping(const srp.Peer *p) noexcept nogil:
+    return p.last_ping_us >= 0
+
 cdef inline bint is_silent(State *s, const srp.Peer *p) noexcept nogil:
     """Whether the peer is probably gone, because it has not answered our last ping in time."""
-    return p.last_ping_us >= 0 and s.now.us - p.last_ping_us > SILENT_US
+    return has_unanswered_ping(p) and s.now.us - p.last_ping_us > SILENT_US
 
 cdef inline bint is_responsive(State *s, const srp.Peer *p) noexcept nogil:
     """Whether a validated peer has missed fewer than two pings in a row."""
@@ -226,7 +229,7 @@ cdef inline void ask_peer(State *s, srp.Peer *p, bint is_reflection) noexcept no
 
 cdef inline void note_asked(State *s, srp.Peer *p) noexcept nogil:
     """Notes a ping. If an earlier one is unanswered, the silence still counts from that one."""
-    if p.last_ping_us < 0:
+    if not has_unanswered_ping(p):
         p.last_ping_us = s.now.us
     elif p.retries < RETRIES_MAX:
         p.retries += 1
@@ -234,7 +237,7 @@ cdef inline void note_asked(State *s, srp.Peer *p) noexcept nogil:
 cdef inline void note_answered(State *s, srp.Peer *p) noexcept nogil:
     """Measures the temporal distance: the draft's term for the time until a request's answer."""
     cdef int64_t delta_ms
-    if p.last_ping_us >= 0 and p.retries <= 1:  # after more, the time is that of an outage
+    if has_unanswered_ping(p) and p.retries <= 1:  # after more, the time is that of an outage
         delta_ms = (s.now.us - p.last_ping_us) // 1000
         if p.distance_ms != srp.DISTANCE_UNKNOWN:
             delta_ms = (3 * <int64_t>p.distance_ms + delta_ms) // 4
@@ -250,7 +253,7 @@ cdef inline void ask_again(State *s, srp.Peer *p) noexcept nogil:
 
 cdef inline void ask_unless_asked(State *s, srp.Peer *p, bint is_reflection) noexcept nogil:
     """Pings a peer, unless it still has time to answer the last ping."""
-    if p.last_ping_us < 0 or is_silent(s, p):
+    if not has_unanswered_ping(p) or is_silent(s, p):
         ask_peer(s, p, is_reflection)
 
 cdef inline void ask_source(State *s, Packet *packet, bint is_reflection=True) noexcept nogil:

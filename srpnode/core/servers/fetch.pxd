@@ -149,7 +149,8 @@ cdef inline Slot *settle(State *s, const Packet *copy) noexcept nogil:
     cdef Slot *slot = find_slot(s, copy)
     if slot != NULL:
         slot.is_missing = False
-        s.refill.fetch.missing -= s.refill.fetch.missing != 0
+        if s.refill.fetch.missing != 0:
+            s.refill.fetch.missing -= 1
         note_progress(s, copy.sender)
     return slot
 

@@ -26,9 +26,10 @@ cdef inline bint is_needed_for(const State *s, const srp.Peer *p) noexcept nogil
 cdef inline bint watch_arrivals(State *s) noexcept nogil:
     """Returns whether few packets have arrived for a while. All links share one timer."""
     cdef uint64_t inserted = s.counter[counters.CACHE_INSERTED]
-    if 0 != s.refill.quiet_us <= s.now.us:
+    cdef bint is_timer_running = s.refill.quiet_us != 0
+    if is_timer_running and s.now.us >= s.refill.quiet_us:
         return True
-    if s.refill.quiet_us == 0 or inserted >= s.refill.inserted + PROGRESS_PACKETS:
+    if not is_timer_running or inserted >= s.refill.inserted + PROGRESS_PACKETS:
         s.refill.inserted = inserted
         s.refill.quiet_us = s.now.us + s.keep_alive_us + PATIENCE_US
     return False

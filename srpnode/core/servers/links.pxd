@@ -11,7 +11,7 @@ from srpnode.core.state cimport Link, State
 
 cdef enum:
     STARTING_US = 10000000      # the daemon has found the peer IDs of live servers by then
-    STALLED_US = 10000000       # a reading without progress for so long is abandoned
+    STALLED_US = 10000000       # a reading is abandoned after this time without progress
     LONGEST_US = 900000000      # nothing waits longer for a refill
 
 # Link.stage
@@ -27,6 +27,14 @@ cdef enum:
 cdef inline srp.Peer *peer_of(const State *s, const Link *link) noexcept nogil:
     """NULL once the link has been removed."""
     return srp.peer_of(&s.peers, link.peer) if link.peer != 0 else NULL
+
+cdef inline uint32_t count_places(const State *s) noexcept nogil:
+    """The used part of the table. It includes the places of removed links."""
+    return s.refill.high
+
+cdef inline srp.Peer *peer_in_place(const State *s, uint32_t place) noexcept nogil:
+    """NULL if that place is free."""
+    return peer_of(s, &s.refill.link[place])
 
 cdef inline Link *find(const State *s, const srp.Peer *p) noexcept nogil:
     cdef uint32_t i
@@ -56,7 +64,7 @@ cdef inline bint are_reachable(State *s) noexcept nogil:
     cdef const srp.Peer *p
     cdef uint32_t i
     for i in range(s.refill.high):
-        p = peer_of(s, &s.refill.link[i])
+        p = peer_in_place(s, i)
         if p != NULL and not validation.is_validated(s, p):
             return False
     return True

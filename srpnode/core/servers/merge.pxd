@@ -48,8 +48,8 @@ cdef inline void correct_payer(State *s, const Packet *packet, uint32_t payer) n
     if room != NULL and reorder.is_recent(s, room.oldest):
         srp.store_charge(&s.cache, room.oldest, payer)
 
-cdef inline Result make_room(State *s, const Packet *packet, uint32_t payer,
-                             Lifetime life) noexcept nogil:
+cdef inline Result free_space(State *s, const Packet *packet, uint32_t payer,
+                              Lifetime life) noexcept nogil:
     """Evicts packets until this one fits, or until it has to give way itself (counted)."""
     cdef srp.Arrival arrival
     cdef uint32_t victim
@@ -97,7 +97,7 @@ cdef inline Result take(State *s, srp.Peer *source, Slot *slot) noexcept nogil:
             life.expires_s = max(life.expires_s, s.cache.entry[packet.entry].expires_s)
         srp.store_remove(&s.cache, packet.entry)
     else:
-        result = make_room(s, &packet, payer, life)
+        result = free_space(s, &packet, payer, life)
         if result != ACCEPTED:
             return result
     correct_payer(s, &packet, payer)

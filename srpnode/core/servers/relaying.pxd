@@ -16,6 +16,9 @@ from srpnode.core.output cimport LIVE
 from srpnode.core.servers cimport links
 from srpnode.core.state cimport Choice, State
 
+cdef enum:
+    CANDIDATES_MAX = 8          # indexed peers that one choice looks at
+
 cdef inline void take_indexed(State *s, Choice *choice, const Choice *exclude) noexcept nogil:
     """Adds one indexed peer, if possible one that answers. So packets reach all indexed peers."""
     cdef uint32_t i
@@ -23,7 +26,7 @@ cdef inline void take_indexed(State *s, Choice *choice, const Choice *exclude) n
     cdef uint32_t at = state.draw_below(s, n)
     cdef srp.Peer *p
     cdef srp.Peer *chosen = NULL
-    for i in range(min(n, <uint32_t>8)):
+    for i in range(min(n, <uint32_t>CANDIDATES_MAX)):
         p = &s.peers.peer[s.peers.indexed[(at + i) % n]]
         if is_free(s, choice, exclude, p) and (chosen == NULL or not is_silent(s, p)):
             chosen = p
@@ -35,42 +38,37 @@ cdef inline void take_indexed(State *s, Choice *choice, const Choice *exclude) n
 cdef inline bint is_connected(State *s, const srp.Peer *p) noexcept nogil:
     return p.flags & srp.PEER_LIVE and is_validated(s, p)
 
-cdef inline bint is_relaying_to_siblings(const srp.Peer *remote) noexcept nogil:
-    """Reference introducers and releases before 0.14.0 do not promise that."""
-    return remote.relay_mark
+cdef inline bint are_remote_siblings(const State *s, const srp.Peer *a,
+                                     const srp.Peer *b) noexcept nogil:
+    """Two identities at one address are siblings if both have the relay mark.
 
-cdef inline bint may_be_a_sibling(const srp.Peer *remote) noexcept nogil:
-    """An identity without the mark belongs to another program than one with the mark."""
-    return remote.relay_mark
-
-cdef inline bint is_reaching_all_servers(const srp.Peer *sibling) noexcept nogil:
-    """A sibling withholds the mark while a link is out of its reach (verdicts.mark_pong)."""
-    return sibling.relay_mark
+    Reference introducers and releases before 0.14.0 lack the mark, and may not relay to their
+    siblings. Our own address shows nothing, because any number of servers may share it.
+    """
+    return srp.is_same_address(&a.endpoint, &b.endpoint) and a.relay_mark and b.relay_mark \
+        and a.endpoint.addr not in (s.me.address, a.endpoint.local)
 
 cdef inline bint is_served_by(const State *s, const srp.Peer *p,
                               const srp.Peer *holder) noexcept nogil:
-    """Whether the identity `p` of a link is the holder of a packet, or gets it as its sibling.
+    """Whether the identity `p` of a link is the holder of a packet, or gets it as its sibling."""
+    return p == holder or (holder != NULL and are_remote_siblings(s, p, holder))
 
-    Only the address shows a sibling, and any number of servers may share our own.
-    """
-    if p == holder:
-        return True
-    return holder != NULL and srp.is_same_address(&p.endpoint, &holder.endpoint) \
-        and is_relaying_to_siblings(holder) and may_be_a_sibling(p) \
-        and p.endpoint.addr not in (s.me.address, p.endpoint.local)
+cdef inline bint is_reaching_all_servers(const srp.Peer *sibling) noexcept nogil:
+    """Our sibling withholds the mark while a link is out of its reach (verdicts.mark_pong)."""
+    return sibling.relay_mark
 
 cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) noexcept nogil:
     """Adds one identity each of two random servers that answer. If fewer do, it adds a silent one.
 
     origin: an identity whose whole server is left out, or NULL
     """
-    cdef uint32_t i, n = s.refill.high
+    cdef uint32_t i, n = links.count_places(s)
     cdef uint32_t start = state.draw_below(s, n)
     cdef srp.Peer *p
     cdef srp.Peer *first = NULL
     cdef srp.Peer *silent = NULL
     for i in range(n):
-        p = links.peer_of(s, &s.refill.link[(start + i) % n])
+        p = links.peer_in_place(s, (start + i) % n)
         if p == NULL or is_served_by(s, p, first) or is_served_by(s, p, origin) \
                 or not is_connected(s, p):
             continue
@@ -99,7 +97,7 @@ cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) 
         if not is_reaching_all_servers(sender):
             take_remotes(s, choice, NULL)
         return
-    if s.refill.high != 0:
+    if links.count_places(s) != 0:
         take_remotes(s, choice, sender if is_from_server else NULL)
     for i in range(siblings.count):
         if is_connected(s, siblings.peer[i]):
