@@ -89,6 +89,7 @@ typedef struct srp_peer {
     bool is_rechecked : 1;  /* we have compared caches with that node again (guesses.pxd) */
     bool is_rendezvous : 1; /* may ask for our token (token_proof.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
+    bool is_surplus : 1;    /* its last join exceeded its application's `peers` (join.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
     bool has_join_key : 1;  /* one of its joins had the field "key" (faults.pxd) */
     bool is_refused : 1;    /* the rules refused the cluster of its last join (token_check.pxd) */

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from srpnode.config.schema import Application
 from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings, pack_token
 from tests.core.behind import HUBS, Behind
@@ -22,6 +23,7 @@ from tests.core.private import (
     reported,
     verdicts,
 )
+from tests.support.core.applications import Host
 from tests.support.core.world import (
     CLUSTER,
     NODE_ID,
@@ -31,12 +33,14 @@ from tests.support.core.world import (
     Sent,
     World,
     client,
+    named,
     only,
     with_cookie,
 )
 
 CHECKS, ADMITTED, LISTED = 1, 2, 4
 SUPPLIES, RELAYS = 8, 16  # in the mark of every node's pong
+CLUSTER_REFUSED, APPLICATION_FULL = 32, 64
 MARK_AT, SUBJECT = 25, slice(8, 16)  # in the packetId
 ANN = codec.sha256(b"shop:ann")[:8]
 
@@ -63,6 +67,79 @@ def test_each_pong_tells_its_receiver_where_it_stands(settings, peer, mark):
     world.send(peer, peer.ping(), follow=True)
 
     assert pong_for(world, peer).frame["packet_id"][MARK_AT] == mark | SUPPLIES | RELAYS
+
+
+def refusal_marked_for(world, peer):
+    return pong_for(world, peer).frame["packet_id"][MARK_AT] & (CLUSTER_REFUSED | APPLICATION_FULL)
+
+
+def full_host():
+    """Its application "chat" is full, "game" has room, and its rules refuse "shop"."""
+    host = Host(Application("chat", peers=1))
+    host.node.set_rules(denied=[named("shop")])
+    host.join("chat", 1)
+    return host
+
+
+@pytest.mark.parametrize(
+    ("clusters", "mark"),
+    [
+        ([], 0),
+        (["shop"], CLUSTER_REFUSED),
+        (["chat"], APPLICATION_FULL),
+        (["shop", "chat"], APPLICATION_FULL),
+        (["chat", "shop"], CLUSTER_REFUSED),
+        (["shop", "game"], 0),
+        (["chat", "game"], 0),
+    ],
+)
+def test_a_pong_tells_a_reference_peer_why_its_last_join_was_refused(clusters, mark):
+    host = full_host()
+    peer = host.prove(Peer("192.0.2.7", subcluster=SUB))
+    joins = [replace(peer, cluster=named(cluster)).join() for cluster in clusters]
+
+    sent = [item for join in joins for item in host.send(peer, join)]
+
+    assert (refusal_marked_for(host, peer), verdicts(sent)) == (mark, [])
+
+
+@pytest.mark.parametrize("cluster", ["shop", "chat"])
+def test_a_join_that_a_peer_only_relays_does_not_mark_it(cluster):
+    host = full_host()
+    peer = host.connect(Peer("192.0.2.7"))
+
+    host.send(peer, Peer("192.0.2.8", cluster=named(cluster), subcluster=SUB).join(hops=2))
+
+    assert refusal_marked_for(host, peer) == 0
+
+
+@pytest.mark.parametrize(("cluster", "code"), [("shop", "cluster"), ("chat", "application_full")])
+def test_a_client_with_a_cookie_gets_a_verdict_on_its_join_and_no_mark(cluster, code):
+    host = full_host()
+    peer = Holder("192.0.2.7", cluster=named(cluster))
+
+    assert (join_with_cookie(host, peer), refusal_marked_for(host, peer)) == ([code], 0)
+
+
+def test_rules_that_allow_more_end_the_mark_of_a_refused_cluster():
+    host = full_host()
+    peer = host.join("shop", 2)
+
+    host.node.set_rules()
+
+    assert refusal_marked_for(host, peer) == 0
+
+
+def test_a_refused_join_leaves_a_reference_peer_admitted():
+    """Released copies of socket-relay.js read only these two bits."""
+    world = private()
+    world.node.set_rules(denied=[CLUSTER])
+    peer = world.prove(Holder("198.51.100.1", token=mint(), cookie=1, traits=0))
+
+    world.send(peer, peer.join())
+
+    mark = pong_for(world, peer).frame["packet_id"][MARK_AT]
+    assert mark == CHECKS | ADMITTED | SUPPLIES | RELAYS | CLUSTER_REFUSED
 
 
 def test_a_client_does_not_tell_its_node_that_it_is_a_linked_server():

@@ -3,6 +3,7 @@
 A verdict is a pong with the key `rejected` and no pingId, which earlier releases ignore. It echoes
 the client's cookie or pingId, which nobody off the path knows. It is smaller than three times its
 cause. A verdict can be lost, so a mark in each pong also says whether its receiver is admitted.
+A peer without cookies gets no verdict on a join, so the mark also says why its last join failed.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport strlen
@@ -47,6 +48,8 @@ cdef enum:
     MARK_LISTED = 4             # the receiver is a [[peer]] of the sender
     MARK_SUPPLIES = 8           # a [[peer]] may fetch the sender's cache (servers/refill.pxd)
     MARK_RELAYS = 16            # the sender passes new packets on (servers/relaying.pxd)
+    MARK_CLUSTER = 32           # the receiver's last join was refused with the code CLUSTER
+    MARK_APPLICATION_FULL = 64  # or with the code APPLICATION_FULL
     COOKIE_BYTES = 4
     PING_ID_BYTES = 12
     JOIN_AGAIN_MS = 500
@@ -60,6 +63,11 @@ ctypedef struct Verdict:
 
 # --- sending ---
 
+cdef inline uint8_t mark_of_last_join(const srp.Peer *p) noexcept nogil:
+    if p.is_surplus:
+        return MARK_APPLICATION_FULL
+    return MARK_CLUSTER if p.is_refused else 0
+
 cdef inline void mark_pong(State *s, const srp.Peer *p, uint8_t *packet_id) noexcept nogil:
     """p: the validated receiver, or NULL"""
     cdef uint8_t mark = 0 if s.is_client else MARK_SUPPLIES | MARK_RELAYS
@@ -71,6 +79,8 @@ cdef inline void mark_pong(State *s, const srp.Peer *p, uint8_t *packet_id) noex
         mark |= MARK_LISTED
         if p.is_sibling and not links.are_reachable(s):
             mark &= ~MARK_RELAYS
+    if p != NULL and not p.flags & srp.PEER_SENDS_COOKIE:
+        mark |= mark_of_last_join(p)
     packet_id[MARK_AT] = mark
 
 cdef inline bint is_at_gateway(const State *s, const srp.Peer *p) noexcept nogil:

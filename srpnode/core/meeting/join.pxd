@@ -201,6 +201,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
 cdef inline void connect_joiner(State *s, Packet *packet, bint is_new_room) noexcept nogil:
     """Makes the joiner a connected member, and sends it the cached packets of a new room."""
     packet.sender.is_refused = False
+    packet.sender.is_surplus = False
     if presence.shows_membership(packet):
         membership.add_by_join(s, packet)
         lookup.note_tag(s, packet)
@@ -425,4 +426,5 @@ cdef inline void on_join(State *s, Packet *packet) noexcept nogil:
     elif applications.admit_member(s, packet):
         on_direct_join(s, packet)
     else:
+        packet.sender.is_surplus = True
         verdicts.refuse_join(s, packet, verdicts.APPLICATION_FULL)
