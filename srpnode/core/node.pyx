@@ -490,6 +490,7 @@ LOG_EVENTS = {
     events.NAME_MOVED: "name_moved", events.NAME_TAKEN: "name_taken", events.REFUSED: "refused",
     events.SEEN: "seen", events.CACHE_SYNCED: "synced",
     events.CLUSTER_REFUSED: "cluster_refused", events.WRONG_VERSION: "wrong_version",
+    events.MISADDRESSED: "misaddressed",
 }
 PROGRAMS = {
     faults.OURS: "srpnode", faults.OURS_BEFORE_0_3: "srpnode", faults.REFERENCE_0_5: "Socket 0.5",

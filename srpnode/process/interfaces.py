@@ -15,6 +15,7 @@ from srpnode.process import own_names
 IPV6_ADDR_PREFERENCES = 72
 IPV6_PREFER_SRC_PUBLIC = 2  # a stable address, not a temporary one
 LOOPBACK = "127.0.0.1"
+OWN_HOSTNAME = "127.0.1.1"  # Debian's /etc/hosts gives the machine's own name this address
 OUTSIDE = "1.1.1.1"  # to look up the route to the Internet; nothing is sent there
 GLOBAL6 = ipaddress.IPv6Network("2000::/3")
 PRIVATE = [

@@ -34,6 +34,7 @@ from tests.support.core.world import (
     NODE_ADDRESS,
     NODE_ID,
     NODE_PORT,
+    Peer,
     only,
     with_cookie,
 )
@@ -82,6 +83,44 @@ def test_a_proof_with_a_destination_is_good_only_there(named, verdict):
     world.node.run_command(node.ACCESS_SETTINGS, bytearray(PRIVATE.pack([NODE_ADDRESS], 443)))
 
     assert show(world, Holder("198.51.100.1", token=mint()), usr3=named) == [verdict]
+
+
+def refusals_logged(world):
+    return [event for event in world.node.events() if event["reason"]]
+
+
+@pytest.mark.parametrize(
+    ("token", "kind"), [(mint(), "misaddressed"), (mint(secret=bytes(32)), "refused")]
+)
+def test_only_a_valid_proof_is_reported_as_made_for_another_address(token, kind):
+    world = private()
+
+    show(world, Holder("198.51.100.1", token=token), usr3=destination("203.0.113.6", NODE_PORT))
+
+    (event,) = refusals_logged(world)
+    assert (event["event"], event["reason"]) == (kind, "token_invalid")
+    assert world.count("drop_token_invalid") == 1
+
+
+@pytest.mark.parametrize(
+    ("peer", "is_named"),
+    [
+        (Peer("198.51.100.1"), True),
+        (Holder("198.51.100.1"), False),
+        (Holder("198.51.100.1", token=mint(), cookie=1, traits=0), False),
+    ],
+    ids=["reference peer", "our client", "reference peer with a token"],
+)
+def test_new_settings_name_only_the_reference_peers_that_had_no_token(peer, is_named):
+    """The journal recommends socket-relay.js for an event with a peer ID."""
+    world = private(replace(PRIVATE, requires_token=False))
+    world.connect(peer)
+
+    configure(world, replace(PRIVATE, issuers=(Issuer("shop", NEW),)))
+
+    (event,) = refusals_logged(world)
+    assert event["reason"] == "token_missing"
+    assert (event["peerId"] == peer.peer_id.hex()) == is_named
 
 
 def test_a_proof_does_not_cover_a_destination_of_another_size():

@@ -8,7 +8,9 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.support.base import needs
+from tests.support.base.waiting import eventually
 from tests.support.lab.interfaces import Net, advertised, run, wait_advertised, write
+from tests.support.servers.command import srpnode
 from tests.support.servers.node import DEADLINE_S, Node
 
 MakeNode = Callable[[], Node]
@@ -154,6 +156,101 @@ def test_finds_the_public_address_of_a_one_to_one_nat(net: Net, make_node: MakeN
         timeout=DEADLINE_S,
     )
     assert done.returncode == 0, (done.stdout, done.stderr)
+
+
+# Proves a token for the endpoint that it sends to, as socket-relay.js does for a name.
+# Prints each identity's verdict.
+PROVE = """
+import ipaddress, socket, sys
+from srpnode.core import codec, tokens
+token, address, own_id = tokens.read(sys.argv[1]), sys.argv[2], bytes(range(32))
+for port in map(int, sys.argv[3:]):
+    s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    s.settimeout(60)
+    s.connect((address, port))
+    message = codec.write_message({"requesterPeerId": own_id.hex()})
+    s.send(codec.encode(codec.PING, message=message).ljust(400, bytes(1)))
+    while "pingId" not in (ping := dict(codec.read_message(s.recv(2048)))):
+        pass
+    named = ipaddress.IPv6Address(f"::ffff:{address}").packed + port.to_bytes(2)
+    ids = bytes.fromhex(ping["requesterPeerId"]) + own_id
+    proof = token.prove(b"srp-access1" + ping["pingId"].encode() + ids + named)
+    pong = {key: ping[key] for key in ("requesterPeerId", "pingId")}
+    message = codec.write_message({**pong, "responderPeerId": own_id.hex()})
+    claims = token.claims.encode()
+    s.send(codec.encode(codec.PONG, sig=claims, usr1=proof, usr3=named, message=message))
+    while "rejected" not in dict(codec.read_message(data := s.recv(2048))):
+        pass
+    print(tokens.VERDICTS[codec.decode(data)["usr1"][0]])
+"""
+ADMITTED, REFUSED = ["admitted"] * 2, ["token_invalid"] * 2
+
+
+def write_private(node, advertise="auto"):
+    _, port, _, probe_port, _ = node.ports
+    second = f"[[listen]]\nport = {port}\nprobe_port = {probe_port}"
+    write(node, second, "[access]", "require_token = true")
+    node.file.write_text(f'advertise = "{advertise}"\n{node.file.read_text()}')
+
+
+def prove(space, node, address):
+    token = srpnode("token", "ann", "-c", str(node.file), check=True).stdout.strip()
+    ports = map(str, node.ports[:2])
+    words = sys.executable, "-c", PROVE, token, address, *ports
+    return run("ip", "netns", "exec", space, *words).split()
+
+
+def test_a_proof_may_name_any_address_of_the_machine(net, make_node):
+    inside, router = net.add("in"), net.add("router")
+    net.link(inside, "198.51.100.2/24", router, "198.51.100.1/24", "first")
+    net.link(inside, "203.0.113.2/24", router, "203.0.113.1/24", "second")
+    net.link(inside, "10.9.0.2/24", router, "10.9.0.1/24", "lan")
+    node = make_node()
+    write_private(node)
+    node.start(inside=inside)
+    clients = dict.fromkeys(("198.51.100.2", "203.0.113.2", "10.9.0.2"), router)
+    clients |= dict.fromkeys(("127.0.0.1", "127.0.1.1"), inside)
+
+    verdicts = {address: prove(space, node, address) for address, space in clients.items()}
+
+    assert verdicts == dict.fromkeys(clients, ADMITTED)
+
+
+def test_behind_a_nat_a_proof_needs_advertise_and_the_journal_says_so(net, make_node):
+    inside, router, outside = net.add("in"), net.add("router"), net.add("out")
+    net.link(inside, "10.9.0.2/24", router, "10.9.0.1/24", "inside")
+    net.link(router, "198.51.100.5/24", outside, "198.51.100.9/24", "outside")
+    run("ip", "-n", inside, "route", "add", "default", "via", "10.9.0.1")
+    run("ip", "netns", "exec", router, "sysctl", "-q", "-w", "net.ipv4.ip_forward=1")
+    run("ip", "netns", "exec", router, "nft", "-f", "-", text=ONE_TO_ONE)
+    node = make_node()
+    hosts = node.directory / "hosts"
+    hosts.write_text("198.51.100.4 node.test\n")
+    write_private(node)
+    script = 'mount --bind "$0" /etc/hosts; exec "$@"'
+    node.start(through=["ip", "netns", "exec", inside, "sh", "-ec", script, hosts])
+
+    def advertise(value, address):
+        write_private(node, value)
+        node.ask("reload")
+        wait_advertised(node, address)
+
+    def wait_for_verdicts(expected):
+        eventually(lambda: prove(outside, node, "198.51.100.5") == expected, str(expected))
+
+    assert prove(outside, node, "198.51.100.5") == REFUSED
+    line = node.wait_for("refused a client that claims to be node:ann at 198.51.100.9")
+    assert ("`advertise`" in line, "forwarded the proof" in line) == (True, True)
+    assert ("secret" in line, "198.51.100.5" in line) == (False, False)
+
+    advertise("198.51.100.5", "198.51.100.5")
+    wait_for_verdicts(ADMITTED)
+    assert prove(router, node, "10.9.0.2") == ADMITTED
+
+    advertise("node.test", "198.51.100.4")
+    wait_for_verdicts(REFUSED)
+    hosts.write_text("198.51.100.5 node.test\n")
+    wait_for_verdicts(ADMITTED)
 
 
 LYING = """

@@ -22,6 +22,7 @@ ctypedef struct Grant:
     uint8_t issuer              # position + 1; 0: the peer needs no token
     uint64_t subject
     srp.Claims claims
+    bint is_misaddressed        # the proof is valid, but for another endpoint than ours
 
 # --- proofs ---
 
@@ -134,11 +135,13 @@ cdef inline uint8_t judge_token(State *s, const Packet *pong, Grant *grant) noex
         return judge_without_token(s, settings, &pong.source)
     if srp.read_claims(text, claims.len, &grant.claims):
         grant.issuer = find_issuer(settings, text, grant.claims.issuer_len)
-    if grant.issuer == 0 \
-            or (pong.frame.field[srp.USR3].len > 1 and not is_addressed_to_us(s, pong)):
+    if grant.issuer == 0:
         return verdicts.TOKEN_INVALID
     srp.token_key(settings.issuer[grant.issuer - 1].secret, text, claims.len, &grant.claims, key)
     if not has_proof(s, pong, srp.USR1, key):
+        return verdicts.TOKEN_INVALID
+    grant.is_misaddressed = pong.frame.field[srp.USR3].len > 1 and not is_addressed_to_us(s, pong)
+    if grant.is_misaddressed:
         return verdicts.TOKEN_INVALID
     grant.subject = srp.subject_hash(text, &grant.claims)
     if is_revoked(settings, grant.subject):
@@ -154,20 +157,26 @@ cdef inline uint32_t counter_of(uint8_t code) noexcept nogil:
     """These verdicts and their counters have the same order."""
     return counters.DROP_TOKEN_MISSING + code - verdicts.TOKEN_MISSING
 
-cdef inline void count_refusal(State *s, uint8_t code, const Packet *pong) noexcept nogil:
+cdef inline void count_refusal(State *s, uint8_t code, const Packet *pong,
+                               const Grant *grant) noexcept nogil:
     """The event has a peer ID only for a reference peer, which needs another remedy."""
     cdef srp.Span claims = pong.frame.field[srp.SIG]
+    cdef uint8_t kind = events.MISADDRESSED if grant.is_misaddressed else events.REFUSED
     cdef const uint8_t *peer_id = NULL
     if pong.frame.clock == srp.NO_COOKIE:
         peer_id = &pong.message.responder_peer_id[0]
     state.drop(s, counter_of(code))
-    events.log(s, events.REFUSED, <uint8_t>counter_of(code), pong.source, peer_id,
+    events.log(s, kind, <uint8_t>counter_of(code), pong.source, peer_id,
                pong.data + claims.at, claims.len if claims.len < sizeof(Holder) else 0)
 
 cdef inline void expel(State *s, srp.Peer *p, uint8_t code) noexcept nogil:
+    """The event has a peer ID only for a reference peer without a token."""
     cdef const char *claims = s.access.holder[p - s.peers.peer].claims
+    cdef const uint8_t *peer_id = NULL
+    if p.cookie == srp.NO_COOKIE and p.issuer == 0:
+        peer_id = &p.id[0]
     state.drop(s, counter_of(code))
-    events.log(s, events.REFUSED, <uint8_t>counter_of(code), p.endpoint, NULL,
+    events.log(s, events.REFUSED, <uint8_t>counter_of(code), p.endpoint, peer_id,
                claims, <uint32_t>strlen(claims) if p.issuer != 0 else 0)
     verdicts.tell_peer(s, p, code)
     peers.forget(s, p)
@@ -221,11 +230,11 @@ cdef inline srp.Peer *admit_client(State *s, srp.Peer *p, Packet *pong) noexcept
     rate.of_endpoint(s, pong.source, rate.FAILURES)[0] = failures
     if p != NULL:
         p.cookie = pong.frame.clock
-        count_refusal(s, code, pong)
+        count_refusal(s, code, pong, &grant)
         verdicts.tell_peer(s, p, code)
         peers.forget(s, p)
     elif admission.take_share(s, &s.access.refusals, REFUSAL_EIGHTHS):
-        count_refusal(s, code, pong)
+        count_refusal(s, code, pong, &grant)
         verdicts.refuse_pong(s, pong, code)
     else:
         state.drop(s, counter_of(code))
@@ -255,6 +264,7 @@ cdef inline void refuse_join(State *s, Packet *join) noexcept nogil:
     if p == NULL or join.frame.hops > 1 or not validation.check_sender(s, join):
         return
     p.is_refused = True
+    p.is_surplus = False
     events.note_refused_cluster(s, join)
 
 # --- settings ---

@@ -22,6 +22,7 @@ cdef enum:
     CACHE_SYNCED = 8            # we have received the cache of this node
     CLUSTER_REFUSED = 9         # in place of claims: the padded cluster ID of a join
     WRONG_VERSION = 10          # in place of claims: the two bytes of a packet's version
+    MISADDRESSED = 11           # in place of REFUSED: a token's valid proof names another endpoint
     # For programs.
     # READY: nat_type u8, our Endpoint, and for each of two reflectors: its Endpoint, our Endpoint
     # as it sees us, u8 (1: its datagrams from another port arrived)

@@ -201,6 +201,11 @@ class Federation:
             if at.state != "self" and (at.host, at.port) not in known
         ]
 
+    @property
+    def resolved(self) -> dict[str, list[str]]:
+        """The addresses of each host name."""
+        return self._survey.addresses
+
     def preview(self, peers: list[Peer]) -> list[Remote]:
         """What these tables stand for, as far as earlier rounds have shown."""
         return self._survey.remotes(replace(self._plan, peers=peers))

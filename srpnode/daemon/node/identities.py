@@ -25,11 +25,10 @@ from srpnode.daemon.status import RemoteStatus
 from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
 from srpnode.process import gateway, journal
-from srpnode.process.interfaces import Snapshot
+from srpnode.process.interfaces import OWN_HOSTNAME, Snapshot
 from srpnode.process.journal import Journal
 
 CHECK_TIMEOUT_S = 2.0
-OWN_HOSTNAME = "127.0.1.1"  # Debian's /etc/hosts gives the machine's own name this address
 STOP_S = 0.8  # all loops have ended by then
 
 
@@ -118,6 +117,7 @@ class Identities:
             "peers": [asdict(peer) for peer in self.config.peer],
             "is_current": self._federation.surveyed == self.config.peer,
             "remotes": list(self.each_remote()),
+            "resolved": self._federation.resolved,
         }
 
     def linked_addresses(self) -> set[str]:

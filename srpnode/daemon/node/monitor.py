@@ -6,7 +6,7 @@ from typing import Any
 
 from srpnode.daemon.node import info
 from srpnode.daemon.node.notes import log_note
-from srpnode.daemon.node.refusals import MissingTokens, log_refusal
+from srpnode.daemon.node.refusals import MISADDRESSED, MissingTokens, log_refusal
 from srpnode.daemon.node.worker import Worker
 from srpnode.daemon.status import drops_of
 from srpnode.errors import OperatorError
@@ -76,7 +76,8 @@ class Monitor:
             return
         if event["event"] == "validated":
             self._missing_tokens.forget(event["address"], event["port"])
-        if log_refusal(self._log, verdict, event["claims"], event["address"]):
+        cause = MISADDRESSED if event["event"] == "misaddressed" else ""
+        if log_refusal(self._log, verdict, event["claims"], event["address"], cause=cause):
             return
         if event["event"] == "name_taken" and not self._allow_warning(event["peerId"]):
             return  # the summary of drops counts it

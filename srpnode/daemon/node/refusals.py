@@ -14,6 +14,12 @@ REASONS = {
     "token_revoked": "its subject is revoked or blocked",
     "subject_peers": "its subject has reached issuer.peers_per_subject",
 }
+# The address in such a proof may be an attacker's, so the text does not show it.
+MISADDRESSED = (
+    "its proof was made for an address or port that this server does not know as its own. "
+    "If this server is behind a NAT, set `advertise` to its public address. "
+    "Otherwise another host has forwarded the proof, as after a false DNS answer"
+)
 SOCKET_REMEDY = ". If it is a Socket program, pass `token` to connect() of socket-relay.js"
 UNPROVEN_LINES = 16  # a minute for each reason: anybody can cause these
 UNITS_S = {"days": 86_400, "hours": 3_600, "minutes": 60, "s": 1}
@@ -49,8 +55,13 @@ class MissingTokens:
                 log_refusal(self._log, "token_missing", "", address, remedy)
 
 
-def log_refusal(log: Journal, verdict: str, claims: str, address: str, remedy: str = "") -> bool:
-    """Returns False, and logs nothing, if the verdict is not about a token."""
+def log_refusal(
+    log: Journal, verdict: str, claims: str, address: str, remedy: str = "", *, cause: str = ""
+) -> bool:
+    """Returns False, and logs nothing, if the verdict is not about a token.
+
+    cause: replaces the verdict's usual reason
+    """
     if verdict not in REASONS:
         return False
     try:
@@ -67,8 +78,8 @@ def log_refusal(log: Journal, verdict: str, claims: str, address: str, remedy: s
     else:
         who = "a client"
     where = log.addresses.show(address)
-    reason = REASONS[verdict].format(_describe(time.time() - expires_s))
-    source = subject if is_proven else hash(address) % UNPROVEN_LINES
+    reason = cause or REASONS[verdict].format(_describe(time.time() - expires_s))
+    source = subject if is_proven or cause else hash(address) % UNPROVEN_LINES
     log.write(
         journal.TOKEN,
         f"refused {who} at {where}: {reason}{remedy}",

@@ -32,6 +32,7 @@ from srpnode.net.driver import Driver
 from srpnode.net.sockets import Inherited
 from srpnode.process import crash, systemd
 from srpnode.process.interfaces import (
+    OWN_HOSTNAME,
     Snapshot,
     advertised_ipv6,
     all_ipv6,
@@ -204,7 +205,7 @@ class Worker:
         chosen = self.advertised, self.listen.address, advertised_ipv6(self.listen)
         inner = (address for address, _, _ in self._siblings)
         local = (item.address for item in self._addresses.addresses)
-        return [*filter(None, dict.fromkeys((*chosen, *inner, *local, *all_ipv6())))]
+        return [*filter(None, dict.fromkeys((*chosen, *inner, OWN_HOSTNAME, *local, *all_ipv6())))]
 
     def finding(self, peer_id: str) -> str:
         """The mistake that the pongs of a remote identity reveal, or ""."""
