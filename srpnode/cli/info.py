@@ -31,8 +31,10 @@ def info(options: argparse.Namespace) -> int:
     entries = _collect(loaded)
     remarks = _remarks(entries)
     if options.linked:
-        remotes = _collect_remotes(config)
-        entries += map(remote_entry, remotes)
+        links = _await_links(config)
+        remotes = _select_remotes(links["remotes"])
+        resolved = links.get("resolved", {})  # a node up to 0.15.0 does not tell it
+        entries += [remote_entry(at, resolved.get(at["host"], ())) for at in remotes]
         remarks += _remarks_on_links(remotes)
     if options.toml:
         from srpnode.config import write
@@ -81,9 +83,9 @@ def _remarks(entries: list[dict[str, Any]]) -> list[str]:
     ]
 
 
-def _collect_remotes(config: Config) -> list[RemoteStatus]:
+def _select_remotes(listed: list[RemoteStatus]) -> list[RemoteStatus]:
     """The identities of all other servers. Raises OperatorError unless the node reaches each."""
-    remotes = [at for at in _await_links(config) if at["state"] != "self" or "mistake" in at]
+    remotes = [at for at in listed if at["state"] != "self" or "mistake" in at]
     missing: list[RemoteStatus] = [
         {**at, "state": "silent"} if at["state"] == "connecting" else at
         for at in remotes
@@ -94,20 +96,19 @@ def _collect_remotes(config: Config) -> list[RemoteStatus]:
     return remotes
 
 
-def _await_links(config: Config) -> list[RemoteStatus]:
-    """The identities of [[peer]], once the node has tried each. Raises OperatorError."""
+def _await_links(config: Config) -> dict[str, Any]:
+    """The node's report on [[peer]], once it has tried each identity. Raises OperatorError."""
     end_s = time.monotonic() + CONNECT_S
     while True:
-        links = control.ask(config, "links")
+        links: dict[str, Any] = control.ask(config, "links")
         if new := [peer.address for peer in config.peer if asdict(peer) not in links["peers"]]:
             raise OperatorError(f"[[peer]] {new[0]} is not in effect; run `srpnode reload`")
         if len(links["peers"]) > len(config.peer):
             raise OperatorError("a removed [[peer]] is still in effect; run `srpnode reload`")
-        remotes: list[RemoteStatus] = links["remotes"]
-        is_connecting = any(at["state"] == "connecting" for at in remotes)
+        is_connecting = any(at["state"] == "connecting" for at in links["remotes"])
         is_late = time.monotonic() > end_s
         if links["is_current"] and (is_late or not is_connecting):
-            return remotes
+            return links
         if is_late:
             raise OperatorError("the node has not tried every [[peer]] yet; repeat the command")
         time.sleep(control.POLL_S)

@@ -24,6 +24,7 @@ class Entry(TypedDict):
 
     name: str
     address: str
+    host: NotRequired[str]  # the name in `advertise`
     address6: NotRequired[str]
     port: int
     probePort: int

@@ -162,6 +162,25 @@ def test_info_prints_the_entries_of_all_linked_servers_or_none(servers):
     assert f"{absent.address}:3512 does not respond, typo.test does not resolve" in reloaded.stderr
 
 
+def test_info_names_each_server_whose_name_has_one_ipv4_address(servers):
+    one, two, three = servers.nodes
+    servers.hosts.write_text(
+        f"{one.address} one.test\n{two.address} two.test\n::1 two.test\n"
+        f"{three.address} shared.test\n{one.address} shared.test\n"
+    )
+    servers.start(two, "")
+    servers.start(three, "")
+    pinned = pins(three).replace(three.address, "shared.test")
+    servers.start(one, f'advertise = "one.test"\n[[peer]]\naddress = "two.test"\n{pinned}')
+
+    entries = json.loads(linked(one).stdout)
+    tables = srpnode("info", "--linked", "--toml", "-c", str(one.file), check=True).stdout
+
+    hosts = {one.address: "one.test", two.address: "two.test", three.address: None}
+    assert sorted((at["address"], at.get("host")) for at in entries) == sorted([*hosts.items()] * 2)
+    assert (tables.count("[[peer]]"), "host" in tables) == (6, False)
+
+
 def test_info_warns_of_a_link_over_ipv6(servers):
     one, two, _ = servers.nodes
     two.write()

@@ -8,6 +8,7 @@ import pytest
 from srpnode.config.load import load
 from srpnode.config.schema import Listen
 from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health, Signs
+from srpnode.daemon.node import info
 from srpnode.process import interfaces, machine, own_names
 from tests.daemon.surroundings import active, with_mounts
 from tests.support.base import needs
@@ -81,6 +82,14 @@ def test_the_advertised_address_follows_its_name_and_outlasts_dns(monkeypatch):
     records.clear()
     eventually(lambda: here.advertised(listen) and own_names.find_problems([listen]), "a problem")
     assert here.advertised(listen) == "203.0.113.2"
+
+
+@pytest.mark.parametrize(
+    ("advertise", "host"),
+    [("a.test", "a.test"), ("a.test:4511", "a.test"), ("203.0.113.9:4511", None), ("auto", None)],
+)
+def test_an_entry_has_the_key_host_only_for_an_advertised_name(advertise, host):
+    assert info.entry(Listen(advertise=advertise), "203.0.113.9", bytes(32)).get("host") == host
 
 
 def test_a_setting_on_the_command_line_outlasts_a_reload(make_node):

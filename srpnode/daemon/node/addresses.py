@@ -34,6 +34,6 @@ class Addresses:
             if worker.follow(self.snapshot):
                 text = (
                     f"{worker.name}: advertised address is now {worker.advertised}, it was "
-                    f"{advertised}; applications that list this node need the new one"
+                    f"{advertised}; applications that list only the old one need new entries"
                 )
                 self._log.write(journal.ADDRESS, text)

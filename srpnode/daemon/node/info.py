@@ -1,13 +1,13 @@
 """The entries that applications list for this node: address, port and peerId of each identity."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from srpnode.config.schema import Listen, advertised_port
 from srpnode.daemon.status import Entry, RemoteStatus
 from srpnode.parse import format_endpoint
-from srpnode.process import interfaces
+from srpnode.process import interfaces, own_names
 
 NAT_UNRESTRICTED = 31
 NAT_NAMES = {
@@ -27,9 +27,11 @@ def entry(
     has_ipv6: bool = True,
 ) -> Entry:
     """The entry of one identity."""
+    host = listen.advertise.partition(":")[0]
     found: Entry = {
         "name": listen.name,
         "address": address,
+        "host": host,
         "address6": interfaces.advertised_ipv6(listen) if has_ipv6 else "",
         "port": advertised_port(listen),
         "probePort": listen.probe_port,
@@ -37,14 +39,21 @@ def entry(
         "natType": nat_type,
         "indexed": True,
     }
+    if not own_names.is_name(host):
+        del found["host"]
     if not found["address6"]:
         del found["address6"]
     return found
 
 
-def remote_entry(remote: RemoteStatus) -> dict[str, Any]:
-    """The entry of an identity of a linked server."""
-    where = {key: remote[key] for key in ("address", "port", "peerId")}
+def remote_entry(remote: RemoteStatus, resolved: Iterable[str] = ()) -> dict[str, Any]:
+    """The entry of an identity of a linked server. resolved: the addresses of its host name
+
+    The Socket runtime gets only a name's first IPv4 address, so a name with several is left out.
+    """
+    where = {key: remote[key] for key in ("address", "host", "port", "peerId")}
+    if {at for at in resolved if ":" not in at} != {remote["address"]}:
+        del where["host"]
     return {**where, "natType": NAT_UNRESTRICTED, "indexed": True}
 
 
