@@ -59,7 +59,7 @@ OPTIMIZE  := $(if $(filter $(MEASURING),$(MAKECMDGOALS)),full,quick)
 IS_QUICK  := $(if $(filter quick,$(OPTIMIZE)),1)
 
 EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/config/schema.py $(wildcard srpnode/*/*.pyx srpnode/*/*.pxd srpnode/*/*/*.pxd srpnode/*/*.pxi srpnode/*/*.c srpnode/*/*.h cext/*.c cext/*.h cext/*.py)
-PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml examples/socket-relay.js $(wildcard *.md web/*.js web/*.json) \
+PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard examples/socket-relay.* *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
 .PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
@@ -81,7 +81,7 @@ make repeat     Run the tests in ARGS until one fails.
 make mutants    List the conditions of the core's guards that no test notices.
 make lint       Run the linters and the type checks.
 make format     Repair the format.
-make generated  Write conf/srpnode.toml and the generated pages of the manual.
+make generated  Write conf/srpnode.toml, socket-relay.js and the generated pages of the manual.
 make lock       Write the lock files of pip and npm.
 
 make deb        Build the Debian packages, in dist.
@@ -237,8 +237,9 @@ run: | $(STAMPS)/build-packages
 conf: $(STAMPS)/venv
 	python docs/configuration.py conf/srpnode.toml
 
-# Also writes docs/reference/: commands, configuration, metrics and the Python API.
-generated: conf build
+# Also writes socket-relay.js, and docs/reference/: commands, configuration, metrics and the Python API.
+generated: conf build $(STAMPS)/nodejs
+	python -m tools.socket_module
 	python -m docs.generate
 
 # The tools of the manual live apart, because they need other versions of packages that the node uses.

@@ -15,10 +15,12 @@ pytestmark = [pytest.mark.full, needs.program("git")]
 
 ROOT = Path(__file__).parents[2]
 VERSIONED = [
+    "examples/socket-relay.d.ts",
     "examples/socket-relay.js",
     "srpnode/__init__.py",
     "web/package-lock.json",
     "web/package.json",
+    "web/socket/index.js",
     "web/src/nodejs/web.js",
 ]
 CHANGELOG = "# Changelog\n\n## Unreleased\n\n* A fix.\n\n## 9.8.0 (2027-01-01)\n\n* A feature.\n"

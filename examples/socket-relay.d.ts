@@ -1,0 +1,49 @@
+/*! From srpnode 0.16.0. SPDX-License-Identifier: Apache-2.0 */
+export type Emitter = {
+    on: (event: string, listener: (...values: any[]) => unknown) => unknown;
+    emit: (event: string, value: any, options?: object) => Promise<any>;
+};
+export type Member = Emitter & {
+    peerId: string;
+    [key: string]: any;
+};
+export type Room = Emitter & {
+    peers: Map<string, Member>;
+    [key: string]: any;
+};
+export type Peer = Emitter & {
+    subcluster(options: object): Promise<Room>;
+    [key: string]: any;
+};
+export type Token = string | (() => string | Promise<string>);
+/**
+ * @typedef {object} Emitter
+ * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} on
+ * @property {(event: string, value: any, options?: object) => Promise<any>} emit
+ */
+/** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
+/** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
+/** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
+/** @typedef {string | (() => string | Promise<string>)} Token */
+/**
+ * Use this in place of `network(options)`.
+ *
+ * @param {object} options those of `network()`, or a saved state
+ * @param {object[]} nodes the output of `srpnode info --json`
+ * @param {{token?: Token}} [access] for a private server
+ * @returns {Promise<Peer>} the peer that `network()` returns. A refusal fires its `#error`.
+ */
+export declare function connect(options: object, nodes: object[], access?: {
+    token?: Token;
+}): Promise<Peer>;
+/**
+ * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
+ * event once more for each member there, and keeps that member's first path for ever.
+ * That disables `member.on()`, and rc.8's `room.stream()`.
+ * It also lets members of 0.5.4 meet here if they have first met in another room.
+ *
+ * @param {Room} room
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. That is no roster: it
+ *   keeps those who have left, and can include peers of other rooms and applications.
+ */
+export declare function watchMembers(room: Room): Map<string, Member>;
