@@ -23,6 +23,7 @@ import pytest
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.core.echo import (
     Client,
+    Running,
     behind_hard_nat,
     calls_of,
     flood,
@@ -116,6 +117,19 @@ def test_a_gro_run_reaches_the_core_whole() -> None:
         at.finish_turn()
         counters = at.loop.counters()
         assert (counters["in_gro_runs"], counters["in_calls"], counters["batches"]) == (1, 1, 1)
+
+
+def test_gro_runs_that_exceed_one_batch_all_reach_the_core() -> None:
+    """One recvmmsg brings 300 datagrams, and a batch holds 256."""
+    control = [(socket.IPPROTO_UDP, UDP_SEGMENT, struct.pack("H", len(ping(0))))]
+    with contextlib.closing(Running(start=False)) as at, Client(at.to) as client:
+        for _ in range(5):
+            client.sock.sendmsg([b"".join(map(ping, range(60)))], control, 0, at.to)
+
+        at.loop.start()
+
+        until(lambda: at.node.counters()["in_ping"] == 300, "not all reached the core")
+        assert at.count("in_calls") == 1
 
 
 def test_two_loops_do_not_disturb_each_other() -> None:
