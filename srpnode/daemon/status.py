@@ -125,7 +125,7 @@ class Part(TypedDict):
 
 
 class Note(TypedDict):
-    """A sign that an application is set up wrongly; from node/notes.py."""
+    """A hint that changes no verdict; from node/notes.py and health/processes.py."""
 
     name: str
     text: str
