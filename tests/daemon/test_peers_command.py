@@ -1,5 +1,6 @@
 """An operator asks a running node why two of our own clients do not meet."""
 
+import contextlib
 import dataclasses
 import json
 import os
@@ -201,6 +202,19 @@ def test_a_client_without_a_token_is_unknown_and_the_token_is_the_first_cause(sc
         reference.close()
 
     assert text.endswith("see `journalctl SRPNODE_EVENT=token`.")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("scene", ["python"], indirect=True)
+def test_the_first_line_on_a_socket_program_that_a_reload_expels_names_the_module(scene):
+    with contextlib.closing(ReferenceProcess()) as reference:
+        client = Client(reference, "tokenless", "127.0.0.1", scene.entries)
+        eventually(lambda: client.peer_id in str(scene.node.ask("peers")), "the peer")
+
+        scene.node.write("[access]", "require_token = true")
+        scene.node.ask("reload")
+
+        assert "socket-relay.js" in scene.node.wait_for("it has no access token")
 
 
 @pytest.mark.full
