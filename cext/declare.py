@@ -15,6 +15,7 @@ HEADERS = (
     "digest",
     "tokens",
     "table",
+    "accounts",
     "ranges",
     "peers",
     "applications",

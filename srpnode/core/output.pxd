@@ -148,10 +148,10 @@ cdef inline bint queue(State *s, const srp.Endpoint *to, uint8_t *data,
     if s.out.count == s.out.capacity:
         state.drop(s, counters.DROP_QUEUE_FULL)
         return False
-    if applications.are_configured(s) and not applications.allow_sending(s, to.addr, data, size):
+    if applications.are_configured(s) and not applications.allow_sending(s, to, data, size):
         return False
     if limit.unit_ps != 0 \
-            and not fairness.allow_datagram(s, &s.out.bytes, limit, 0, to.addr, data, size):
+            and not fairness.allow_datagram(s, &s.out.bytes, limit, 0, to, data, size):
         state.drop(s, counters.DROP_BANDWIDTH)
         return False
     if data == s.out.slab + s.out.slab_used:
@@ -193,16 +193,31 @@ cdef enum:
     # The part of an address's bandwidth that a datagram may use.
     URGENT = rate.ALL           # heartbeats, and packets of networks that publish little
     COMMON = rate.MOST
-    BULK = rate.HALF            # summaries, stored packets, answers: one request causes many
+    # Forwarded and stored packets, summaries and answers. Only the first quarter is free for all.
+    # Above it, the heaviest users get about half, and the lightest nearly as much as COMMON.
+    BULK = rate.QUARTER
+
+cdef inline srp.Rate bulk_limit(const State *s) noexcept nogil:
+    """The limit of an address with the half of its bucket that the heaviest users may empty."""
+    cdef srp.Rate limit = s.limits.address_out_bytes_per_second
+    limit.burst_ns //= 2
+    return limit
+
+cdef inline bint allow_bulk(State *s, srp.Bucket *bucket, const srp.Peer *p, const uint8_t *data,
+                            uint32_t size) noexcept nogil:
+    cdef srp.Rate limit = bulk_limit(s)
+    return fairness.allow_by_rank(s, bucket, &limit, <uint32_t>p.address_hash, &p.endpoint, data,
+                                  size)
 
 cdef inline bint send(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
                       uint32_t part) noexcept nogil:
     """Sends to a peer of the table. All peers of one address share its bandwidth."""
-    if not rate.take(s, srp.bucket_at(&s.networks, p.address_hash),
-                     &s.limits.address_out_bytes_per_second, size, part):
-        state.drop(s, counters.DROP_ADDRESS_BANDWIDTH)
-        return False
-    return queue(s, &p.endpoint, data, size)
+    cdef srp.Bucket *bucket = srp.bucket_at(&s.networks, p.address_hash)
+    if rate.take(s, bucket, &s.limits.address_out_bytes_per_second, size, part) \
+            or (part == BULK and allow_bulk(s, bucket, p, data, size)):
+        return queue(s, &p.endpoint, data, size)
+    state.drop(s, counters.DROP_ADDRESS_BANDWIDTH)
+    return False
 
 cdef inline void prefetch_receiver(State *s, const srp.Peer *p) noexcept nogil:
     """Loads the rest of a peer's record and its bandwidth limit, so that the waits overlap."""
@@ -211,10 +226,17 @@ cdef inline void prefetch_receiver(State *s, const srp.Peer *p) noexcept nogil:
         srp.prefetch(<const uint8_t *>p + CACHE_LINE * line)
     srp.buckets_prefetch(&s.networks, p.address_hash)
 
-cdef inline bint has_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
-    """Whether send() would accept a BULK datagram. One that can wait is then no drop."""
+cdef inline bint has_spare_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
+    """Whether send() would accept a BULK datagram even of the heaviest user."""
     cdef srp.Bucket copy = srp.bucket_at(&s.networks, p.address_hash)[0]
-    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, size, BULK)
+    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, size, rate.HALF)
+
+cdef inline bint has_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
+    """Whether send() would accept BULK payload. A datagram that can wait is then no drop."""
+    cdef srp.Rate limit = bulk_limit(s)
+    return has_spare_bandwidth(s, p, size) \
+        or fairness.has_share(s, srp.bucket_at(&s.networks, p.address_hash)[0], &limit,
+                              <uint32_t>p.address_hash, &p.endpoint, size)
 
 cdef inline bint send_paced(State *s, srp.Peer *p, uint8_t *data, uint32_t size) noexcept nogil:
     """Like send(), for byte streams: their congestion control replaces the limit per address."""
@@ -248,18 +270,8 @@ cdef inline bint send_from_probe(State *s, srp.Peer *p, uint8_t *data,
 cdef inline bint forward(State *s, srp.Peer *p, const Packet *packet) noexcept nogil:
     """Forwards a packet of one peer to another: a stream, the answer to a query, or a publish of a
     network that publishes much.
-
-    Anybody may use the first quarter of the receiver's bandwidth. Above it, each sending address
-    has a quarter of its own. Above that too, half of the bandwidth stays free for others.
     """
-    cdef const srp.Rate *limit = &s.limits.address_out_bytes_per_second
-    cdef uint32_t size = packet.frame.size
-    if rate.take(s, srp.bucket_at(&s.networks, p.address_hash), limit, size, rate.QUARTER):
-        return queue(s, &p.endpoint, packet.data, size)
-    if rate.take(s, rate.of_address(s, packet.source.addr, rate.FORWARDED), limit, 4 * size,
-                 rate.ALL):
-        return send(s, p, packet.data, size, COMMON)
-    return send(s, p, packet.data, size, BULK)
+    return send(s, p, packet.data, packet.frame.size, BULK)
 
 cdef enum:
     LIVE = 0                    # a new packet for a member: always sent

@@ -194,15 +194,15 @@ def flood(world: World, sender: Peer, receiver: Peer, count: int) -> int:
     return sum(len(world.send(sender, data)) for _ in range(count))
 
 
-def test_a_flood_takes_half_of_a_peers_bandwidth_and_another_sender_still_has_a_quarter() -> None:
+def test_a_flood_takes_about_half_of_a_peers_bandwidth_and_leaves_a_burst_to_others() -> None:
     """What that sender has sent to an idle peer before does not count."""
     world = World(address_out_bytes_per_second=40_000)
     flooder, other, receiver, idle = world.connect_many(4)
     world.pass_time(1)
     assert flood(world, other, idle, 9) == 9
 
-    assert flood(world, flooder, receiver, 40) in (19, 20)
-    assert flood(world, other, receiver, 40) in (9, 10)
+    assert flood(world, flooder, receiver, 40) in (20, 21, 22)
+    assert flood(world, other, receiver, 40) in (2, 3)
 
 
 # --- ours ---

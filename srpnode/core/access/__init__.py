@@ -109,13 +109,13 @@ QUEUE     queue_datagrams                                     drop_queue_full
             monthly quota lowers
 
 So a relayed stream packet meets control_per_minute, address_out_bytes_per_second, queue_datagrams,
-application.bytes_per_second and bandwidth_out_bytes_per_second. At the last two, the heaviest users
-lose first (fairness.pxd).
+application.bytes_per_second and bandwidth_out_bytes_per_second. At each limit in bytes, the heaviest
+users lose first (fairness.pxd).
 
 CONTROL and GOSSIP drain one bucket of the sender, each at its own rate; only questions have another
 one. So a large burst of publishes can briefly drop the sender's stream packets.
 
 Many callers may use only a part of a bucket (rate.pxd). That limits their bursts, and gives other
-callers priority, but a steady flow alone still gets the whole rate. For example, cached packets may
-use half of the bucket of address_out_bytes_per_second, and relayed stream packets three quarters.
+callers priority, but a steady flow alone still gets the whole rate. For example, heartbeats may use
+the whole bucket of address_out_bytes_per_second, and introductions three quarters.
 """

@@ -31,7 +31,7 @@ cdef inline void count_received(State *s, const Packet *packet) noexcept nogil:
     if are_configured(s):
         find(s, packet.data, packet.size).in_bytes += packet.size
 
-cdef inline bint allow_sending(State *s, uint32_t receiver, const uint8_t *data,
+cdef inline bint allow_sending(State *s, const srp.Endpoint *receiver, const uint8_t *data,
                                uint32_t size) noexcept nogil:
     """Charges a datagram to its application. Returns False (counted) above the bandwidth limit.
 

@@ -1,76 +1,143 @@
-"""Divides a bandwidth limit, so that its heaviest users lose first.
+"""Finds the usage by which a datagram ranks at a bandwidth limit. cext/accounts.h applies it.
 
-Heavy users may empty the limit's bucket, which holds one second. Lighter users may overdraw it, by
-a further sixteenth for each halving of their recent usage, and by half a second at most. Heavy
-users then wait until the overdraft is repaid, so the rate holds.
+Addresses rank first. An address has separate accounts for what it sends, what it fetches, and its
+control packets. So a call costs neither its own heartbeats nor the events that its address fetches
+from the cache. Unvalidated sources share one account, because a flood may forge a new address for
+each ping.
 
-An address has separate accounts for what it sends, what it fetches, and its control packets. So a
-call costs neither its own heartbeats nor the events that its address fetches from the cache.
-Unvalidated sources share one account, because a flood may forge a new address for each ping.
+Endpoints only divide the share of their address. The light endpoints of an address rank by their
+joint usage, and its other endpoints by that of the whole address. So a chat does not lose to a call
+behind the same NAT, and a user who spreads a load over many ports still ranks by the sum.
 """
-from libc.stdint cimport int64_t, uint8_t, uint32_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport srp, state
+from srpnode.core cimport srp
 from srpnode.core.access cimport rate
 from srpnode.core.state cimport Packet, State
 
 cdef enum:
-    SECOND_NS = 1000 * state.SECOND_US
-    LIGHT_BITS = 23             # a usage below 2**23 ns, which is 8 ms, is the lightest
-    HALVINGS = 7                # from a usage of one second down to that
-    LIMIT_SHIFT = 8             # in the key of an account, above the uses of rate.pxd
-    UNVALIDATED = 0             # in place of an address
+    UNVALIDATED = 0             # in place of an address and an endpoint
+    USE_SHIFT = 20              # the places of a use and of a limit's number in a key
+    LIMIT_SHIFT = 24
+
+# The accounts that an address has for each use and limit.
+cdef enum:
+    WHOLE_ADDRESS = 0
+    LIGHT_ENDPOINTS = 1
+    FIRST_ENDPOINT = 2
+
+ctypedef struct Payer:
+    uint64_t key                # a secret hash of its address, plus the use and the limit
+    uint64_t endpoint
+
+# The accounts that a datagram is charged to.
+ctypedef struct Accounts:
+    srp.Account *endpoint
+    srp.Account *address
+    srp.Account *light          # NULL if the endpoint is not light
 
 cdef inline bint is_payload(const uint8_t *data, uint32_t size) noexcept nogil:
     return size > srp.TYPE_OFFSET and data[srp.TYPE_OFFSET] in (srp.PUBLISH, srp.STREAM, srp.QUERY)
 
 # --- accounts ---
-# Usage is the time that the limit needs for an account's bytes, and halves each second. An account
-# has the place of a bucket: it holds the start of the last second in use, plus the usage.
 
-cdef inline srp.Bucket *find_account(State *s, uint32_t limit_number, uint32_t receiver,
-                                     bint is_control) noexcept nogil:
-    """Payload is charged to the address that has caused it, and all else to the receiver."""
+cdef inline uint64_t hash_address(const State *s, uint32_t address) noexcept nogil:
+    """The same as Peer.address_hash."""
+    return srp.hash_word(&s.peers.key, address)
+
+cdef inline uint64_t number_endpoint(State *s, const srp.Endpoint *at) noexcept nogil:
+    """Tells the endpoints of an address apart. For IPv6, an address stands for a whole prefix."""
+    if at == NULL:
+        return UNVALIDATED
+    return srp.endpoint_hash(&s.peers, at[0]) if srp.is_ipv6(at.addr) else at.port
+
+cdef inline Payer find_payer(State *s, uint64_t limit_number, const srp.Endpoint *receiver,
+                             bint is_control) noexcept nogil:
+    """Payload is charged to the endpoint that has caused it, and all else to the receiver."""
     cdef const Packet *cause = s.out.cause
-    cdef uint32_t payer = receiver
-    cdef uint32_t use = rate.CONTROL_USAGE if is_control else rate.FETCH_USAGE
+    cdef const srp.Endpoint *at = receiver
+    cdef uint64_t use = rate.CONTROL_USAGE if is_control else rate.FETCH_USAGE
+    cdef Payer payer
     if cause != NULL and cause.sender == NULL:
-        payer = UNVALIDATED
-    elif cause != NULL and not is_control:
-        payer = cause.source.addr
+        at = NULL
+        payer.key = hash_address(s, UNVALIDATED)
+    elif cause == NULL or is_control:
+        payer.key = hash_address(s, receiver.addr)
+    else:
+        at = &cause.source
+        payer.key = cause.sender.address_hash
         if cause.frame.type == srp.PUBLISH or cause.frame.type == srp.STREAM:
             use = rate.SEND_USAGE
         if cause.frame.type == srp.PUBLISH and cause.sender.flags & srp.PEER_INDEXED:
-            payer = <uint32_t>cause.subcluster  # a server carries the rooms of many users
-    return rate.of_address(s, payer, use | limit_number << LIMIT_SHIFT)
+            payer.key = cause.subcluster  # a server carries the rooms of many users
+    payer.key += use << USE_SHIFT | limit_number << LIMIT_SHIFT
+    payer.endpoint = number_endpoint(s, at)
+    return payer
 
-cdef inline int64_t read_usage_ns(const State *s, const srp.Bucket *account) noexcept nogil:
-    cdef int64_t idle_s = s.now.ns // SECOND_NS - account[0] // SECOND_NS
-    return (account[0] % SECOND_NS) >> min(idle_s, <int64_t>(LIGHT_BITS + HALVINGS))
+cdef inline srp.Account *find_account(State *s, Payer payer, uint64_t which) noexcept nogil:
+    """The payer's key is secret already, so a multiplication replaces a further hash."""
+    cdef uint64_t key = (payer.key + which) * <uint64_t>0x9e3779b97f4a7c15
+    return <srp.Account *>srp.bucket_at(&s.networks, key ^ key >> 32)
 
-cdef inline void write_usage(const State *s, srp.Bucket *account, int64_t usage_ns) noexcept nogil:
-    account[0] = s.now.ns - s.now.ns % SECOND_NS + min(usage_ns, <int64_t>(SECOND_NS - 1))
+cdef inline bint is_light(uint64_t endpoint_usage, uint64_t light_usage,
+                          uint64_t address_usage) noexcept nogil:
+    """Whether an endpoint has less than half of its address's usage.
+
+    That bound halves for each sixteenth of the usage that the light endpoints have together.
+    Otherwise 60 equal calls would all be light, and a chat beside them would gain nothing.
+    """
+    if light_usage >= address_usage:
+        return False
+    return endpoint_usage << (1 + 16 * light_usage // address_usage) < address_usage
+
+cdef inline uint32_t rank(State *s, Payer payer, Accounts *accounts) noexcept nogil:
+    """Finds the accounts of a payer. Returns the usage by which its datagram ranks."""
+    cdef uint32_t light_usage, address_usage
+    accounts.light = find_account(s, payer, LIGHT_ENDPOINTS)
+    accounts.endpoint = find_account(s, payer, FIRST_ENDPOINT + payer.endpoint)
+    accounts.address = find_account(s, payer, WHOLE_ADDRESS)
+    light_usage = srp.usage_of(accounts.light, s.now.ns)
+    address_usage = srp.usage_of(accounts.address, s.now.ns)
+    if is_light(srp.usage_of(accounts.endpoint, s.now.ns), light_usage, address_usage):
+        return light_usage
+    accounts.light = NULL
+    return address_usage
+
+cdef inline void charge(const State *s, const Accounts *accounts, uint32_t size) noexcept nogil:
+    cdef int64_t now_ns = s.now.ns
+    srp.add_usage(accounts.address, now_ns, size)
+    srp.add_usage(accounts.endpoint, now_ns, size)
+    if accounts.light != NULL:
+        srp.add_usage(accounts.light, now_ns, size)
 
 # --- sending ---
 
-cdef inline uint32_t overdraft_of(int64_t usage_ns, bint is_control) noexcept nogil:
-    """In sixteenths of the bucket. Control packets go before payload with the same usage."""
-    cdef uint32_t halvings = HALVINGS - srp.digits_of(<uint32_t>(usage_ns >> LIGHT_BITS))
-    return min(2 * halvings, <uint32_t>rate.HALF) if is_control else halvings
-
-cdef inline bint allow_datagram(State *s, srp.Bucket *bucket, const srp.Rate *limit,
-                                uint32_t limit_number, uint32_t receiver, const uint8_t *data,
-                                uint32_t size) noexcept nogil:
-    """Takes a datagram's bytes from a limit that is set.
+cdef inline bint allow_by_rank(State *s, srp.Bucket *bucket, const srp.Rate *limit,
+                               uint32_t limit_number, const srp.Endpoint *receiver,
+                               const uint8_t *data, uint32_t size) noexcept nogil:
+    """Takes a datagram's bytes from a limit, and charges its payer.
 
     limit_number: keeps the accounts of different limits apart
     """
     cdef bint is_control = not is_payload(data, size)
-    cdef srp.Bucket *account = find_account(s, limit_number, receiver, is_control)
-    cdef int64_t usage_ns = read_usage_ns(s, account)
-    cdef srp.Rate extended = limit[0]
-    extended.burst_ns += limit.burst_ns // rate.ALL * overdraft_of(usage_ns, is_control)
-    if not rate.take(s, bucket, &extended, size, rate.ALL):
+    cdef Accounts accounts
+    cdef uint32_t usage = rank(s, find_payer(s, limit_number, receiver, is_control), &accounts)
+    if not srp.take_fairly(bucket, limit, s.now.ns, size, usage, is_control):
         return False
-    write_usage(s, account, usage_ns + limit.unit_ps * size // 1000)
+    charge(s, &accounts, size)
     return True
+
+cdef inline bint allow_datagram(State *s, srp.Bucket *bucket, const srp.Rate *limit,
+                                uint32_t limit_number, const srp.Endpoint *receiver,
+                                const uint8_t *data, uint32_t size) noexcept nogil:
+    """Like allow_by_rank(). A nearly full bucket needs no ranking, so nobody is charged then."""
+    return rate.take(s, bucket, limit, size, rate.SIXTEENTH) \
+        or allow_by_rank(s, bucket, limit, limit_number, receiver, data, size)
+
+cdef inline bint has_share(State *s, srp.Bucket bucket, const srp.Rate *limit,
+                           uint32_t limit_number, const srp.Endpoint *receiver,
+                           uint32_t size) noexcept nogil:
+    """Whether allow_by_rank() would accept payload of this size."""
+    cdef Accounts accounts
+    cdef uint32_t usage = rank(s, find_payer(s, limit_number, receiver, False), &accounts)
+    return srp.take_fairly(&bucket, limit, s.now.ns, size, usage, False)

@@ -9,14 +9,13 @@ cdef enum:
     PUBLISHES = 1               # publishes received from a network
     COPIES = 2                  # copies of a packet to a network that already got two
     PROBES = 3                  # datagrams to addresses of a network that other peers told us
-    FORWARDED = 4               # bytes of streams forwarded from an address
     EVENTS = 5                  # packets of a network that a slow program has not read yet
     PINGS = 6                   # pings received from validated peers of a network
     REPAIRS = 7                 # packets that summaries show a configured peer to lack
     NAMES = 8                   # further names that an endpoint takes
     QUESTIONS = 9               # questions of an endpoint
     FAILURES = 10               # refused tokens of an endpoint
-    SEND_USAGE = 11             # the three accounts of an address (fairness.pxd)
+    SEND_USAGE = 11             # these three are accounts, not buckets (fairness.pxd)
     FETCH_USAGE = 12
     CONTROL_USAGE = 13
 

@@ -95,7 +95,7 @@ cdef inline uint32_t list_packets(const State *s, const uint8_t *nonce, Position
 cdef inline bint allow_datagram(State *s, srp.Peer *p, uint32_t work) noexcept nogil:
     """Leaves half of each limit to live traffic. The fetcher asks again for what has to wait."""
     cdef srp.Bucket all_bytes = s.out.bytes
-    return output.has_bandwidth(s, p, srp.DATAGRAM_MAX) \
+    return output.has_spare_bandwidth(s, p, srp.DATAGRAM_MAX) \
         and rate.take(s, &all_bytes, &s.limits.bandwidth_out_bytes_per_second, srp.DATAGRAM_MAX,
                       rate.HALF) \
         and summary.take_work(s, p, work, rate.HALF)
