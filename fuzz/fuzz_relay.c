@@ -33,9 +33,9 @@ void web_session_prove(web_session *session, const uint8_t *answer, uint32_t siz
 {
     CHECK(session != NULL && (size == 0 || answer != NULL));
 }
-bool web_session_allow_bytes(const web_session *session, uint32_t bytes)
+bool web_session_allow_bytes(const web_session *session, web_charge charge)
 {
-    return session != NULL && bytes != 0;
+    return session != NULL && charge.size != 0;
 }
 web_session *web_session_next(uint32_t *at)
 {

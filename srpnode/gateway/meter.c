@@ -1,7 +1,7 @@
 #include "meter.h"
 #include "clock.h"
 
-enum { SECOND_NS = 1000000000, CONTROL_RESERVE = 1 /* sixteenths that payload leaves for pings */ };
+enum { NS_PER_MS = 1000000 };
 
 srp_applications web_applications;
 
@@ -12,7 +12,7 @@ static struct {
 
 void web_meter_reset(uint64_t bytes_per_second)
 {
-    meter.bandwidth = srp_rate_of(bytes_per_second, SECOND_NS);
+    meter.bandwidth = srp_rate_of(bytes_per_second, SRP_SECOND_NS);
     memset(&web_applications, 0, sizeof web_applications);
 }
 
@@ -22,26 +22,39 @@ void web_meter_add_application(const uint8_t cluster_id[32], uint64_t bytes_per_
     if (all->count + 1 == SRP_APPLICATION_SLOTS) return;
     srp_application *added = &all->slot[++all->count];
     memcpy(added->cluster_id, cluster_id, sizeof added->cluster_id);
-    added->bandwidth = srp_rate_of(bytes_per_second, SECOND_NS);
+    added->bandwidth = srp_rate_of(bytes_per_second, SRP_SECOND_NS);
     all->index[srp_application_cell(all, cluster_id)] = (uint8_t)all->count;
 }
 
-bool web_meter_allow(const uint8_t *data, uint32_t size)
+web_charge web_meter_charge_for(web_session *session, srp_account *payload, const uint8_t *data,
+                                uint32_t size)
 {
-    srp_application *a = &web_applications.slot[srp_application_of(&web_applications, data, size)];
-    const int64_t now_ns = web_now_ms * 1000000;
     const bool is_control = size > SRP_TYPE_OFFSET && data[SRP_TYPE_OFFSET] <= SRP_JOIN;
-    const uint32_t reserve = is_control ? 0 : CONTROL_RESERVE;
-    a->in_bytes += size;
-    if (!srp_take(&a->sent, &a->bandwidth, now_ns, size, reserve)) {
+    return (web_charge){is_control ? &session->accounts.control : payload, size, is_control};
+}
+
+bool web_meter_take(srp_bucket *bucket, const srp_rate *limit, web_charge charge)
+{
+    const int64_t now_ns = web_now_ms * NS_PER_MS;
+    const uint32_t usage = srp_usage_of(charge.account, now_ns);
+    return srp_take_fairly(bucket, limit, now_ns, charge.size, usage, charge.is_control);
+}
+
+bool web_meter_allow(const uint8_t *data, web_charge charge)
+{
+    srp_application *a =
+        &web_applications.slot[srp_application_of(&web_applications, data, charge.size)];
+    a->in_bytes += charge.size;
+    if (!web_meter_take(&a->sent, &a->bandwidth, charge)) {
         a->dropped++;
         web_count[WEB_DROP_APPLICATION]++;
         return false;
     }
-    if (!srp_take(&meter.sent, &meter.bandwidth, now_ns, size, reserve)) {
+    if (!web_meter_take(&meter.sent, &meter.bandwidth, charge)) {
         web_count[WEB_DROP_BANDWIDTH_OUT]++;
         return false;
     }
-    a->out_bytes += size;
+    a->out_bytes += charge.size;
+    srp_add_usage(charge.account, web_now_ms * NS_PER_MS, charge.size);
     return true;
 }

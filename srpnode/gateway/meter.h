@@ -15,8 +15,15 @@ extern srp_applications web_applications;
 void web_meter_reset(uint64_t bytes_per_second);
 void web_meter_add_application(const uint8_t cluster_id[32], uint64_t bytes_per_second);
 
+/* payload: the session's account for the direction of the datagram */
+web_charge web_meter_charge_for(web_session *session, srp_account *payload, const uint8_t *data,
+                                uint32_t size);
+
+/* Takes a datagram from the bucket of a limit, unless lighter accounts need the rest. */
+bool web_meter_take(srp_bucket *bucket, const srp_rate *limit, web_charge charge);
+
 /* Charges a datagram that enters and leaves the server. Returns false (counted) at a limit. */
-bool web_meter_allow(const uint8_t *data, uint32_t size);
+bool web_meter_allow(const uint8_t *data, web_charge charge);
 
 /* Counts only sessions that reach peers, so that refused clients cannot use up the quota. */
 static inline void web_meter_count(const web_session *session, enum web_counter counter,

@@ -395,11 +395,15 @@ static void receive_from_peer(web_session *session, place from, const uint8_t *d
         web_count[WEB_DROP_UNWANTED]++;
         return;
     }
-    const bool is_page = find_session(from) != NULL; /* all pages share our address */
+    web_session *sender = find_session(from);
+    const bool is_page = sender != NULL; /* all pages share our address */
     if (!web_admission_allow(&session->endpoint, is_page ? NULL : known)) return;
     session->endpoint.is_charged = true;
     if (!is_page) web_meter_count(session, WEB_CARRIED_BYTES, size + WEB_UDP_HEADERS);
-    if (!web_session_allow_bytes(session, size) || !web_meter_allow(data, size)) return;
+    const web_charge charge =
+        is_page ? web_meter_charge_for(sender, &sender->accounts.sent, data, size)
+                : web_meter_charge_for(session, &session->accounts.received, data, size);
+    if (!web_session_allow_bytes(session, charge) || !web_meter_allow(data, charge)) return;
     if (contact == NULL) { /* a symmetric NAT has another port for us than for the node */
         const uint32_t subject = is_page ? 0 : known->subject;
         contact = add_contact(session, from, is_page ? WEB_CONTACTS : PORTS_MAX);
@@ -528,13 +532,14 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
     web_count[WEB_BYPASS_IN_BYTES] += size;
     if (!allow_send(session, to)) return;
     session->endpoint.is_charged = true;
-    if (!web_session_allow_bytes(session, size)) return;
+    const web_charge charge = web_meter_charge_for(session, &session->accounts.sent, data, size);
+    if (!web_session_allow_bytes(session, charge)) return;
     web_session *other = find_session(to);
     if (other != NULL) {
         receive_from_peer(other, (place){to.address, session->endpoint.port}, data, size);
         return;
     }
-    if (!web_meter_allow(data, size)) return;
+    if (!web_meter_allow(data, charge)) return;
     web_meter_count(session, WEB_CARRIED_BYTES, size + WEB_UDP_HEADERS);
     web_count[WEB_BYPASS_OUT_BYTES] += size;
     send_from(session, relay.nodes[0].is_local ? relay.nodes[0].address : 0, to, data, size);

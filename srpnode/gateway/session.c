@@ -272,12 +272,12 @@ void web_session_greet(const web_datagram *datagram)
     read_records(session);
 }
 
-bool web_session_allow_bytes(const web_session *session, uint32_t bytes)
+bool web_session_allow_bytes(const web_session *session, web_charge charge)
 {
     const srp_rate rate = srp_rate_of(table.limits.bytes_per_second, 1000000000);
     srp_bucket *bucket =
         srp_bucket_at(&table.traffic, web_address_key(&table.key, &session->link.path));
-    if (srp_take(bucket, &rate, web_now_ms * 1000000, bytes, 0)) return true;
+    if (web_meter_take(bucket, &rate, charge)) return true;
     web_count[WEB_DROP_BANDWIDTH]++;
     return false;
 }

@@ -3,6 +3,7 @@
 #ifndef WEB_SESSION_H
 #define WEB_SESSION_H
 
+#include "accounts.h"
 #include "digest.h"
 #include "dtls.h"
 #include "sctp.h"
@@ -46,6 +47,19 @@ typedef struct web_move {
     int64_t asked_ms;
 } web_move;
 
+/* What a session has exchanged with other peers. At a limit, the heaviest accounts lose first. */
+typedef struct web_accounts {
+    srp_account sent, received; /* payload; that of another session counts for its sender */
+    srp_account control;
+} web_accounts;
+
+/* A datagram, as the limits see it. */
+typedef struct web_charge {
+    srp_account *account;
+    uint32_t size;
+    bool is_control;
+} web_charge;
+
 typedef struct web_session {
     uint32_t id; /* of its place in the table, and of all sessions that were there */
     web_link link;
@@ -53,6 +67,7 @@ typedef struct web_session {
     web_channel channel;
     web_endpoint endpoint;
     web_move move;
+    web_accounts accounts;
     uint64_t user; /* hash of the username fragment in its connectivity checks; 0: unknown */
     int64_t started_ms;
     int64_t heard_ms; /* when DTLS last accepted something from the browser */
@@ -91,7 +106,7 @@ void web_session_greet(const web_datagram *datagram);
 void web_session_receive(web_session *session, const web_datagram *datagram);
 
 /* Whether the pages of this address may exchange so much more with other peers (counted if not). */
-bool web_session_allow_bytes(const web_session *session, uint32_t bytes);
+bool web_session_allow_bytes(const web_session *session, web_charge charge);
 
 /* Handles the answer of a page to a challenge. */
 void web_session_prove(web_session *session, const uint8_t *answer, uint32_t size);

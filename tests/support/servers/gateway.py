@@ -27,13 +27,16 @@ class Gateway(Node):
         self.file = node.file
         self.port = free_port()
 
-    def configure(self, *, advertise: str = "auto", access: str = "", **keys: int) -> None:
-        """Writes the configuration of both. `access` is a line of [access], `keys` are those of
-        [web].
+    def configure(
+        self, *, advertise: str = "auto", access: str = "", limits: str = "", **keys: int
+    ) -> None:
+        """Writes the configuration of both. `access` and `limits` are lines of those sections, and
+        `keys` are those of [web].
         """
         self.node.write(
             "[access]",
             access,
+            *(["[limits]", limits] if limits else []),
             "[web]",
             f"port = {self.port}",
             "session_port = 49152",  # the default range overlaps that of tests/support/base/ports.py
