@@ -423,6 +423,8 @@ ctypedef struct Publish:
     uint32_t unsent_first
     uint32_t unsent_count
     uint32_t unsent_capacity
+    uint32_t evicted_s          # when a new packet last evicted another one
+    uint32_t evicted_age_s      # how long that packet had been cached, at least 1; 0: none yet
 
 # The packetIds that start with a prefix and continue with one of some hexadecimal digits.
 ctypedef struct Range:

@@ -86,18 +86,35 @@ def test_a_large_room_loses_its_oldest_packets_and_a_small_one_none(address):
     inside.check(world.node)
 
 
-def test_the_operator_is_told_of_evictions():
-    world = World(cache_max_bytes=4096)
-    fill(world, 5)
-    status = {
-        "uptime": 1,
-        "web": None,
-        "http": None,
-        "identities": [{"counters": world.counters()}],
-    }
-    ((name, text),) = Ceilings().observe(status)
+def observe(world):
+    identity = {"counters": world.counters(), "gauges": world.node.gauges()}
+    status = {"uptime": 1, "web": None, "http": None, "identities": [identity]}
+    return list(Ceilings().observe(status))
+
+
+def test_the_operator_is_told_at_what_age_packets_are_evicted():
+    world = World(cache_max_bytes=65_536)
+    fill(world, 50, room=None)
+    assert observe(world) == []
+    world.pass_time(17 * 60)
+
+    fill(world, 20, room=None, address="192.0.2.2")
+
+    ((name, text),) = observe(world)
     assert name == "cache_full"
     assert text.startswith("cache.max_bytes")
+    assert text.endswith("packets are evicted after 17 min")
+    assert world.node.gauges()["cache_eviction_age_s"] == 17 * 60
+
+
+def test_the_age_of_evictions_is_zero_only_when_they_have_stopped():
+    world = World(cache_max_bytes=4096)
+    fill(world, 5)
+    assert world.node.gauges()["cache_eviction_age_s"] == 1
+
+    world.advance(301)
+
+    assert world.node.gauges()["cache_eviction_age_s"] == 0
 
 
 def test_many_rooms_gain_an_address_no_larger_share():

@@ -3,6 +3,7 @@
 import json
 import re
 import socket
+from types import SimpleNamespace
 
 import pytest
 
@@ -62,6 +63,20 @@ def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
     eventually(lambda: active(node) == {"cache_full"}, "the condition")
 
     assert node.http("/readyz?strict")[0] == 200
+    assert "packets are evicted after " in node.ask("status")["conditions"][0]["text"]
+    ages_s = re.findall(r"srpnode_cache_eviction_age_seconds{.*} (\d+)", node.http("/metrics")[1])
+    assert max(map(int, ages_s)) > 0
+
+
+def test_a_changing_age_of_evictions_is_logged_once():
+    lines = []
+    health = Health(SimpleNamespace(write=lambda _, text, **__: lines.append(text)))
+
+    for age in "17 min", "16 min":
+        health.log_changes([{"name": "cache_full", "severity": "", "text": age, "remedy": "act"}])
+    health.log_changes([])
+
+    assert lines == ["cache_full: 17 min; act", "cleared: 16 min"]
 
 
 def test_status_misses_the_http_service_only_if_it_is_installed(node, monkeypatch, capsys):

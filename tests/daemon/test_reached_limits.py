@@ -88,3 +88,7 @@ def test_the_advice_names_the_key_that_dropped_a_peers_packets(key, is_linked, m
 
 def test_the_advice_on_bandwidth_names_the_quota_that_may_have_lowered_it():
     assert "limits.volume_bytes_per_month" in advise({"drop_bandwidth": 1})
+
+
+def test_the_advice_on_bandwidth_keeps_the_limit_of_a_slow_line():
+    assert "keep that setting if it protects a slow line" in advise({"drop_bandwidth": 1})

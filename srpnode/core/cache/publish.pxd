@@ -20,6 +20,7 @@ cdef enum:
     EXPIRE_ROUND_S = 64         # time in which each entry is looked at once
     EXPIRE_LOOKS = 1024         # least number of entries looked at in one tick
     RESEND_AT_ONCE = 16
+    RECENT_EVICTION_S = 300
     QUIET_PER_MINUTE = 32       # a network with more publishes is not quiet
     WALK = 64                   # packets of a room looked at in one step
     ANSWER_US = 10000000        # longest time between two packets of a backfill
@@ -107,6 +108,15 @@ cdef inline void describe_arrival(State *s, const Packet *packet, uint32_t payer
     arrival.address = payer
     s.cache.other_nodes = s.bootstrap.configured
 
+cdef inline void note_eviction(State *s, uint32_t victim) noexcept nogil:
+    s.counter[counters.CACHE_EJECTED] += 1
+    s.publish.evicted_s = s.now.s
+    s.publish.evicted_age_s = max(s.now.s - s.cache.entry[victim].arrived_s, <uint32_t>1)
+
+cdef inline uint32_t eviction_age_s(const State *s) noexcept nogil:
+    """The age of the packet that was evicted last, or 0 if none was evicted recently."""
+    return s.publish.evicted_age_s if s.now.s - s.publish.evicted_s <= RECENT_EVICTION_S else 0
+
 cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
                            bint relay_evicted) noexcept nogil:
     """Puts a packet into the cache, and evicts others to make room.
@@ -123,7 +133,7 @@ cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
             return srp.NONE
         if victim == srp.NONE:
             break
-        s.counter[counters.CACHE_EJECTED] += 1
+        note_eviction(s, victim)
         if relay_evicted:
             let_go(s, victim)
         else:

@@ -23,6 +23,7 @@ cdef inline void read_gauges(State *s, Gauges *g) noexcept nogil:
     g.memberships = s.peers.member_count
     g.cache_packets = s.cache.held
     g.cache_bytes = s.cache.bytes
+    g.cache_eviction_age_s = publish.eviction_age_s(s)
     g.sync_jobs = s.sync.active
     g.unvalidated_per_second = admission.allowed_per_second(s)
     srp.memcpy(g.summary, s.cache.top, 20)

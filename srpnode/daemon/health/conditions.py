@@ -160,7 +160,7 @@ class Health:
 
     log: Journal
     _ceilings: Ceilings = field(default_factory=Ceilings)
-    _logged: frozenset[str] = frozenset()
+    _logged: dict[str, str] = field(default_factory=dict)  # the last text, by _identify()
 
     def conditions(self, status: Facts, config: Config, signs: Signs) -> list[Condition]:
         """The active conditions, critical ones first."""
@@ -199,14 +199,19 @@ class Health:
     def log_changes(self, conditions: list[Condition]) -> None:
         """Logs each condition when it appears and when it clears."""
         for item in conditions:
-            if item["text"] not in self._logged:
+            if _identify(item) not in self._logged:
                 level = Level.ERROR if item["severity"] == CRITICAL else Level.WARNING
                 fields = {"reason": item["name"]}
                 self.log.write(journal.HEALTH, describe(item), level=level, fields=fields)
-        active = frozenset(item["text"] for item in conditions)
-        for text in sorted(self._logged - active):
-            self.log.write(journal.HEALTH, f"cleared: {text}")
+        active = {_identify(item): item["text"] for item in conditions}
+        for cleared in sorted(self._logged.keys() - active.keys()):
+            self.log.write(journal.HEALTH, f"cleared: {self._logged[cleared]}")
         self._logged = active
+
+
+def _identify(condition: Condition) -> str:
+    """The age in the text of cache_full keeps changing, which must not fill the log."""
+    return condition["name"] if condition["name"] == "cache_full" else condition["text"]
 
 
 def fails_readiness(condition: Condition, is_strict: bool) -> bool:

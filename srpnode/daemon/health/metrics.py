@@ -39,6 +39,12 @@ RULES = (
     ("gauges.cache_packets", "cache_packets", "", "Packets in the cache."),
     ("gauges.cache_bytes", "cache_bytes", "", "Size of the cached packets."),
     ("gauges.cache_max_bytes", "cache_max_bytes", "", "Capacity of the cache."),
+    (
+        "gauges.cache_eviction_age_s",
+        "cache_eviction_age_seconds",
+        "",
+        "Age of the last packet that the full cache evicted; 0 if none in five minutes.",
+    ),
     ("gauges.sync_jobs", "sync_jobs", "", "Cache synchronisations in progress."),
     (
         "gauges.unvalidated_",

@@ -3,6 +3,7 @@
 from srpnode.daemon.health import conntrack
 from srpnode.daemon.health.history import Found
 from srpnode.daemon.status import Facts
+from srpnode.process.units import duration
 
 HOLD_S = 300  # a limit stays reported so long after it was last reached
 
@@ -51,7 +52,10 @@ REMEDIES = {
         "queries, introducer_per_minute if a [[peer]] sends them, or control_per_minute for "
         "relayed streams"
     ),
-    "drop_bandwidth": "raise that setting, or limits.volume_bytes_per_month if that is exhausted",
+    "drop_bandwidth": (
+        "keep that setting if it protects a slow line, because the heaviest users lose first; "
+        "otherwise raise it, or limits.volume_bytes_per_month if that is exhausted"
+    ),
     "drop_memory": MEMORY_REMEDY,
     "drop_memory_limit": MEMORY_REMEDY,
     "drop_session_memory": MEMORY_REMEDY,
@@ -67,6 +71,13 @@ IN_GATEWAY = {
     "drop_rate": "drop_rate",
     "drop_bandwidth of the gateway": "drop_bandwidth",
 }
+
+
+def _describe_evictions(status: Facts) -> str:
+    """Names the lowest age. Evictions by a refill or a new reservation report none."""
+    ages_s = [item["gauges"].get("cache_eviction_age_s", 0) for item in status["identities"]]
+    age_s = min(filter(None, ages_s), default=0)
+    return f", so packets are evicted after {duration(age_s)}" if age_s else ""
 
 
 class Ceilings:
@@ -88,9 +99,13 @@ class Ceilings:
             if http := status["http"]:
                 total += http["counters"].get(counter, 0)
             if self._note(counter, total, status["uptime"]):
-                name = "cache_full" if counter == "cache_ejected" else "limit_reached"
                 text = f"{setting} was reached ({counter})"
-                yield (name, text, REMEDIES[counter]) if counter in REMEDIES else (name, text)
+                if counter == "cache_ejected":
+                    yield "cache_full", text + _describe_evictions(status)
+                elif counter in REMEDIES:
+                    yield "limit_reached", text, REMEDIES[counter]
+                else:
+                    yield "limit_reached", text
         overflows = self._overflows.count(status["uptime"])
         if self._note(conntrack.SETTING, overflows, status["uptime"]):
             effect = "the kernel drops new flows of all programs; see `srpnode doctor`"
