@@ -109,8 +109,8 @@ QUEUE     queue_datagrams                                     drop_queue_full
             monthly quota lowers
 
 So a relayed stream packet meets control_per_minute, address_out_bytes_per_second, queue_datagrams,
-application.bytes_per_second and bandwidth_out_bytes_per_second. At each limit in bytes, the heaviest
-users lose first (fairness.pxd).
+application.bytes_per_second and bandwidth_out_bytes_per_second. At each limit in bytes, the
+heaviest users lose first (fairness.pxd).
 
 CONTROL and GOSSIP drain one bucket of the sender, each at its own rate; only questions have another
 one. So a large burst of publishes can briefly drop the sender's stream packets.
