@@ -15,7 +15,7 @@ export type Peer = Emitter & {
     subcluster(options: object): Promise<Room>;
     [key: string]: any;
 };
-export type Token = string | (() => string | Promise<string>);
+export type Token = string | (() => string | Promise<string>) | null | undefined;
 /**
  * @typedef {object} Emitter
  * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} on
@@ -24,18 +24,27 @@ export type Token = string | (() => string | Promise<string>);
 /** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
 /** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
 /** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
-/** @typedef {string | (() => string | Promise<string>)} Token */
+/** @typedef {string | (() => string | Promise<string>) | null | undefined} Token */
 /**
  * Use this in place of `network(options)`.
  *
  * @param {object} options those of `network()`, or a saved state
- * @param {object[]} nodes the output of `srpnode info --json`
+ * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
+ *   the output of `srpnode info --json`
  * @param {{token?: Token}} [access] for a private server
- * @returns {Promise<Peer>} the peer that `network()` returns. A refusal fires its `#error`.
+ * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
+ *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
-export declare function connect(options: object, nodes: object[], access?: {
+export declare function connect(options: object, nodes: string | readonly (string | object)[], access?: {
     token?: Token;
 }): Promise<Peer>;
+/**
+ * Presents another token to the servers at once, for example after a login.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @param {Token} token as for `connect()`, or null to go on without one
+ */
+export declare function setToken(peer: Peer, token: Token): void;
 /**
  * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
  * event once more for each member there, and keeps that member's first path for ever.

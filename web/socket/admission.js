@@ -1,43 +1,65 @@
-// Follows whether the servers admit the program.
+// Acts on the verdicts of the servers: joins again, renews the token, and tells the program.
 
-import { waitOneTick, warnOnce } from './base.js'
-import { isSilent } from './servers.js'
+import { isOnline, reportError, warnOnce } from './base.js'
+import { GRACE_MS, isSilent } from './servers.js'
 
-/** Renews the token, and tells the program if all servers that respond refuse it. */
-export async function watchAdmission(core, entries, credential) {
-  let reported
-  for (; !core.closing; await waitOneTick(core)) {
-    const live = entries.filter(entry => !isSilent(core, entry))
-    const refusals = live.map(entry => entry.refusal).filter(Boolean)
-    const isShutOut = refusals.length > 0 && refusals.length === live.length
-    const isAdmitted = live.some(entry => entry.isAdmitted)
-    const code = credential.token ? refusals[0] : 'token_missing'
-    if (isAdmitted) reported = undefined
-    if (isAdmitted && refusals.length > 0) warnOnce('only some servers admit this program.')
-    if (isShutOut && code !== reported && Date.now() >= credential.awaitedUntilMs) {
-      reported = code
-      reportRefusal(core, code)
+const TOKEN_REMEDY = "Give connect() a valid `token`, or ask the server's operator."
+const OTHER_REMEDY = "It keeps trying. Ask the server's operator."
+
+/**
+ * Returns a check that settles doubts, and joins the rooms where a server may have forgotten them.
+ * It runs once a tick, so forged pongs cannot cause more.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+export function rejoinWhenAdmitted(core, entries) {
+  let roomCount = 0
+  let hasRejoined = false
+  return () => {
+    // Only a later pong tells whether a server has refused a join.
+    const rooms = Object.values(core.clusters).flatMap(Object.values)
+    const hasJoined = hasRejoined || rooms.length > roomCount
+    roomCount = rooms.length
+    for (const entry of entries) {
+      const { isInDoubt, doubtedMs } = entry.verdict
+      const mayRespond = !isSilent(core, entry) || Date.now() - doubtedMs < GRACE_MS
+      if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
     }
-    for (const entry of live) entry.pingIfInDoubt(core)
-    credential.renewIfDue(refusals.length > 0, () => {
-      for (const entry of entries) entry.offerNewToken(core)
-    })
+
+    const forgetful = entries.filter(entry => entry.verdict.needsJoin)
+    for (const entry of forgetful) entry.verdict.needsJoin = false
+    hasRejoined = forgetful.length > 0 && Boolean(core.natType)
+    if (!hasRejoined) return
+    for (const entry of forgetful) {
+      core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
+    }
+    for (const room of rooms) core.join(room.sharedKey, room)
   }
 }
 
-/** It is asynchronous, so that a listener that throws does not end the caller's loop. */
-async function reportRefusal(core, code) {
-  const remedy = "Give connect() a valid `token`, or ask the server's operator."
-  const error = new Error(`the server does not admit this program (${code}). ${remedy}`)
-  warnOnce(error.message)
-  core.onError(Object.assign(error, { name: 'AccessError', code }))
-}
+/**
+ * Returns a check that renews the token, and fires `#error` if all servers that respond refuse us.
+ * @type {(core: Core, entries: Entry[], credential: TokenSupply) => () => void}
+ */
+export function reportRefusals(core, entries, credential) {
+  let reported
+  return () => {
+    const responds = entry => !isSilent(core, entry) || entry.verdict.refusal === 'quota'
+    const verdicts = entries.filter(responds).map(entry => entry.verdict)
+    const refusing = verdicts.filter(verdict => verdict.refusal)
+    credential.renewIfDue(refusing.some(verdict => verdict.isDenied))
 
-/** A server forgets the rooms of a peer that it has not admitted. */
-export function joinAgain(core, entry) {
-  if (!core.natType) return
-  core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
-  for (const room of Object.values(core.clusters).flatMap(Object.values)) {
-    core.join(room.sharedKey, room)
+    if (verdicts.some(verdict => verdict.isAdmitted)) {
+      reported = undefined
+      if (refusing.length > 0) warnOnce('only some servers admit this program.')
+    }
+    if (refusing.length === 0 || refusing.length < verdicts.length) return
+    const [{ isDenied, refusal }] = refusing
+    const code = isDenied && !credential.token ? 'token_missing' : refusal
+    const report = `${code} ${credential.serial}`
+    if (report === reported || (isDenied && Date.now() < credential.awaitedUntilMs)) return
+    reported = report
+    const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
+    const text = `the server does not admit this program (${code}). ${remedy}`
+    reportError(core, text, { name: 'AccessError', code })
   }
 }

@@ -4,14 +4,52 @@ export const TICK_MS = 1000
 export const PONG = 2
 export const JOIN = 4
 export const PUBLISH = 5
+export const STREAM = 6
 
 const warnings = new Set()
 
+/** @returns {boolean} */
+export function isOnline() {
+  return globalThis.navigator?.onLine !== false
+}
+
+/** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
+export function findAt(list, { address, port }) {
+  return list.find(each => each.address === address && each.port === port)
+}
+
+/** @type {(core: Core) => Promise<void>} */
 export function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
 }
 
+/**
+ * Runs the checks until the peer closes. One that returns a promise delays the others.
+ * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
+ */
+export async function runEachTick(core, checks) {
+  for (; !core.closing; await waitOneTick(core)) {
+    for (const check of checks) {
+      try {
+        await check()
+      } catch (error) {
+        warnOnce('a check of the servers failed, and will be repeated.', error)
+      }
+    }
+  }
+}
+
+/** @type {(text: string, ...details: unknown[]) => void} */
 export function warnOnce(text, ...details) {
   if (!warnings.has(text)) console.warn(`socket-relay.js: ${text}`, ...details)
   warnings.add(text)
+}
+
+/**
+ * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
+ * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ */
+export async function reportError(core, text, fields) {
+  warnOnce(text)
+  core.onError(Object.assign(new Error(text), fields))
 }

@@ -9,49 +9,80 @@ const RENEW_AT = 0.8 // of the time that a token has left
 const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
 
 /** The token, and when to call the function that supplies it. */
-export class Credential {
+export class TokenSupply {
+  /** @type {ReturnType<typeof readToken> | null} */
   token = null
-  awaitedUntilMs = 0 // a refusal is no error during the first call
+  onChange = () => {}
+  serial = 0 // counts the sources
+  awaitedUntilMs = 0 // a refusal is no error during the first call of a function
   #source
   #dueMs = 0
   #earliestMs = 0
   #pauseMs = TICK_MS
 
+  /** @param {import('./index.js').Token} source */
   constructor(source) {
-    if (typeof source === 'function') {
-      this.#source = source
-      this.awaitedUntilMs = Date.now() + RETRY_MAX_MS
-    } else if (source) {
-      this.token = readToken(source)
-    }
+    this.use(source)
   }
 
-  async renewIfDue(isRefused, onToken) {
+  /**
+   * With a function, the old token serves until the first call ends.
+   * @param {import('./index.js').Token} source
+   */
+  use(source) {
+    const isFunction = typeof source === 'function'
+    if (!isFunction) this.#change(source ? readToken(source) : null)
+    this.serial += 1
+    this.awaitedUntilMs = isFunction ? Date.now() + RETRY_MAX_MS : 0
+    this.#source = isFunction ? source : undefined
+    this.#dueMs = 0
+    this.#earliestMs = 0
+    this.#pauseMs = TICK_MS
+  }
+
+  /** @param {boolean} isRefused */
+  async renewIfDue(isRefused) {
     const isDue = isRefused || Date.now() >= this.#dueMs
     if (!this.#source || !isDue || Date.now() < this.#earliestMs) return
     this.#earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
-    try {
-      this.token = readToken(await this.#source.call(undefined))
-      const leftMs = this.token.expiresMs - Date.now() // negative if our clock is ahead
+    const { serial } = this
+    const token = await fetchToken(this.#source)
+    if (serial !== this.serial) return // another user has logged in meanwhile
+
+    if (token) {
+      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
       this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
       if (!isRefused) this.#pauseMs = TICK_MS
-      onToken()
-    } catch (error) {
-      warnOnce('the token function failed, and will be called again.', error)
     }
+    const isFirstResult = this.awaitedUntilMs > 0
+    if (token || (isFirstResult && this.token)) this.#change(token)
     this.awaitedUntilMs = 0
     this.#earliestMs = Date.now() + this.#pauseMs
     this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)
   }
+
+  /** @param {TokenSupply['token']} token */
+  #change(token) {
+    this.token = token
+    this.onChange()
+  }
 }
 
+/** @type {(source: () => string | Promise<string>) => Promise<TokenSupply['token']>} */
+async function fetchToken(source) {
+  try {
+    return readToken(await source())
+  } catch (error) {
+    warnOnce('the token function failed, and will be called again.', error)
+    return null
+  }
+}
+
+/** @type {(text: string) => {claims: string, key: Uint8Array, expiresMs: number}} */
 function readToken(text) {
   const match = TOKEN.exec(String(text).trim())
   if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
   const [, claims, expiry, guestExpiry = expiry, key] = match
-  return {
-    claims,
-    key: Buffer.from(key, 'hex'),
-    expiresMs: 1000 * Math.min(Number(expiry), Number(guestExpiry))
-  }
+  const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
+  return { claims, key: Buffer.from(key, 'hex'), expiresMs }
 }

@@ -1,33 +1,45 @@
-// Repeats a NAT discovery that hangs.
+// Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
 
-import { waitOneTick, warnOnce } from './base.js'
+import { isOnline, reportError, runEachTick, waitOneTick } from './base.js'
 import { canSpare, isSilent, skipEntries } from './servers.js'
 
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
 const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
 const OFFLINE_PING_TICKS = 4
+const SILENT_PING_TICKS = 30
+const UNREACHABLE_TICKS = 15
 const PAUSED = 'paused'
+const UNREACHABLE_CAUSES =
+  'Check that the server runs, that its firewall admits both UDP ports, that this network allows ' +
+  'UDP, and that the server has not blocked this address. It keeps trying.'
 
-export async function supervise(core, entries) {
-  let ticks = 0
-  while (!core.closing) {
-    try {
-      skipEntries(entries, entry => isSilent(core, entry))
-      const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
-      ticks = isDiscovering ? ticks + 1 : 0
-      if (ticks > DISCOVERY_TICKS) {
-        ticks = 0
-        await repeatDiscovery(core, entries)
-        continue
-      }
-    } catch (error) {
-      warnOnce('a check of the servers failed, and will be repeated.', error)
+/** @type {(core: Core, entries: Entry[]) => void} */
+export function superviseDiscovery(core, entries) {
+  let discoveryTicks = 0
+  let silentTicks = 0
+  const check = async () => {
+    const isDead = entry => isSilent(core, entry)
+    skipEntries(entries, isDead)
+
+    // Direct partners keep the peer from discovering, and a heartbeat does not reveal the quota.
+    silentTicks = entries.every(isDead) && isOnline() ? silentTicks + 1 : 0
+    if (silentTicks % SILENT_PING_TICKS === DISCOVERY_TICKS && core.natType) {
+      for (const entry of entries) entry.ping(core)
     }
-    await waitOneTick(core)
+
+    const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
+    discoveryTicks = isDiscovering ? discoveryTicks + 1 : 0
+    if (discoveryTicks <= DISCOVERY_TICKS) return
+    await repeatDiscovery(core, entries)
+    discoveryTicks = 1 // the new attempt has begun
   }
+  runEachTick(core, [check])
 }
 
-/** A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost. */
+/**
+ * A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost.
+ * @type {(core: Core, entries: Entry[]) => Promise<void>}
+ */
 async function repeatDiscovery(core, entries) {
   // Any ID stops the peer's own attempts, which multiply while no entry responds.
   core.reflectionId = PAUSED
@@ -40,7 +52,7 @@ async function repeatDiscovery(core, entries) {
   let ticks = 0
   do {
     if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
-      for (const entry of entries) core.ping(entry, false, { message: {} })
+      for (const entry of entries) entry.ping(core)
     }
     await waitOneTick(core)
     ticks += 1
@@ -54,4 +66,31 @@ async function repeatDiscovery(core, entries) {
   core.reflectionId = null
   core.lastUpdate = 0
   core.requestReflection()
+}
+
+/**
+ * Returns a check that fires `#error` once if the peer never becomes ready.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+export function reportFailedStart(core, entries) {
+  let isDone = false
+  let onlineTicks = 0
+  return () => {
+    isDone ||= Boolean(core.isReady)
+    const isExplained = entries.some(entry => entry.verdict.refusal === 'quota')
+    onlineTicks = isOnline() && !isExplained ? onlineTicks + 1 : 0
+    if (isDone || onlineTicks <= UNREACHABLE_TICKS) return
+    isDone = true
+    const faults = new Set(entries.filter(entry => isSilent(core, entry)).map(describeSilence))
+    const found = [...faults].join(', ') || 'NAT discovery does not finish'
+    const text = `the program cannot start (unreachable): ${found}. ${UNREACHABLE_CAUSES}`
+    reportError(core, text, { code: 'unreachable' })
+  }
+}
+
+/** @type {(entry: Entry) => string} */
+function describeSilence({ address, name, port, resolvedAddress }) {
+  const tried = address ?? resolvedAddress
+  if (!tried) return `${name} does not resolve`
+  return name ? `${name} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
 }

@@ -1,95 +1,152 @@
-// What we know of one identity of a server.
+// What we know of each identity of the servers.
 
 import { randomBytes } from 'socket:crypto'
-import { joinAgain } from './admission.js'
+import { warnOnce } from './base.js'
+import { DISCOVERY_ENTRIES } from './servers.js'
+import { Verdict, showsQuota } from './verdict.js'
 
-const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
-const REFLECTION_ID_BYTES = 6
-const CODES = {
-  3: 'token_invalid',
-  4: 'token_expired',
-  5: 'token_revoked',
-  6: 'subject_full',
-  7: 'node_full'
+const DEFAULT_PORTS = [3511, 3512]
+const UNRESTRICTED = 31 // the NAT type of a server
+const CHALLENGE_BYTES = 6
+const IPV4 = /^\d+\.\d+\.\d+\.\d+$/
+
+/**
+ * @param {unknown} nodes as for `connect()`
+ * @returns {Entry[]}
+ */
+export function readEntries(nodes) {
+  const listPorts = address => DEFAULT_PORTS.map(port => ({ address, port }))
+  const listed = [nodes].flat().flatMap(node => (typeof node === 'string' ? listPorts(node) : node))
+  if (listed.length < DISCOVERY_ENTRIES) {
+    throw new TypeError(
+      "connect() needs a server's name, or two entries or more: pass all of `srpnode info --json`"
+    )
+  }
+  const entries = listed.map(node => new Entry(node))
+  const labels = new Set()
+  for (const { address, name, port } of entries) {
+    const label = `${address ?? name}:${port}`
+    const isValid = /^[^\s:/]+$/.test(address ?? name ?? '') && Number.isInteger(port) && port > 0
+    if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
+    else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
+    labels.add(label)
+  }
+  return entries
+}
+
+/** @returns {string} */
+export function makeChallenge() {
+  return randomBytes(CHALLENGE_BYTES).toString('hex')
 }
 
 /**
- * One identity of a server. Anybody can forge a pong, so a pong without our random challenge can
- * only put the entry in doubt. We then send the challenge once a tick, until a pong with it admits
- * us, or REFUSALS such pongs refuse us. Private fields stay out of the saved state.
+ * One identity of a server, as an item of `core.peers`. Only a pong that echoes our random
+ * challenge changes its peer ID or its address. Private fields stay out of the saved state.
  */
-export class Entry {
-  #shippedId
-  #challenge = randomBytes(REFLECTION_ID_BYTES).toString('hex')
-  #isInDoubt = false
-  #refusals = 0
-  #code
+class Entry {
+  #shipped
+  #address
+  #formerAddress
+  #resolvedAddress
+  #challenge = makeChallenge()
+  #verdict = new Verdict()
 
+  /** @param {any} node */
   constructor(node) {
+    const given = typeof node?.address === 'string' ? node.address : undefined
+    const address = IPV4.test(given) ? given : undefined
+    const name = address ? node.host : (given ?? node?.host)
+    this.#shipped = { address, name, peerId: node?.peerId }
+    this.#address = address
+
     // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
     // probing the first entry, even if only others respond.
-    Object.assign(this, node, { clusters: {}, lastUpdate: 0 })
-    this.#shippedId = node.peerId
-    // The peer moves an entry to any sender that claims its ID. That sender would get our proofs.
-    for (const [key, value] of Object.entries({ address: node.address, port: node.port })) {
+    Object.assign(this, { indexed: true }, node, { clusters: {} })
+    this.lastUpdate = 0
+    this.peerId = node?.peerId ?? ''
+    this.port = node?.port
+    /** @type {string} undefined until a server has responded at the entry's name */
+    this.address = address
+    const natType = node?.natType || UNRESTRICTED
+    const fixed = { port: this.port, natType, proxy: undefined, socket: undefined }
+    for (const [key, value] of Object.entries(fixed)) {
       Object.defineProperty(this, key, { get: () => value, set() {} })
     }
+    Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
+    if (!this.peerId) this.#verdict.doubt()
   }
 
-  /** The code of a lasting refusal. Servers up to 0.14.0 seldom tell it. */
-  get refusal() {
-    return this.#refusals >= REFUSALS ? (this.#code ?? 'denied') : undefined
+  /** @returns {string | undefined} */
+  get name() {
+    return this.#shipped.name
   }
 
-  get isAdmitted() {
-    return this.#refusals === 0 && !this.#isInDoubt
+  get verdict() {
+    return this.#verdict
   }
 
-  isShippedId(peerId) {
-    return peerId === this.#shippedId
+  /** @returns {string | undefined} */
+  get shippedAddress() {
+    return this.#shipped.address
   }
 
+  /** @param {string | undefined} address what the resolver has last answered */
+  set resolvedAddress(address) {
+    this.#resolvedAddress = address
+  }
+
+  get resolvedAddress() {
+    return this.#resolvedAddress
+  }
+
+  /** The other addresses at which the server may be. */
+  get candidates() {
+    const addresses = new Set([this.#shipped.address, this.#resolvedAddress])
+    return [...addresses].filter(address => address && address !== this.#address)
+  }
+
+  /** @param {string} peerId */
+  isAsShipped(peerId) {
+    return peerId === this.#shipped.peerId && this.#address === this.#shipped.address
+  }
+
+  /** @param {Endpoint} endpoint */
+  hasBeenAt({ address, port }) {
+    return port === this.port && [this.#address, this.#formerAddress].includes(address)
+  }
+
+  /** @param {Decoded} pong */
   isEchoedIn(pong) {
-    return pong.message.reflectionId === this.#challenge
+    const echo = showsQuota(pong) ? String(pong.usr3) : pong.message.reflectionId
+    return echo === this.#challenge
   }
 
-  /** A server that has not admitted us responds to a ping by asking for the token. */
-  ping(core) {
-    core.ping(this, false, { message: { reflectionId: this.#challenge } })
+  /**
+   * A server that has not admitted us responds to a ping by asking for the token. One that has used
+   * up its quota responds only to a ping with a `pingId`.
+   * @param {Core} core
+   * @param {string} [address]
+   */
+  ping(core, address = this.#address) {
+    const message = { reflectionId: this.#challenge, pingId: this.#challenge }
+    if (address) core.ping({ ...this, address }, false, { message })
   }
 
-  pingIfInDoubt(core) {
-    if (this.#isInDoubt) this.ping(core)
+  /** @param {string} address */
+  moveTo(address) {
+    this.#formerAddress = this.#address
+    this.#address = address
+    this.lastUpdate = Date.now()
+    this.#verdict.reset()
   }
 
-  offerNewToken(core) {
-    if (this.#refusals > 0) this.#doubt(core)
-    this.#refusals = 0
+  /** @param {Decoded} pong */
+  readPong(pong) {
+    const isEchoed = this.isEchoedIn(pong)
+    // A server that is installed again has new IDs. The peer would not use it as a relay.
+    if (isEchoed) this.peerId = pong.message.responderPeerId
+    if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
+    this.#verdict.readPong(pong, isEchoed)
+    if (isEchoed && showsQuota(pong)) this.lastUpdate = 0 // it responds to nothing else
   }
-
-  readPong(core, pong) {
-    const { responderPeerId, rejected } = pong.message
-    const isRefused = showsRefusal(pong)
-    if (rejected !== undefined) this.#code = CODES[pong.usr1[0]]
-
-    if (this.isEchoedIn(pong)) {
-      // A server that is installed again has new IDs. The peer would not use it as a relay.
-      this.peerId = responderPeerId
-      if (!isRefused && !this.isAdmitted) joinAgain(core, this)
-      this.#refusals = isRefused ? this.#refusals + 1 : 0
-      this.#isInDoubt = isRefused && !this.refusal
-    } else if (responderPeerId !== this.peerId || isRefused !== Boolean(this.refusal)) {
-      this.#doubt(core)
-    }
-  }
-
-  #doubt(core) {
-    if (!this.#isInDoubt) this.ping(core)
-    this.#isInDoubt = true
-  }
-}
-
-/** A server's packet ID has "srp1", and later the bits "checks tokens" and "admits you". */
-function showsRefusal({ packetId }) {
-  return packetId.toString('latin1', 20, 24) === 'srp1' && (packetId[25] & 0b11) === 0b01
 }

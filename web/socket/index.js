@@ -1,21 +1,47 @@
 /*! From srpnode 0.16.0. SPDX-License-Identifier: Apache-2.0 */
-// Connects a Socket application to your own servers, and keeps it going when one of them is lost.
-// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8.
+// Connects a Socket application to your own servers, and keeps it going through outages.
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8, and replaces these parts of the peer:
+//
+// what it replaces       in            the fault behind it
+// ---------------------  ------------  ------------------------------------------------------------
+// peers                  start.js      The peer contacts Socket's public servers.
+// _listen, a socket's    start.js      rc.8 hides its core. The start hangs if a port is taken.
+//   bind
+// clusterId, cache.data  start.js      Stored buffers lose their type, and `#join` never fires.
+// an entry's address,    entry.js      Any packet with the entry's ID changes them, and its sender
+//   port, natType,                     would get our proofs.
+//   proxy and socket
+// an entry's peerId      entry.js      The peer does not use a server that has new keys.
+// an entry's lastUpdate  servers.js    The peer sends to a dead server for two minutes.
+// reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
+//   reflectionStage
+// send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
+//                                      that the receiver does not know.
+// mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
+// a member's write and   partners.js   A member keeps its relay, even a dead one.
+//   proxy
+// room.peers             index.js      0.5.4 encrypts an event once more for each member there.
+// getMetrics             index.js      rc.8 has this method only with its worker.
 
-import { watchAdmission } from './admission.js'
-import { warnOnce } from './base.js'
-import { Credential } from './credential.js'
-import { supervise } from './discovery.js'
-import { Entry } from './entry.js'
-import { repeatEvents } from './events.js'
+import { rejoinWhenAdmitted, reportRefusals } from './admission.js'
+import { runEachTick, warnOnce } from './base.js'
+import { TokenSupply } from './credential.js'
+import { reportFailedStart, superviseDiscovery } from './discovery.js'
+import { readEntries } from './entry.js'
+import { Outbox, composeOwnEvents } from './events.js'
+import { followNames } from './names.js'
+import { fetchAfterOutages } from './outages.js'
 import { wrapMcast, wrapSend } from './outgoing.js'
-import { leaveSilentRelays } from './partners.js'
-import { copyJoin, meetInEveryRoom, watchedRooms } from './rooms.js'
-import { DISCOVERY_ENTRIES, onServerPong } from './servers.js'
-import { start } from './start.js'
+import { keepPartners } from './partners.js'
+import { Prover } from './proof.js'
+import { meetInEveryRoom, watchedRooms } from './rooms.js'
+import { makeProbe, onServerPong } from './servers.js'
+import { startPeer } from './start.js'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
-let calls = 0
+
+const credentials = new WeakMap() // by peer, and by core
 
 /**
  * @typedef {object} Emitter
@@ -25,41 +51,45 @@ let calls = 0
 /** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
 /** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
 /** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
-/** @typedef {string | (() => string | Promise<string>)} Token */
+/** @typedef {string | (() => string | Promise<string>) | null | undefined} Token */
 
 /**
  * Use this in place of `network(options)`.
  *
  * @param {object} options those of `network()`, or a saved state
- * @param {object[]} nodes the output of `srpnode info --json`
+ * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
+ *   the output of `srpnode info --json`
  * @param {{token?: Token}} [access] for a private server
- * @returns {Promise<Peer>} the peer that `network()` returns. A refusal fires its `#error`.
+ * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
+ *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
 export async function connect(options, nodes, access) {
-  if (!Array.isArray(nodes) || nodes.length < DISCOVERY_ENTRIES) {
-    throw new TypeError('connect() needs two entries or more: pass all of `srpnode info --json`')
-  }
-  const credential = new Credential(access?.token)
-  const entries = nodes.map(node => new Entry(node))
-  calls += 1
-  const isFirstCall = calls === 1
-  const { peer, core } = await start(options, entries)
-  if (!core && !isFirstCall) return peer // 0.5.4 creates only one peer, and returns it again
-  if (!CORE_METHODS.every(name => core?.[name])) {
+  const entries = readEntries(nodes)
+  const credential = new TokenSupply(access?.token)
+  const onCore = core => credentials.set(core, credential)
+  const { peer, core } = await startPeer(options, entries, onCore)
+  if (!core && credentials.has(peer.peer)) {
+    reuseFirstPeer(peer, options, access?.token)
+  } else if (CORE_METHODS.every(name => core?.[name])) {
+    credentials.set(peer, credential)
+    attachParts(peer, core, entries, credential)
+  } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
-    return peer
   }
-
-  core.getMetrics ??= async () => core.metrics // rc.8 has this method only with its worker
-  onServerPong(peer, entries, (entry, pong) => entry.readPong(core, pong))
-  wrapSend(core, entries, credential)
-  watchAdmission(core, entries, credential)
-  if (peer.peer === core) meetInEveryRoom(peer, core, entries) // only 0.5.4 has `peer.peer`
-  const onJoin = join => peer.peer === core && copyJoin(peer, core, entries, join)
-  wrapMcast(core, onJoin, repeatEvents(peer, core, entries))
-  leaveSilentRelays(peer, core, entries)
-  supervise(core, entries)
   return peer
+}
+
+/**
+ * Presents another token to the servers at once, for example after a login.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @param {Token} token as for `connect()`, or null to go on without one
+ */
+export function setToken(peer, token) {
+  const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
+  if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
+  credential.use(token)
+  credential.renewIfDue(false)
 }
 
 /**
@@ -80,4 +110,44 @@ export function watchMembers(room) {
     room.peers.clear()
   })
   return members
+}
+
+/**
+ * 0.5.4 creates only one peer in a page, and returns it again.
+ * @type {(peer: Bus, options: any, token: Token) => void}
+ */
+function reuseFirstPeer(peer, options, token) {
+  if ((options.config ?? options).peerId !== peer.peerId) {
+    warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
+  }
+  if (token) setToken(peer, token)
+}
+
+/**
+ * The listeners and the checks run in this order, because each relies on those before it.
+ * @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void}
+ */
+function attachParts(peer, core, entries, credential) {
+  core.getMetrics ??= async () => core.metrics
+  const probe = makeProbe(core, entries)
+  const outbox = new Outbox(core, entries, probe)
+  const prover = new Prover(core, entries, credential)
+  wrapSend(core, prover)
+  wrapMcast(core, entries, outbox)
+  composeOwnEvents(core)
+
+  followNames(peer, core, entries)
+  onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
+  onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
+  keepPartners(peer, core, entries, probe)
+  if (peer.peer === core) meetInEveryRoom(peer, core, entries) // only 0.5.4 has `peer.peer`
+
+  runEachTick(core, [
+    fetchAfterOutages(core, entries),
+    () => outbox.check(),
+    rejoinWhenAdmitted(core, entries),
+    reportRefusals(core, entries, credential),
+    reportFailedStart(core, entries)
+  ])
+  superviseDiscovery(core, entries)
 }

@@ -12,3 +12,6 @@ type Partner = any
 type Decoded = any
 type Endpoint = { address: string; port: number }
 type Entry = import('./entry.js').Entry
+type Outbox = import('./events.js').Outbox
+type Prover = import('./proof.js').Prover
+type TokenSupply = import('./credential.js').TokenSupply

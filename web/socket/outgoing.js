@@ -1,32 +1,38 @@
 // Wraps the two methods through which the peer sends.
 
-import { Packet } from 'socket:network'
-import { JOIN, PONG, PUBLISH } from './base.js'
-import { addProof } from './proof.js'
-import { findEntry } from './servers.js'
+import { JOIN, PUBLISH, findAt } from './base.js'
+import { copyJoin } from './rooms.js'
 
-const TYPE_AT = 4
-
-/**
- * Adds the proof to each response to an entry's ping. It adds no cookie, because the server would
- * then stop working around the faults of this peer.
- */
-export function wrapSend(core, entries, credential) {
+/** @type {(core: Core, prover: Prover) => void} */
+export function wrapSend(core, prover) {
   const send = core.send.bind(core)
-  core.send = (data, port, address, ...rest) => {
-    const entry = data[TYPE_AT] === PONG && findEntry(entries, { address, port })
-    const pong = entry && credential.token && Packet.decode(data)
-    if (!pong?.message?.pingId) return send(data, port, address, ...rest)
-    addProof(pong, entry, credential.token).then(proof => send(proof, port, address, ...rest))
+  core.send = (data, port, address, given) => {
+    const socket = chooseSocket(core, { address, port }, given)
+    const proven = prover.prove(data, { address, port })
+    if (proven) proven.then(proof => send(proof, port, address, socket))
+    else send(data, port, address, socket)
   }
 }
 
-/** Reports each join and each packet of an event that this peer sends for the first time. */
-export function wrapMcast(core, onJoin, onEvent) {
+/**
+ * Behind a symmetric NAT, a partner knows only the socket that has punched the hole, and a server
+ * only the main one. NAT discovery needs its probe socket, or it misjudges the NAT.
+ * @type {(core: Core, to: Endpoint, given: unknown) => unknown}
+ */
+function chooseSocket(core, to, given) {
+  if (given === core.probeSocket) return given
+  /** @type {Partner} */
+  const receiver = findAt(core.peers, to)
+  return receiver ? (receiver.socket ?? core.socket) : given
+}
+
+/** @type {(core: Core, entries: Entry[], outbox: Outbox) => void} */
+export function wrapMcast(core, entries, outbox) {
   const mcast = core.mcast.bind(core)
   core.mcast = (packet, ...rest) => {
-    if (packet.hops === 0 && packet.type === PUBLISH) onEvent(packet)
-    if (packet.hops === 0 && packet.type === JOIN) onJoin(packet)
+    const isOwn = packet.hops === 0
+    if (isOwn && packet.type === PUBLISH) outbox.add(packet)
+    if (isOwn && packet.type === JOIN) copyJoin(core, entries, packet)
     return mcast(packet, ...rest)
   }
 }

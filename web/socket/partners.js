@@ -1,23 +1,52 @@
-// Keeps a working path to each member.
+// Keeps a working path to each member, and accepts its direct messages.
 
-import { findEntry, isLost } from './servers.js'
+import { STREAM, TICK_MS, findAt } from './base.js'
+import { findLive, isLost } from './servers.js'
 
-/**
- * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. The check precedes
- * each message, because 0.5.4 also sends to partners that are no longer in `core.peers`.
- */
-export function leaveSilentRelays(peer, core, entries) {
+const KNOWN_PARTNERS = 1024 // four times as many as the peer means to list
+const NO_CLUSTER = 'AA==' // what a server's connection ping names
+
+/** @type {(peer: Bus, core: Core, entries: Entry[], probe: (entry: Entry) => unknown) => void} */
+export function keepPartners(peer, core, entries, probe) {
+  const known = new Map() // by peer ID, in the order of their last `#join`
+
   peer.on('#join', (_packet, partner) => {
-    if (partner?.write) Object.defineProperty(partner, 'write', { value: write })
+    if (!partner?.write) return
+    Object.defineProperty(partner, 'write', { value: write })
+    known.delete(partner.peerId)
+    known.set(partner.peerId, partner)
+    if (known.size > KNOWN_PARTNERS) known.delete(known.keys().next().value)
   })
 
+  // The peer drops the messages of a member that it has removed, often a live one. Anybody can
+  // forge a message, so only a known member is listed again, and only with the path that it had.
+  peer.on('#data', packet => {
+    if (packet.type !== STREAM || packet.usr3.toString('hex') !== core.peerId) return
+    const partner = known.get(packet.usr4.toString('hex'))
+    if (partner && !core.getPeer(partner.peerId)) core.peers.push(partner)
+  })
+
+  // The check precedes each message, because 0.5.4 also sends to partners that it has removed.
   function write(...message) {
-    const relay = findEntry(entries, this.proxy ?? this) ?? this.proxy
-    const live = entries.find(entry => !isLost(core, entry))
-    if (relay && isLost(core, relay) && live) {
-      this.proxy = live
-      delete this.socket // the servers know only the main socket
-    }
+    replaceRelay(core, entries, this)
+    const entry = findAt(entries, this.proxy ?? this)
+    if (entry && Date.now() - entry.lastUpdate > TICK_MS) probe(entry)
     return Object.getPrototypeOf(this).write.apply(this, message)
   }
+}
+
+/**
+ * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
+ * or have moved, or it is a member that has introduced the two and may not reach both.
+ * @type {(core: Core, entries: Entry[], partner: Partner) => void}
+ */
+function replaceRelay(core, entries, partner) {
+  const way = partner.proxy ?? partner
+  const entry = findAt(entries, way) ?? entries.find(each => each.hasBeenAt(way))
+  const isDirect = !entry && way.peerId === partner.peerId
+  if (isDirect) return
+  const isMember = !entry && Object.keys(way.clusters).some(id => id !== NO_CLUSTER)
+  const live = findLive(core, entries)
+  if (live && (isMember || isLost(core, entry ?? way))) partner.proxy = live
+  else if (entry && entry.address !== way.address) partner.proxy = entry
 }

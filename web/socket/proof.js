@@ -1,14 +1,58 @@
-// Proves the access token to a server.
+// Proves the access token to the servers.
 
 import { Buffer } from 'socket:buffer'
 import { Packet, sha256 } from 'socket:network'
+import { PONG, findAt } from './base.js'
 
-export async function addProof(pong, entry, { claims, key }) {
+const TYPE_AT = 4
+
+/**
+ * Adds the proof to each response to an entry's ping. It adds no cookie, because the server would
+ * then stop working around the faults of this peer.
+ */
+export class Prover {
+  #entries
+  #credential
+  #lastResponses = new Map() // by entry, without a proof
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {TokenSupply} credential
+   */
+  constructor(core, entries, credential) {
+    this.#entries = entries
+    this.#credential = credential
+    // A server accepts a further response to its last ping, so a new token need not wait.
+    credential.onChange = () => {
+      if (core.closing) return
+      for (const [entry, data] of this.#lastResponses) core.send(data, entry.port, entry.address)
+      for (const entry of entries) entry.verdict.reset()
+    }
+  }
+
+  /**
+   * Returns the datagram with its proof, or undefined if it needs none.
+   * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
+   */
+  prove(data, to) {
+    const entry = data[TYPE_AT] === PONG && findAt(this.#entries, to)
+    const pong = entry && Packet.decode(data)
+    if (!pong?.message?.pingId) return undefined
+    this.#lastResponses.set(entry, data)
+    const { token } = this.#credential
+    return token ? addProof(pong, entry, token) : undefined
+  }
+}
+
+/** @type {(pong: Decoded, entry: Entry, token: TokenSupply['token']) => Promise<Uint8Array>} */
+async function addProof(pong, entry, { claims, key }) {
   const { pingId, requesterPeerId, responderPeerId } = pong.message
   const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
   const context = [Buffer.from(`srp-access1${pingId}`), ids]
-  // The next owner of the address must not be able to pass the proof on to another server.
-  if (!entry.isShippedId(requesterPeerId)) {
+  // Neither a host that a false DNS answer names nor the next owner of an address must be able to
+  // pass the proof on to the real server.
+  if (!entry.isAsShipped(requesterPeerId)) {
     const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...entry.address.split('.')]
     pong.usr3 = Buffer.from([...mappedAddress, entry.port >> 8, entry.port & 0xff].map(Number))
     context.push(pong.usr3)
@@ -16,7 +60,10 @@ export async function addProof(pong, entry, { claims, key }) {
   return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
 }
 
-/** HMAC-SHA-256 of RFC 2104, for a key of at most one block. */
+/**
+ * HMAC-SHA-256 of RFC 2104, for a key of at most one block.
+ * @type {(key: Uint8Array, parts: Uint8Array[]) => Promise<Uint8Array>}
+ */
 async function hmac(key, parts) {
   const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
   const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))

@@ -1,19 +1,23 @@
 // Lets the members of each room meet.
 
 import { Packet } from 'socket:network'
-import { JOIN, waitOneTick } from './base.js'
-import { findEntry, isLost } from './servers.js'
+import { JOIN, findAt, waitOneTick } from './base.js'
+import { findLive } from './servers.js'
 
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
+
 export const watchedRooms = new WeakMap() // with their members
 
-/** 0.5.4 fires `#join` only for a new connection, although a server's joins name further rooms. */
+/**
+ * 0.5.4 fires `#join` only for a new connection, although a server's joins name further rooms.
+ * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ */
 export function meetInEveryRoom(peer, core, entries) {
   const roomOf = join => peer.subclusters.get(join.subclusterId.toString('base64'))
   const membersOf = join => watchedRooms.get(roomOf(join))
 
   peer.on('#data', async (packet, port, address) => {
-    if (packet.type !== JOIN || !findEntry(entries, { address, port })) return
+    if (packet.type !== JOIN || !findAt(entries, { address, port })) return
     if (!membersOf(packet) || !core.clusters[packet.clusterId.toString('base64')]) return
     const peerId = packet.message?.requesterPeerId
     for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
@@ -25,12 +29,10 @@ export function meetInEveryRoom(peer, core, entries) {
 
 /**
  * A join goes to random peers, so the members of a room may seldom reach the same server.
- * A single room needs no copy, and would lose more messages behind NATs with short mappings.
+ * @type {(core: Core, entries: Entry[], join: Decoded) => Promise<void>}
  */
-export async function copyJoin(peer, core, entries, join) {
-  if (peer.subclusters.size < 2) return
+export async function copyJoin(core, entries, join) {
   const data = await Packet.encode({ ...join, hops: 1 })
-  const entry = entries.find(each => !isLost(core, each))
-  const room = peer.subclusters.get(join.subclusterId.toString('base64'))
-  if (entry && watchedRooms.has(room)) core.send(data, entry.port, entry.address)
+  const entry = findLive(core, entries)
+  if (entry) core.send(data, entry.port, entry.address)
 }

@@ -1,39 +1,72 @@
 // Finds the entries that respond.
 
-import { PONG } from './base.js'
+import { PONG, findAt, isOnline, waitOneTick } from './base.js'
 
 export const DISCOVERY_ENTRIES = 2
-const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+export const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+const PROBE_TICKS = 3
+
+/** @type {(core: Core, other: Partner) => boolean} */
+export function isSilent(core, other) {
+  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
+}
+
+/** @type {(core: Core, other: Partner) => boolean} */
+export function isLost(core, other) {
+  return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
+}
+
+/**
+ * All members prefer the same entry, so that it knows both ends of a relayed pair.
+ * @type {(core: Core, entries: Entry[]) => Entry | undefined}
+ */
+export function findLive(core, entries) {
+  return entries.find(entry => !isLost(core, entry))
+}
+
+/**
+ * Returns a function that finds out within PROBE_TICKS whether an entry has died. If no other
+ * server responds either, the fault is probably ours, and nothing changes.
+ * @type {(core: Core, entries: Entry[]) => (entry: Entry) => Promise<void>}
+ */
+export function makeProbe(core, entries) {
+  const probed = new Set()
+  return async entry => {
+    const isElsewhere = other => other.address !== entry.address && !isLost(core, other)
+    if (probed.has(entry) || !isOnline() || !entries.some(isElsewhere)) return
+    probed.add(entry)
+    const askedMs = Date.now()
+    const isDead = other => other.lastUpdate < askedMs
+    for (let tick = 0; tick < PROBE_TICKS && isDead(entry); tick++) {
+      for (const other of tick === 0 ? [entry] : entries) other.ping(core)
+      await waitOneTick(core)
+    }
+    if (isDead(entry)) skipEntries(entries, isDead)
+    probed.delete(entry)
+  }
+}
 
 /**
  * The peer sends joins and events to a dead entry for two minutes, and probes it for ever. It skips
  * one whose `lastUpdate` is 0, until that entry responds.
+ * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
  */
 export function skipEntries(entries, isDead) {
   if (!canSpare(entries, isDead)) return
   for (const entry of entries.filter(isDead)) entry.lastUpdate = 0
 }
 
+/** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
 export function canSpare(entries, isDead) {
   return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
 }
 
+/** @type {(peer: Bus, entries: Entry[], on: (entry: Entry, pong: Decoded) => void) => void} */
 export function onServerPong(peer, entries, listener) {
   peer.on('#data', (packet, port, address) => {
-    const entry = findEntry(entries, { address, port })
     // A relay sends connection pongs in the names of our partners.
-    if (entry && packet.type === PONG && !packet.message.isConnection) listener(entry, packet)
+    if (packet.type !== PONG || packet.message.isConnection) return
+    const entry = findAt(entries, { address, port })
+    if (entry) listener(entry, packet)
   })
-}
-
-export function findEntry(entries, { address, port }) {
-  return entries.find(entry => entry.address === address && entry.port === port)
-}
-
-export function isSilent(core, other) {
-  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
-}
-
-export function isLost(core, other) {
-  return isSilent(core, other) || Boolean(other.refusal)
 }

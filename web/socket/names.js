@@ -1,0 +1,74 @@
+// Follows the servers that have a name to their current addresses.
+
+import { lookup } from 'socket:dns/promises'
+import { PONG, TICK_MS, findAt, isOnline, runEachTick } from './base.js'
+import { findLive, isLost, isSilent } from './servers.js'
+
+const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
+const SEARCH_MAX_MS = 15_000
+const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
+const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
+
+/**
+ * An answer of the resolver is only a candidate. An entry moves when its server responds there.
+ * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ */
+export function followNames(peer, core, entries) {
+  peer.on('#data', (packet, port, address) => {
+    if (packet.type !== PONG || findAt(entries, { address, port })) return
+    const isCandidate = each => each.port === port && each.candidates.includes(address)
+    const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
+    if (!entry) return
+    // The peer credits a datagram to the first item with its source, which must not be a member.
+    if (!entry.address) core.peers.unshift(entry)
+    entry.moveTo(address)
+  })
+
+  // Each name has a loop of its own, because a lookup can take many seconds.
+  for (const name of new Set(entries.map(entry => entry.name).filter(Boolean))) {
+    runEachTick(core, [searchName(core, entries, name)])
+  }
+}
+
+/**
+ * Returns a check that looks for the server with growing pauses, while its entries are lost or
+ * have left their shipped address.
+ * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
+ */
+function searchName(core, entries, name) {
+  const named = entries.filter(entry => entry.name === name)
+  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
+  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
+  // A refusal at an address from the resolver may be the result of a false answer.
+  const needsLookup = entry =>
+    entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
+  let pauseMs = firstPauseMs
+  let sinceMs = Date.now()
+
+  return async () => {
+    const sought = named.filter(entry => needsLookup(entry) || isAway(entry))
+    if (sought.length === 0 || !isOnline()) {
+      pauseMs = firstPauseMs
+      sinceMs = Date.now()
+      return
+    }
+    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
+    if (Date.now() < sinceMs + pauseMs) return
+    if (sought.some(needsLookup)) await resolveName(name, named)
+    for (const entry of sought) {
+      for (const address of entry.candidates) entry.ping(core, address)
+    }
+    pauseMs = Math.max(2 * pauseMs, TICK_MS)
+    sinceMs = Date.now()
+  }
+}
+
+/**
+ * The runtime reports all failures alike. The last answer stays a candidate after one.
+ * @type {(name: string, named: Entry[]) => Promise<void>}
+ */
+async function resolveName(name, named) {
+  const answer = await lookup(name, { family: 4 }).catch(() => null)
+  if (!answer || answer.address === BLOCKED_ANSWER) return
+  for (const entry of named) entry.resolvedAddress = answer.address
+}

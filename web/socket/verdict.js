@@ -1,0 +1,102 @@
+// Whether one entry admits the program.
+
+const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
+const DENIED = 'denied' // a refusal of the token, for any reason
+const QUOTA_CODE = 8
+const DENIAL_CODES = {
+  3: 'token_invalid',
+  4: 'token_expired',
+  5: 'token_revoked',
+  6: 'subject_full',
+  7: 'node_full'
+}
+// The packet ID of a server's pong has the label, and a mark with these bits.
+const LABEL = 'srp1'
+const LABEL_AT = 20
+const MARK_AT = 25
+const MARK_CHECKS_TOKENS = 0x01
+const MARK_ADMITTED = 0x02
+const MARK_CLUSTER_REFUSED = 0x20
+const MARK_APPLICATION_FULL = 0x40
+
+/**
+ * The states are admitted, in doubt and refused.
+ *
+ * Anybody can forge a pong, so one without our challenge can only put the verdict in doubt. The
+ * entry then gets the challenge once a tick. One echo without a refusal admits us, and REFUSALS
+ * echoes with the same refusal refuse us. One echo is enough for the quota, which is told seldom.
+ */
+export class Verdict {
+  /** A server forgets the rooms of a peer that it has not admitted. */
+  needsJoin = false
+  isInDoubt = false
+  doubtedMs = 0
+  #shown // the refusal in the last echo
+  #refusals = 0
+  #denialCode
+
+  get isAdmitted() {
+    return !this.#shown && !this.isInDoubt
+  }
+
+  get isDenied() {
+    return this.#believed === DENIED
+  }
+
+  /** @returns {string | undefined} its code. Servers up to 0.14.0 seldom tell that of a denial. */
+  get refusal() {
+    return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
+  }
+
+  /** The refusal `cluster` may concern only one of several rooms. */
+  get refusesAll() {
+    return Boolean(this.#believed) && this.#believed !== 'cluster'
+  }
+
+  get #believed() {
+    return this.#refusals >= REFUSALS ? this.#shown : undefined
+  }
+
+  doubt() {
+    this.isInDoubt = true
+    this.doubtedMs = Date.now()
+  }
+
+  /** Earlier refusals say nothing about a new token or a new address. */
+  reset() {
+    this.#refusals = 0
+    this.doubt()
+  }
+
+  /** @type {(pong: Decoded, isEchoed: boolean) => void} */
+  readPong(pong, isEchoed) {
+    const shown = readRefusal(pong)
+    const isNews = shown !== this.#believed
+    if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]
+    if (!isEchoed) {
+      if (isNews) this.doubt()
+      return
+    }
+    // A forged join can cause the mark of a refused join. A real join then clears it.
+    if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
+    this.#refusals = shown === this.#shown ? this.#refusals + 1 : 1
+    if (shown === 'quota') this.#refusals = REFUSALS
+    this.#shown = shown
+    this.isInDoubt = Boolean(shown) && !this.#believed
+  }
+}
+
+/** @type {(pong: Decoded) => boolean} */
+export function showsQuota(pong) {
+  return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
+}
+
+/** @type {(pong: Decoded) => string | undefined} */
+function readRefusal(pong) {
+  if (showsQuota(pong)) return 'quota'
+  const label = pong.packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length)
+  const mark = label === LABEL ? pong.packetId[MARK_AT] : 0
+  if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
+  if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
+  if (mark & MARK_APPLICATION_FULL) return 'application_full'
+}
