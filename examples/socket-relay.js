@@ -441,10 +441,10 @@ function reportFailedStart(core, entries) {
 }
 
 /** @type {(entry: Entry) => string} */
-function describeSilence({ address, name, port, resolvedAddress }) {
+function describeSilence({ address, host, port, resolvedAddress }) {
   const tried = address ?? resolvedAddress
-  if (!tried) return `${name} does not resolve`
-  return name ? `${name} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
+  if (!tried) return `${host} does not resolve`
+  return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
 }
 
 // --- entry.js ---
@@ -469,9 +469,9 @@ function readEntries(nodes) {
   }
   const entries = listed.map(node => new Entry(node))
   const labels = new Set()
-  for (const { address, name, port } of entries) {
-    const label = `${address ?? name}:${port}`
-    const isValid = /^[^\s:/]+$/.test(address ?? name ?? '') && Number.isInteger(port) && port > 0
+  for (const { address, host, port } of entries) {
+    const label = `${address ?? host}:${port}`
+    const isValid = /^[^\s:/]+$/.test(address ?? host ?? '') && Number.isInteger(port) && port > 0
     if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
     else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
     labels.add(label)
@@ -500,8 +500,7 @@ class Entry {
   constructor(node) {
     const given = typeof node?.address === 'string' ? node.address : undefined
     const address = IPV4.test(given) ? given : undefined
-    const name = address ? node.host : (given ?? node?.host)
-    this.#shipped = { address, name, peerId: node?.peerId }
+    this.#shipped = { address, peerId: node?.peerId }
     this.#address = address
 
     // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
@@ -510,6 +509,8 @@ class Entry {
     this.lastUpdate = 0
     this.peerId = node?.peerId ?? ''
     this.port = node?.port
+    /** @type {string | undefined} the server's name in the DNS */
+    this.host = given && !address ? given : node?.host
     /** @type {string} undefined until a server has responded at the entry's name */
     this.address = address
     const natType = node?.natType || UNRESTRICTED
@@ -519,11 +520,6 @@ class Entry {
     }
     Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
     if (!this.peerId) this.#verdict.doubt()
-  }
-
-  /** @returns {string | undefined} */
-  get name() {
-    return this.#shipped.name
   }
 
   get verdict() {
@@ -709,7 +705,7 @@ function followNames(peer, core, entries) {
   })
 
   // Each name has a loop of its own, because a lookup can take many seconds.
-  for (const name of new Set(entries.map(entry => entry.name).filter(Boolean))) {
+  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
     runEachTick(core, [searchName(core, entries, name)])
   }
 }
@@ -720,7 +716,7 @@ function followNames(peer, core, entries) {
  * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
  */
 function searchName(core, entries, name) {
-  const named = entries.filter(entry => entry.name === name)
+  const named = entries.filter(entry => entry.host === name)
   const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
   const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
   // A refusal at an address from the resolver may be the result of a false answer.

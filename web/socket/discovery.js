@@ -89,8 +89,8 @@ export function reportFailedStart(core, entries) {
 }
 
 /** @type {(entry: Entry) => string} */
-function describeSilence({ address, name, port, resolvedAddress }) {
+function describeSilence({ address, host, port, resolvedAddress }) {
   const tried = address ?? resolvedAddress
-  if (!tried) return `${name} does not resolve`
-  return name ? `${name} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
+  if (!tried) return `${host} does not resolve`
+  return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
 }

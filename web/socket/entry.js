@@ -24,9 +24,9 @@ export function readEntries(nodes) {
   }
   const entries = listed.map(node => new Entry(node))
   const labels = new Set()
-  for (const { address, name, port } of entries) {
-    const label = `${address ?? name}:${port}`
-    const isValid = /^[^\s:/]+$/.test(address ?? name ?? '') && Number.isInteger(port) && port > 0
+  for (const { address, host, port } of entries) {
+    const label = `${address ?? host}:${port}`
+    const isValid = /^[^\s:/]+$/.test(address ?? host ?? '') && Number.isInteger(port) && port > 0
     if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
     else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
     labels.add(label)
@@ -55,8 +55,7 @@ class Entry {
   constructor(node) {
     const given = typeof node?.address === 'string' ? node.address : undefined
     const address = IPV4.test(given) ? given : undefined
-    const name = address ? node.host : (given ?? node?.host)
-    this.#shipped = { address, name, peerId: node?.peerId }
+    this.#shipped = { address, peerId: node?.peerId }
     this.#address = address
 
     // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
@@ -65,6 +64,8 @@ class Entry {
     this.lastUpdate = 0
     this.peerId = node?.peerId ?? ''
     this.port = node?.port
+    /** @type {string | undefined} the server's name in the DNS */
+    this.host = given && !address ? given : node?.host
     /** @type {string} undefined until a server has responded at the entry's name */
     this.address = address
     const natType = node?.natType || UNRESTRICTED
@@ -74,11 +75,6 @@ class Entry {
     }
     Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
     if (!this.peerId) this.#verdict.doubt()
-  }
-
-  /** @returns {string | undefined} */
-  get name() {
-    return this.#shipped.name
   }
 
   get verdict() {

@@ -25,7 +25,7 @@ export function followNames(peer, core, entries) {
   })
 
   // Each name has a loop of its own, because a lookup can take many seconds.
-  for (const name of new Set(entries.map(entry => entry.name).filter(Boolean))) {
+  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
     runEachTick(core, [searchName(core, entries, name)])
   }
 }
@@ -36,7 +36,7 @@ export function followNames(peer, core, entries) {
  * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
  */
 function searchName(core, entries, name) {
-  const named = entries.filter(entry => entry.name === name)
+  const named = entries.filter(entry => entry.host === name)
   const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
   const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
   // A refusal at an address from the resolver may be the result of a false answer.
