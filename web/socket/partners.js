@@ -45,8 +45,16 @@ function replaceRelay(core, entries, partner) {
   const entry = findAt(entries, way) ?? entries.find(each => each.hasBeenAt(way))
   const isDirect = !entry && way.peerId === partner.peerId
   if (isDirect) return
-  const isMember = !entry && Object.keys(way.clusters).some(id => id !== NO_CLUSTER)
+  const isMember = !entry && isMemberOfRoom(way)
   const live = findLive(core, entries)
   if (live && (isMember || isLost(core, entry ?? way))) partner.proxy = live
   else if (entry && entry.address !== way.address) partner.proxy = entry
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
 }
