@@ -20,6 +20,7 @@
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// socketPool             pool.js       The runtime does not read from the sockets that punch holes.
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
@@ -127,6 +128,7 @@ function attachParts(peer, core, entries, credential) {
   wrapSend(core, prover)
   wrapMcast(core, entries, outbox)
   composeOwnEvents(core)
+  listenOnPool(core)
 
   followNames(peer, core, entries)
   onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
@@ -872,10 +874,58 @@ function replaceRelay(core, entries, partner) {
   const entry = findAt(entries, way) ?? entries.find(each => each.hasBeenAt(way))
   const isDirect = !entry && way.peerId === partner.peerId
   if (isDirect) return
-  const isMember = !entry && Object.keys(way.clusters).some(id => id !== NO_CLUSTER)
+  const isMember = !entry && isMemberOfRoom(way)
   const live = findLive(core, entries)
   if (live && (isMember || isLost(core, entry ?? way))) partner.proxy = live
   else if (entry && entry.address !== way.address) partner.proxy = entry
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
+}
+
+// --- pool.js ---
+// Lets the sockets for hole punching receive.
+
+/**
+ * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
+ * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
+ * attempt, and replaces each socket that it keeps for a partner.
+ *
+ * @param {Core} core
+ */
+function listenOnPool(core) {
+  const prepared = new WeakSet()
+  let pool = core.socketPool
+  Object.defineProperty(core, 'socketPool', {
+    get() {
+      for (const socket of pool ?? []) {
+        if (!prepared.has(socket)) bindAtFirstSend(socket)
+        prepared.add(socket)
+      }
+      return pool
+    },
+    set: sockets => (pool = sockets)
+  })
+}
+
+/**
+ * Each bound socket checks every datagram of the page, so the unused ones stay unbound.
+ *
+ * @param {any} socket
+ */
+function bindAtFirstSend(socket) {
+  const { send } = socket
+  socket.legacy = true // rc.8 would open a WebSocket for each
+  socket.send = (/** @type {unknown[]} */ ...datagram) => {
+    socket.send = send
+    socket.bind(0)
+    return socket.send(...datagram)
+  }
 }
 
 // --- proof.js ---

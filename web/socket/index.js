@@ -18,6 +18,7 @@
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// socketPool             pool.js       The runtime does not read from the sockets that punch holes.
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
@@ -34,6 +35,7 @@ import { followNames } from './names.js'
 import { fetchAfterOutages } from './outages.js'
 import { wrapMcast, wrapSend } from './outgoing.js'
 import { keepPartners } from './partners.js'
+import { listenOnPool } from './pool.js'
 import { Prover } from './proof.js'
 import { meetInEveryRoom, watchedRooms } from './rooms.js'
 import { makeProbe, onServerPong } from './servers.js'
@@ -135,6 +137,7 @@ function attachParts(peer, core, entries, credential) {
   wrapSend(core, prover)
   wrapMcast(core, entries, outbox)
   composeOwnEvents(core)
+  listenOnPool(core)
 
   followNames(peer, core, entries)
   onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))

@@ -17,7 +17,9 @@ export function makePage (dgram, resolve) {
   return { network: makeNetwork(dgram, events), resolve }
 }
 
-export let page = makePage(makeDgram({ address: '0.0.0.0', onPeer: refusePublicServers }), dns.lookup)
+const sockets = makeDgram({ address: '0.0.0.0', onPeer: refusePublicServers, isRuntime: true })
+
+export let page = makePage(sockets, dns.lookup)
 
 /** The code that runs from now on belongs to this page. */
 export function enterPage (other) {

@@ -129,6 +129,7 @@ async function run({ population, server, habit, module, seed: number }) {
 }
 
 process.on('unhandledRejection', error => errors.add(String(error)))
+process.on('warning', ({ name }) => console.warn(name)) // the runtime warns of many listeners too
 console.warn = (...words) => {
   errors.add(words.join(' '))
   warnings.push(words.join(' '))

@@ -65,7 +65,7 @@ export class Member {
     }
     const isFirstStart = !this.#program
     this.#module = this.#modules.pop()
-    this.#program = new Program(this.host)
+    this.#program = new Program(this.host, Boolean(this.#settings.module))
     this.#program.enter()
     const peer = await this.#open(options, entries.slice(0, entryCount))
     this.#peer = peer
@@ -173,8 +173,8 @@ export class Member {
 
   /** The device has no network for a while, and knows that. */
   disconnect(ms) {
-    this.host.isLinkUp = false
-    this.clock.at(this.clock.ms + ms, () => void (this.host.isLinkUp = true))
+    this.host.changeLink(false)
+    this.clock.at(this.clock.ms + ms, () => this.host.changeLink(true))
   }
 
   /** The line drops everything for a while, and the device does not know. */

@@ -6,6 +6,7 @@
  */
 
 import { EventEmitter } from 'node:events'
+import { RELEASE } from '../../../reference/load.mjs'
 import { uniform } from './standins.mjs'
 
 // This import needs the hooks that load.mjs has registered.
@@ -14,6 +15,7 @@ const { enterPage, makePage } = await import('../../../reference/shims/page.mjs'
 const HEADER_BYTES = 28
 const JITTER = 0.2
 const TIMER_JITTER_MS = 0.5
+const ONLINE_DELAY_MS = 3700 // of `navigator.onLine` in the runtime on Linux
 const NAT_PORTS = [1024, 65536]
 const LOCAL_PORTS = [32768, 61000]
 
@@ -21,7 +23,7 @@ const drawPort = range => Math.floor(uniform(...range))
 
 // The program whose code runs. Its promises settle before the clock calls another program.
 let running = null
-Object.defineProperty(navigator, 'onLine', { get: () => running.host.isLinkUp })
+Object.defineProperty(navigator, 'onLine', { get: () => running.host.seemsOnline })
 
 export class Host {
   sockets = new Map() // listeners by port
@@ -31,12 +33,13 @@ export class Host {
   wakesMs = 0
   stallsUntilMs = 0 // its downlink holds all datagrams back until then
   isOffline = false // its line is cut, and the device does not know
-  isLinkUp = true // what `navigator.onLine` tells. Without a link, each send fails.
+  isLinkUp = true // without a link, each send fails
   loss = 0 // the share of datagrams that its line drops, in each direction
   #flows = new Map() // when each was last used
   #outerPorts = new Map()
   #innerPorts = new Map()
   #lastSentMs = 0
+  #linkChangedMs = 0
 
   /** `world` is { clock, hosts, dns, mappingMs }, and `nat` a NatKind of the laboratory. */
   constructor(world, address, nat, delayMs) {
@@ -46,6 +49,18 @@ export class Host {
 
   get isAsleep() {
     return this.wakesMs > this.clock.ms
+  }
+
+  /** What `navigator.onLine` tells. */
+  get seemsOnline() {
+    const isNoticed = this.clock.ms >= this.#linkChangedMs + ONLINE_DELAY_MS
+    return isNoticed ? this.isLinkUp : !this.isLinkUp
+  }
+
+  /** Unlike an assignment to `isLinkUp`, this reaches `navigator.onLine` late. */
+  changeLink(isUp) {
+    this.isLinkUp = isUp
+    this.#linkChangedMs = this.clock.ms
   }
 
   forgetFlows() {
@@ -128,6 +143,7 @@ export class Host {
 class Socket extends EventEmitter {
   #program
   #port = 0
+  #isDeaf = false
 
   constructor(program) {
     super()
@@ -154,16 +170,20 @@ class Socket extends EventEmitter {
   #emitError = error => error && this.emit('error', error)
 
   #receive(data, source) {
-    if (!this.#program.isAlive) return false
+    if (!this.#program.isAlive || this.#isDeaf) return false
     this.#program.enter()
     return this.emit('message', data, source)
   }
 
   send(data, port, address, onSent = this.#emitError) {
     const { host, isAlive } = this.#program
-    if (!this.#port) this.bind()
+    if (!this.#port) {
+      this.bind()
+      this.#isDeaf = this.#program.isInRuntime // which reads only after a call of bind()
+    }
     if (isAlive) host.send(data, this.#port, port, address)
-    Promise.resolve(host.isLinkUp ? null : new Error('network is unreachable')).then(onSent)
+    const hasFailed = !host.isLinkUp && RELEASE === '0.5.4' // rc.8 reports no failed send
+    Promise.resolve(hasFailed ? new Error('network is unreachable') : null).then(onSent)
   }
 
   address() {
@@ -194,8 +214,10 @@ export class Program {
     clearInterval: timer => this.#stopTimer(timer)
   }
 
-  constructor(host) {
+  /** The peer also runs in Node.js, but socket-relay.js only in the runtime. */
+  constructor(host, isInRuntime = false) {
     this.host = host
+    this.isInRuntime = isInRuntime
     this.#page = makePage(this, name => host.world.dns.resolve(this, name))
   }
 
