@@ -6,8 +6,7 @@ import pytest
 
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import MIXED, POPULATIONS, Disruption, Outage
-from tests.support.lab.model.runner import RELEASES, Cores, Model
-from tests.support.wire.reference import VERSIONS
+from tests.support.lab.model.runner import RELEASES, Cores
 
 pytestmark = pytest.mark.full
 
@@ -66,12 +65,6 @@ class Reinstalled(Cores):
                 entry["peerId"] = entry["peerId"][1:] + "0"
             super().start(self._entries, mono_us, wall_ms)
         return super().step(identity, mono_us, wall_ms, datagram)
-
-
-@pytest.fixture(scope="module", params=VERSIONS)
-def model(request):
-    with Model(request.param) as model:
-        yield model
 
 
 @pytest.mark.parametrize("module", COPIES)

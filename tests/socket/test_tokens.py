@@ -6,69 +6,29 @@ from dataclasses import replace
 
 import pytest
 
-from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
+from tests.socket.scenes import (
+    ANN,
+    BOB,
+    NEW_KEYS,
+    PRIVATE,
+    RESTART,
+    Servers,
+    assert_no_loss,
+    list_codes,
+)
 from tests.support.base.needs import ROOT
 from tests.support.lab.model.habits import WATCH_MEMBERS
-from tests.support.lab.model.outcome import count, describe
+from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import SYMMETRIC, Member, Outage, Population
-from tests.support.lab.model.runner import ISSUER, Cores, Model
-from tests.support.wire.reference import VERSIONS
 
 pytestmark = pytest.mark.full
 
 VECTORS = json.loads((ROOT / "tests/vectors/access.json").read_text())
-PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
 OPTIONAL = replace(PRIVATE, requires_token=False)
 WITHOUT_BOB = replace(PRIVATE, revoked=frozenset({"node:bob"}))
-ANN = "return mint('ann', 3600)"
-BOB = "return mint('bob', 3600)"
 FORGED = "return mint('bob', 3600).replace('bob', 'eve')"
 HANGS = "await sleep(1e6)"
-RESTART, NEW_KEYS = "restart", "new keys"
-
-
-class Servers(Cores):
-    """changes: at each second, the new settings of all servers, RESTART or NEW_KEYS
-    first: the settings of the first server, if they differ
-    """
-
-    def __init__(self, access=PRIVATE, changes=None, first=None):
-        super().__init__({"checks_access": 1})
-        self._access = access
-        self._first = first
-        self._changes = sorted((changes or {}).items())
-
-    def start(self, entries, mono_us, wall_ms):
-        self._entries, self._started_us = entries, mono_us
-        super().start(entries, mono_us, wall_ms)
-        self._configure()
-
-    def step(self, identity, mono_us, wall_ms, datagram):
-        if self._changes and mono_us >= self._started_us + 1e6 * self._changes[0][0]:
-            _, change = self._changes.pop(0)
-            if change == NEW_KEYS:
-                for entry in self._entries:
-                    entry["peerId"] = entry["peerId"][1:] + "0"
-            if change in (RESTART, NEW_KEYS):
-                super().start(self._entries, mono_us, wall_ms)
-            else:
-                self._access = change
-            self._configure()
-        return super().step(identity, mono_us, wall_ms, datagram)
-
-    def _configure(self):
-        for core, entry in zip(self.nodes, self._entries, strict=True):
-            is_first = entry["address"] == self._entries[0]["address"]
-            access = self._first if self._first and is_first else self._access
-            packed = access.pack([entry["address"]], entry["port"])
-            core.run_command(node.ACCESS_SETTINGS, bytearray(packed))
-
-
-@pytest.fixture(scope="module", params=VERSIONS)
-def model(request):
-    with Model(request.param) as model:
-        yield model
 
 
 def talk(model, tokens, cores=None, habit="", seed=1, **settings):
@@ -76,15 +36,6 @@ def talk(model, tokens, cores=None, habit="", seed=1, **settings):
     population = Population(members, **{"arrival_s": 1, "length_s": 40} | settings)
     habit += WATCH_MEMBERS
     return model.run(population, seed, module=True, habit=habit, cores=cores or Servers())
-
-
-def list_codes(run):
-    return [[code for _, code in journal.errors] for journal in run.journals]
-
-
-def assert_no_loss(run):
-    outcome = count([run])
-    assert (outcome.lost_percent, outcome.lost_publishes) == (0, 0), "\n".join(describe(run))
 
 
 def test_members_renew_their_tokens_without_loss(model):

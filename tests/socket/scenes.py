@@ -1,0 +1,94 @@
+"""Servers, members and measurements that several tests of the module share."""
+
+import itertools
+import os
+from dataclasses import replace
+
+from srpnode.core import node
+from srpnode.core.access_settings import AccessSettings
+from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.outcome import count, describe, list_copies
+from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
+from tests.support.lab.model.runner import ISSUER, Cores
+
+# SRPNODE_MODULE=0.15.0 shows which faults a released copy has.
+MODULE = os.environ.get("SRPNODE_MODULE", True)
+PHONE = Member(SYMMETRIC)
+PAIR = Population([PHONE] * 2, arrival_s=1, every_s=2, length_s=30)
+PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
+ANN = "return mint('ann', 3600)"
+BOB = "return mint('bob', 3600)"
+RESTART, NEW_KEYS = "restart", "new keys"
+
+
+class Servers(Cores):
+    """changes: at each second, the new settings of all servers, RESTART or NEW_KEYS
+    first: the settings of the first server, if they differ
+    """
+
+    def __init__(self, access=PRIVATE, changes=None, first=None):
+        super().__init__({"checks_access": 1})
+        self._access = access
+        self._first = first
+        self._changes = sorted((changes or {}).items())
+
+    def start(self, entries, mono_us, wall_ms):
+        self._entries, self._started_us = entries, mono_us
+        super().start(entries, mono_us, wall_ms)
+        self._configure()
+
+    def step(self, identity, mono_us, wall_ms, datagram):
+        if self._changes and mono_us >= self._started_us + 1e6 * self._changes[0][0]:
+            _, change = self._changes.pop(0)
+            if change == NEW_KEYS:
+                for entry in self._entries:
+                    entry["peerId"] = entry["peerId"][1:] + "0"
+            if change in (RESTART, NEW_KEYS):
+                super().start(self._entries, mono_us, wall_ms)
+            else:
+                self._access = change
+            self._configure()
+        return super().step(identity, mono_us, wall_ms, datagram)
+
+    def _configure(self):
+        for core, entry in zip(self.nodes, self._entries, strict=True):
+            is_first = entry["address"] == self._entries[0]["address"]
+            access = self._first if self._first and is_first else self._access
+            packed = access.pack([entry["address"]], entry["port"])
+            core.run_command(node.ACCESS_SETTINGS, bytearray(packed))
+
+
+def play(model, habit="", *, cores=None, seed=1, module=MODULE, **changes):
+    """Runs PAIR with these changes. The members use connect() and watchMembers()."""
+    habit = f"{{{habit}\n}}{WATCH_MEMBERS}"
+    return model.run(replace(PAIR, **changes), seed, module=module, habit=habit, cores=cores)
+
+
+def disrupt(kind, at_s, length_s=0, member=0):
+    return Disruption(kind, member, at_s, at_s, length_s)
+
+
+def list_notes(journal):
+    return [value for _, value in journal.notes]
+
+
+def measure_gap_s(run, from_s=0):
+    """Returns the longest time for which a member's direct messages to another were all lost."""
+    gaps_ms = [0]
+    for sender, receiver in itertools.permutations(run.journals, 2):
+        from_ms = run.start_ms + 1000 * from_s
+        sent = [each for each in list_copies(sender, receiver, "send") if each[0] >= from_ms]
+        assert sent
+        for is_lost, group in itertools.groupby(sent, lambda each: each[1] == 0):
+            times_ms = [at_ms for at_ms, _ in group]
+            gaps_ms.append(is_lost * (times_ms[-1] - times_ms[0]))
+    return max(gaps_ms) / 1000
+
+
+def list_codes(run):
+    return [[code for _, code in journal.errors] for journal in run.journals]
+
+
+def assert_no_loss(run):
+    outcome = count([run])
+    assert (outcome.lost_percent, outcome.lost_publishes) == (0, 0), "\n".join(describe(run))

@@ -1,0 +1,91 @@
+"""A running program presents another user's token, in virtual time."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.socket.scenes import (
+    ANN,
+    BOB,
+    PHONE,
+    Servers,
+    assert_no_loss,
+    list_codes,
+    list_notes,
+    play,
+)
+from tests.support.core import inside
+from tests.support.lab.model.runner import Model
+from tests.support.wire.reference import STABLE
+
+pytestmark = pytest.mark.full
+
+LOGIN_S = 12
+AS_ANN = replace(PHONE, token=ANN)
+START = "device.entries = entries; return connect(options, entries, { token })"
+AGAIN = "connect({ ...options, OTHER }, device.entries, { token: mint('bob', 3600) })"
+
+
+def log_in(model, login, member=AS_ANN, after_s=5, **changes):
+    """Returns the run, and the users that the identities list at its end."""
+    servers = Servers()
+    habit = f"setTimeout(async () => {{ {login} }}, {1000 * LOGIN_S})"
+    members = [replace(member, start=START)]
+    length_s = LOGIN_S + after_s - 1  # the arrival takes up to a second
+    run = play(
+        model, habit, cores=servers, members=members, is_idle=True, length_s=length_s, **changes
+    )
+    peer_id = run.journals[0].peer_id
+    rows = [row for core in servers.nodes for row in inside.peers_of(core)]
+    return run, [row.get("subject") for row in rows if row["peerId"] == peer_id]
+
+
+@pytest.mark.parametrize("token", ["mint('bob', 3600)", "async () => mint('bob', 3600)"])
+@pytest.mark.parametrize("member", [AS_ANN, PHONE], ids=["another user", "the first user"])
+def test_each_identity_lists_the_new_user_within_five_seconds(model, member, token):
+    _, users = log_in(model, f"setToken(peer, {token})", member, servers=2)
+
+    assert users == ["node:bob"] * 4
+
+
+def test_the_earlier_function_is_not_called_again(model):
+    member = replace(PHONE, token="return mint('ann', 30)")
+
+    run, users = log_in(model, "setToken(peer, mint('bob', 3600))", member, after_s=100)
+
+    assert (users, len(run.journals[0].token_calls_ms)) == (["node:bob"] * 2, 1)
+
+
+def test_a_late_result_of_the_earlier_function_does_not_undo_the_login(model):
+    member = replace(PHONE, token=f"await sleep({LOGIN_S + 3}); {ANN}")
+
+    _, users = log_in(model, "setToken(peer, mint('bob', 3600))", member, after_s=100)
+
+    assert users == ["node:bob"] * 2
+
+
+def test_a_text_that_is_no_token_throws_and_keeps_the_user(model):
+    login = "try { await setToken(peer, 'a typo') } catch (error) { note(error.name) }"
+
+    run, users = log_in(model, login, after_s=70)
+
+    assert (list_notes(run.journals[0]), users) == (["RangeError"], ["node:ann"] * 2)
+
+
+def test_a_login_costs_no_message(model):
+    habit = "setTimeout(() => setToken(peer, mint('eve', 3600)), 20_000)"
+    members = [AS_ANN, replace(PHONE, token=BOB)]
+
+    run = play(model, habit, cores=Servers(), members=members, every_s=0.5)
+
+    assert_no_loss(run)
+    assert (run.errors, list_codes(run)) == ([], [[], []])
+
+
+@pytest.mark.parametrize(("other", "warnings"), [("", 0), ("peerId: 'ab'.repeat(32)", 1)])
+def test_a_second_connect_presents_its_token_and_warns_of_another_peer_id(other, warnings):
+    with Model(STABLE) as model:
+        run, users = log_in(model, f"note(peer === await {AGAIN.replace('OTHER', other)})")
+
+    assert (list_notes(run.journals[0]), users) == ([True], ["node:bob"] * 2)
+    assert ["peer ID" in warning for warning in run.warnings] == [True] * warnings

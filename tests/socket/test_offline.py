@@ -1,0 +1,102 @@
+"""Events cross an outage of the device, in virtual time."""
+
+import itertools
+import json
+
+import pytest
+
+from tests.socket.scenes import ANN, BOB, PHONE, Servers, disrupt, list_notes, play
+from tests.support.lab.model.outcome import count
+from tests.support.lab.model.populations import SYMMETRIC, Member
+
+pytestmark = pytest.mark.full
+
+OLD_S = 800  # the node's pauses between two offers of its cache have reached their maximum
+EMIT = """
+for (const second of SECONDS) {
+  setTimeout(() => room.emit('said', `${second} ${core.peerId}`), 1000 * second)
+}"""
+NOTE_FETCHES = "peer.on('#sync-start', other => other.indexed && note('fetch'))"
+
+
+def emit_during(model, kind, outages, habit="", after_s=10, **changes):
+    """Both members emit events while the first has these outages, as (start, length)."""
+    seconds = [at_s + second for at_s, length_s in outages for second in range(3, length_s, 4)]
+    return play(
+        model,
+        EMIT.replace("SECONDS", json.dumps(seconds)) + habit,
+        disruptions=[disrupt(kind, *outage) for outage in outages],
+        is_idle=True,
+        length_s=sum(outages[-1]) + after_s,
+        **changes,
+    ), seconds
+
+
+def list_arrivals(run, sender, receiver):
+    """Returns the second of the emission and that of the arrival, for each event."""
+    journal = run.journals[receiver]
+    return sorted(
+        (int(text.split()[0]), (at_ms - run.start_ms) / 1000)
+        for at_ms, text in zip(journal.received_ms, journal.received, strict=True)
+        if text.endswith(run.journals[sender].peer_id)
+    )
+
+
+@pytest.mark.parametrize(
+    ("outages", "servers"),
+    [([(20, 15)], 1), ([(20, 40)], 2), ([(OLD_S, 25)], 1), ([(200, 15), (230, 15)], 1)],
+    ids=["short", "long", "an old program", "twice in a minute"],
+)
+def test_events_cross_a_reported_outage_within_ten_seconds_of_its_end(model, outages, servers):
+    run, seconds = emit_during(model, "disconnect", outages, servers=servers)
+
+    for arrivals in list_arrivals(run, 0, 1), list_arrivals(run, 1, 0):
+        assert [emitted_s for emitted_s, _ in arrivals] == seconds
+        for emitted_s, arrived_s in arrivals:
+            assert arrived_s < 10 + min(end for end in map(sum, outages) if end > emitted_s)
+    assert run.errors == []
+
+
+def test_events_cross_an_outage_after_which_a_private_server_asks_for_the_token(model):
+    members = [Member(SYMMETRIC, token=token) for token in (ANN, BOB)]
+
+    run, seconds = emit_during(model, "disconnect", [(200, 150)], members=members, cores=Servers())
+
+    assert len(list_arrivals(run, 0, 1)) == len(list_arrivals(run, 1, 0)) == len(seconds)
+
+
+def test_each_unpublished_event_is_multicast_once(model):
+    habit = """
+    const own = Buffer.from(options.signingKeys.publicKey)
+    peer.on('#multicast', ({ type, usr2, packetId }) => {
+      if (type === 5 && own.equals(usr2)) note(packetId.toString('hex'))
+    })"""
+
+    run, seconds = emit_during(model, "disconnect", [(20, 15)], habit, after_s=70)
+
+    packet_ids = list_notes(run.journals[0])
+    assert len(packet_ids) == len(set(packet_ids)) == len(seconds)
+
+
+def test_an_old_program_fetches_what_it_missed_while_all_entries_were_silent(model):
+    run, seconds = emit_during(model, "cut", [(OLD_S + 30, 45)], after_s=35)
+
+    assert len(list_arrivals(run, 0, 1)) == len(list_arrivals(run, 1, 0)) == len(seconds)
+
+
+def test_a_line_that_comes_and_goes_causes_at_most_one_fetch_a_minute(model):
+    brief = [disrupt("cut", at_s, 8) for at_s in range(20, 100, 15)]
+    long = [disrupt("cut", at_s, 45) for at_s in range(120, 300, 55)]
+
+    run = play(model, "\n" + NOTE_FETCHES, servers=2, disruptions=brief + long, length_s=360)
+
+    times_ms = [at_ms for at_ms, _ in run.journals[0].notes]
+    assert len(times_ms) > 1
+    assert min(later - earlier for earlier, later in itertools.pairwise(times_ms)) >= 59_000
+    assert count([run]).lost_publishes == 0
+
+
+def test_a_program_without_an_outage_fetches_nothing(model):
+    run = play(model, NOTE_FETCHES, members=[PHONE], is_idle=True, length_s=200)
+
+    assert run.journals[0].notes == []

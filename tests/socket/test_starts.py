@@ -1,0 +1,81 @@
+"""Programs start from what they have stored, and hear their own events, in virtual time."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.socket.scenes import PHONE, assert_no_loss, disrupt, list_notes, play
+
+pytestmark = pytest.mark.full
+
+# IndexedDB stores a structured clone, in which a Buffer becomes a plain Uint8Array.
+FROM_STORED_OPTIONS = "return connect(structuredClone(options), entries)"
+FROM_SAVED_STATE = """
+if (!earlier) return connect(options, entries)
+const { config, data, unpublished } = await (earlier.getState ?? earlier.state)()
+const state = structuredClone({ config, data, unpublished })
+options.signingKeys = state.signingKeys = state.config.signingKeys
+const peer = await connect(state, entries)
+peer.emit = (...event) => [...peer.subclusters.values()][0].emit(...event)
+return peer"""
+NOTE_PORTS = "note([core.socket, core.probeSocket].map(socket => socket.address().port))"
+PORTS = [20001, 20002]
+
+
+def test_members_that_start_from_stored_options_meet_and_talk(model):
+    run = play(model, members=[replace(PHONE, start=FROM_STORED_OPTIONS)] * 2)
+
+    assert_no_loss(run)
+    assert run.errors == []
+
+
+def test_a_page_that_reloads_twice_starts_from_its_saved_state_and_warns(model):
+    members = [replace(PHONE, start=FROM_SAVED_STATE), PHONE]
+    reloads = [disrupt("restart", 15), disrupt("restart", 50)]
+
+    run = play(model, NOTE_PORTS, members=members, disruptions=reloads, length_s=90)
+
+    assert len({port for ports in list_notes(run.journals[0]) for port in ports}) == 6
+    assert_no_loss(run)
+    assert run.warnings
+    assert all("port" in warning for warning in run.errors)
+
+
+def test_events_that_a_saved_state_has_not_published_arrive_after_the_next_start(model):
+    members = [replace(PHONE, start=FROM_SAVED_STATE), PHONE]
+    habit = "if (!device.hasEmitted) setTimeout(() => room.emit('said', core.peerId), 20_000)"
+    disruptions = [disrupt("disconnect", 15, 20), disrupt("restart", 25)]
+    habit += "\ndevice.hasEmitted = true"
+
+    run = play(model, habit, members=members, disruptions=disruptions, is_idle=True, length_s=45)
+
+    first, second = run.journals
+    assert second.received.count(first.peer_id) == 1
+
+
+@pytest.mark.parametrize("taken", [[], PORTS[:1], PORTS[1:]], ids=["none", "main", "probe"])
+def test_only_a_taken_port_is_replaced(model, taken):
+    start = f"""
+    for (const port of {taken}) device.sockets.set(port, () => false)
+    const [port, probeInternalPort] = {PORTS}
+    return connect(earlier ? {{ ...options, port, probeInternalPort }} : options, entries)"""
+    members = [replace(PHONE, start=start), PHONE]
+
+    run = play(model, NOTE_PORTS, members=members, disruptions=[disrupt("restart", 1)])
+
+    _, ports = list_notes(run.journals[0])
+    assert [port for port in PORTS if port not in ports] == taken
+    assert len(run.warnings) == len(taken)
+    assert_no_loss(run)
+
+
+@pytest.mark.parametrize("size", [100, 1000, 5000])
+def test_each_handler_gets_an_event_once_and_whole(model, size):
+    habit = f"""
+    await room.on('large', value => note(value?.length ?? 'a part'))
+    setTimeout(() => room.emit('large', 'x'.repeat({size})), 5000)"""
+
+    run = play(model, habit, is_idle=True, length_s=10)
+
+    assert [list_notes(each) for each in run.journals] == [[size, size]] * 2
+    assert run.errors == []
