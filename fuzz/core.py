@@ -168,6 +168,7 @@ class Sequence:
             "sync_per_minute": rng.choice([0, 1, 10, 512]),
             "sync_summaries_per_minute": rng.choice([0, 3, 2048]),
             "privileged_ports": rng.random() < 0.3,
+            "separate_rooms": rng.random() < 0.3,
             "bandwidth_out_bytes_per_second": rng.choice([0, 0, 0, 2000]),
             "address_out_bytes_per_second": rng.choice([0, 2000, 2_000_000]),
             "publish_fan_out": rng.choice([3, 12, 108]),

@@ -279,6 +279,10 @@ class Limits:
     not know. Further ones stay in their room (crossings_refused). Keep it low, because each
     receiver relays them to all its peers.
     """
+    separate_rooms: bool = key(False)
+    """Introduce a peer only to members of its rooms, and send it only their joins and packets. Each
+    [[peer]] still gets everything, and needs this setting too.
+    """
     privileged_ports: bool = key(False)
     """Whether to serve peers on ports below 1024, and to send to such ports that a packet names.
     The node's identities and each [[peer]] may have any port.

@@ -141,6 +141,8 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     s.admission.refused.before = bits + filter_bits // 64
     s.sync.capacity = <uint32_t>s.limits.sync_jobs
     s.sync.job = <SyncJob *>take(&at, sizeof(SyncJob) * <size_t>s.sync.capacity)
+    s.sync.missed = <state.Missed *>take(
+        &at, sizeof(state.Missed) * <size_t>(capacity + n.spare_peers))
     s.deferred.capacity = <uint32_t>s.limits.deferred_joins
     s.deferred.entry = <Deferred *>take(&at, sizeof(Deferred) * <size_t>s.deferred.capacity)
     s.out.capacity = <uint32_t>s.limits.queue_datagrams

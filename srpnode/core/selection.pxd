@@ -225,13 +225,18 @@ cdef inline uint32_t take_ranked(State *s, Choice *choice, uint64_t key, Ranking
 
 # --- members and others ---
 
+cdef inline bint keeps_to_its_rooms(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether a peer meets no strangers, and gets no packets of their rooms."""
+    return p.flags & srp.PEER_METERED \
+        or (s.limits.separate_rooms and not p.flags & srp.PEER_INDEXED)
+
 cdef inline void take_of_cluster(State *s, Choice *choice, const Packet *packet, uint32_t want,
                                  const Choice *exclude) noexcept nogil:
     """Adds peers of the cluster's other rooms, except metered ones, until there are `want`."""
     cdef uint32_t i
     cdef uint32_t first = choice.count
     cdef uint32_t kept = choice.count
-    if packet.subcluster == 0:
+    if packet.subcluster == 0 or s.limits.separate_rooms:
         return
     take_round_robin(s, choice, packet.cluster, want, exclude)
     for i in range(first, choice.count):
@@ -316,6 +321,8 @@ cdef inline bint allow_crossing(State *s, srp.Bucket *bucket, bint quiet) noexce
 
     Packets are counted, not copies. Half of the budget is for networks that publish little.
     """
+    if s.limits.separate_rooms:
+        return False
     if not rate.take(s, bucket, &s.limits.cross_cluster_per_minute, 1,
                      rate.ALL if quiet else rate.HALF):
         s.counter[counters.CROSSINGS_REFUSED] += 1

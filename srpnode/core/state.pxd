@@ -460,7 +460,13 @@ ctypedef struct SyncJob:
     uint64_t retained_room      # whose retained packets it gets; 0: it has got none
     uint64_t retained_cursor
 
+# What the last pong of a reference peer has shown.
+ctypedef struct Missed:
+    uint16_t packets            # in its cache
+    uint8_t needs_comparison    # of whole caches, once the pause between two has passed
+
 ctypedef struct Sync:
+    Missed *missed              # for each slot of the table of peers
     SyncJob *job
     uint32_t capacity
     uint32_t active

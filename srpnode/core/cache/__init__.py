@@ -29,7 +29,9 @@ A cached packet goes to
                           the room waits for the peer's next synchronisation.
     a peer that lacks it  when the two compare summaries, as linked servers and reference peers do.
                           Its own rooms come first. It gets packets of other rooms too, unless it is
-                          metered or the access rules do not admit it (sync.pxd, summary.pxd).
+                          metered, `separate_rooms` is set, or the access rules do not admit it
+                          (sync.pxd, summary.pxd).
+    a reference peer      that has missed it while connected, after its next pong (missed.pxd)
     a peer that asks      for its packet ID, if the access rules let it read it (query.pxd)
     a linked server       in its refill, with the packet's age, lifetime and payer (servers/)
 

@@ -36,7 +36,7 @@ cdef inline bint add_lacking(State *s, srp.Peer *p, const srp.Prefix *bucket) no
 
 cdef inline bint takes_other_rooms(const State *s, const srp.Peer *p) noexcept nogil:
     """A member that is not entitled yet loses nothing, because its join brings its room."""
-    return not p.flags & srp.PEER_METERED and permissions.is_entitled(s, p)
+    return not selection.keeps_to_its_rooms(s, p) and permissions.is_entitled(s, p)
 
 cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
     """Starts a pass through the peer's rooms, for the packets that it has reported as lacking."""

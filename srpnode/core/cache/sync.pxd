@@ -38,8 +38,8 @@ cdef inline bint may_start(const State *s, const srp.Peer *p) noexcept nogil:
         return summary.is_exchanged_with(s, p)
     return not p.traits & traits.FETCHES_ROOMS
 
-cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
-    """Lets a job send our summary to a peer that connects.
+cdef inline bint offer(State *s, srp.Peer *p) noexcept nogil:
+    """Lets a job send our summary to a peer. Returns False if it may not, or has to wait.
 
     The time between two offers doubles, because some caches always differ: each peer keeps packets
     of other clusters.
@@ -48,15 +48,16 @@ cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
     if s.now.us < p.next_sync_us or not may_start(s, p) or permissions.is_shut_out(s, p) \
             or (p.flags & srp.PEER_METERED and p.members == srp.NONE) \
             or links.holds_summaries(s, p):
-        return
+        return False
     job = jobs.job_of(s, p)
     if job == NULL:
-        return
+        return False
     job.offers = True
     p.next_sync_us = s.now.us + (<int64_t>OFFER_US << max(p.sync_pauses - 1, 0))
     if p.sync_pauses < OFFER_PAUSES:
         p.sync_pauses += 1
     s.counter[counters.SYNCS_STARTED] += 1
+    return True
 
 cdef inline void begin_resupply(State *s) noexcept nogil:
     """We were cut off, or a node has restarted, so the nodes may lack packets that we hold."""

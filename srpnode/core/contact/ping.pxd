@@ -7,7 +7,7 @@ from libc.string cimport memmove
 
 from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, srp, state
 from srpnode.core.access cimport rate, token_check, token_proof, verdicts
-from srpnode.core.cache cimport summary, sync
+from srpnode.core.cache cimport missed, summary, sync
 from srpnode.core.client cimport parting, paths, punch, routes, subscriptions
 from srpnode.core.contact cimport bootstrap, keepalive, mtu, pong_form, reflection, traits
 from srpnode.core.contact cimport validation
@@ -288,6 +288,7 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
     if p.flags & srp.PEER_INDEXED:
         note_introducer(s, packet)
     is_new = not validation.is_validated(s, p)
+    missed.on_pong(s, packet)
     note_proof(s, packet)
     if is_new and s.access.checks_tokens and not p.flags & srp.PEER_INDEXED:
         verdicts.tell_admitted(s, packet)

@@ -46,6 +46,8 @@ cdef enum:
     IGNORES_MOVES = REFERENCE
     # After a move it joins only once, before its old endpoint has given up the peer ID.
     JOINS_TOO_EARLY = REFERENCE
+    # It compares caches only with a new partner, so a packet that it has missed stays lost.
+    NEVER_CATCHES_UP = REFERENCE
 
 cdef inline int classify(const srp.Peer *p) noexcept nogil:
     """The program of a peer.

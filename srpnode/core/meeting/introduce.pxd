@@ -278,6 +278,6 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
     else:
         wanted = enough_introductions(s, joiner, join.subcluster, is_newcomer)
         selection.take_members(s, &choice, join, wanted, met)
-        if not joiner.flags & srp.PEER_METERED:
+        if not selection.keeps_to_its_rooms(s, joiner):
             selection.take_others(s, &choice, OTHERS, met, True)
     meet_all(s, &x, &choice, met)

@@ -7,6 +7,7 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 
 The join of a metered peer reaches only members of its room and other nodes, because each receiver
 can learn the joiner's address. A mark in the relayed join asks those nodes to do the same.
+With `separate_rooms`, this holds for every join.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
@@ -31,7 +32,7 @@ cdef enum:
     TO_MEMBERS = 3              # receivers of a join from its rendezvous peer
     TO_MEMBERS_AT_SECOND_HAND = 1  # receivers of a join that was relayed again
     POINTING_DATAGRAMS = 64     # datagrams that receivers may send because of one relayed join
-    ROOM_ONLY = 1               # in usr1 of a relayed join: the joiner is metered
+    ROOM_ONLY = 1               # in usr1 of a relayed join: it is only for members
 
 # --- direct joins ---
 
@@ -151,7 +152,7 @@ cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
             relaying.take_indexed(s, choice, met)
         return
     quiet = publish.count_packet(s, packet.source)
-    if packet.sender.flags & srp.PEER_METERED:
+    if selection.keeps_to_its_rooms(s, packet.sender):
         selection.take_of_room(s, choice, packet, 1, met)
     else:
         selection.take_members(s, choice, packet, 1, met)
@@ -171,7 +172,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     cdef output.Writer w
     cdef Choice choice
     cdef uint32_t i, share, named = packet.source.addr
-    cdef uint8_t mark = ROOM_ONLY if packet.sender.flags & srp.PEER_METERED else 0
+    cdef uint8_t mark = ROOM_ONLY if selection.keeps_to_its_rooms(s, packet.sender) else 0
     cdef srp.Peer *p
     if packet.frame.hops >= srp.HOPS_MAX or s.me.address == 0 or srp.is_ipv6(s.me.address) \
             or s.me.nat_type != srp.NAT_UNRESTRICTED:

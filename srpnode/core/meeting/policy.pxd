@@ -1,7 +1,7 @@
 """Decides whether two peers may meet in a room.
 
 Members meet if their addresses allow it. Strangers carry packets for each other, so they meet too,
-but only if that is cheap and harmless.
+but only if that is cheap and harmless, and never with `separate_rooms`.
 
 A decision changes nothing, so `srpnode peers` can ask for it. It comes after the selection of
 candidates, which takes only connected peers, and only some members of a large room. It never takes
@@ -24,7 +24,7 @@ cdef enum:
     SCOPE = counters.APART_SCOPE        # one cannot use the other's loopback or private address
     # These refuse only strangers.
     ROOMLESS = counters.APART_ROOMLESS  # one is our client and in no room, so it hides its address
-    METERED = counters.APART_METERED    # the joiner is metered, or its token confines it to rooms
+    METERED = counters.APART_METERED    # the joiner is metered or confined, or rooms are separate
     COSTLY = counters.APART_COSTLY      # they would have to guess ports, or use the relay
     EARLY = counters.APART_EARLY        # they could no longer meet as members of a later room
 
@@ -68,7 +68,7 @@ cdef inline int judge(State *s, const srp.Peer *joiner, const srp.Peer *other,
         return MEET
     if not selection.may_be_introduced(s, other):
         return ROOMLESS
-    if joiner.flags & srp.PEER_METERED:
+    if selection.keeps_to_its_rooms(s, joiner):
         return METERED
     return judge_strangers(joiner, other)
 
@@ -101,7 +101,7 @@ cdef inline int judge_rendezvous(State *s, const srp.Peer *joiner, const srp.Pee
         return BRIDGE if has_inner_peer and pairs.may_be_bridged(s, joiner, responder) else SCOPE
     if membership.is_member(s, responder, room):
         return MEET
-    return judge_strangers(joiner, responder)
+    return METERED if s.limits.separate_rooms else judge_strangers(joiner, responder)
 
 # --- counting ---
 

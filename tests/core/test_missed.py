@@ -1,0 +1,160 @@
+"""A connected reference peer gets the packets that it has missed, and an idle one no traffic."""
+
+import pytest
+
+from srpnode.core import codec
+from tests.core.meetings import CURRENT_TRAITS
+from tests.core.syncing import below, got
+from tests.support.core.world import KEEP_ALIVE, SUB, Peer, World, named
+from tests.support.wire import summaries
+
+FULL = 6604
+SUMMARIES_MAX = 32
+ROOT = ""
+
+
+class Reader(Peer):
+    """Its pongs describe its cache, like those of a reference peer."""
+
+    ids = ()
+
+    def pong(self, ping, **message):
+        digest, _ = summaries.summarize(self.ids)
+        return super().pong(ping, cacheSize=len(self.ids), cacheSummaryHash=digest.hex(), **message)
+
+
+class Scene:
+    """A reader, and a writer who has also published in another room."""
+
+    def __init__(self, reader=None, **limits):
+        self.world = World(replicated_per_minute=0, **limits)
+        self.writer = self.world.connect(Peer("192.0.2.1", subcluster=SUB))
+        self.published = 0
+        self.publish(50, room=named("another room"))
+        self.reader = self.world.connect(Reader("198.51.100.1", subcluster=SUB, **reader or {}))
+        self.wait(1)
+
+    def publish(self, count, room=SUB):
+        texts = [b"%d" % (self.published + number) for number in range(count)]
+        self.published += count
+        for text in texts:
+            self.world.send(self.writer, self.writer.publish(text, subcluster_id=room))
+        return [codec.sha256(text) for text in texts]
+
+    def wait(self, heartbeats):
+        """Returns the prefixes of the reader's summaries, except those of the node's backfill."""
+        self.reader.received.clear()
+        self.world.advance(heartbeats * KEEP_ALIVE + 1)
+        return [prefix for prefix in below(self.reader.received) if len(prefix) != 1]
+
+    def respond(self, prefixes):
+        """The reader sends the next level of each summary. Returns the packets that it gets."""
+        self.reader.received.clear()
+        for item in prefixes:
+            for digit in range(16):
+                self.world.send(
+                    self.reader, self.reader.summary(self.reader.ids, f"{item}{digit:x}")
+                )
+        return got(self.reader)
+
+
+def prefixes(ids):
+    return sorted(packet_id.hex()[:8] for packet_id in ids)
+
+
+@pytest.mark.parametrize("separate_rooms", [False, True])
+def test_a_peer_gets_exactly_the_packets_that_it_has_missed(separate_rooms):
+    scene = Scene(separate_rooms=separate_rooms)
+    ids = scene.publish(5)
+    scene.publish(5, room=named("another room"))
+    scene.reader.ids = ids[:2]
+
+    asked = scene.wait(1)
+
+    assert sorted(asked) == prefixes(ids)
+    assert sorted(scene.respond(asked)) == sorted(ids[2:])
+
+
+@pytest.mark.parametrize("separate_rooms", [False, True])
+def test_a_peer_is_asked_about_a_packet_only_once(separate_rooms):
+    scene = Scene(separate_rooms=separate_rooms)
+    scene.reader.ids = scene.publish(5)
+
+    assert sorted(scene.wait(2)) == prefixes(scene.reader.ids)
+    assert scene.wait(14) == []
+
+
+def test_a_packet_that_arrives_with_a_pong_waits_for_the_next_and_is_no_surplus():
+    scene = Scene(separate_rooms=True)
+    scene.reader.received.clear()
+    while not scene.reader.received:
+        scene.world.advance(0.005)
+    scene.reader.ids = scene.publish(1)
+
+    assert scene.wait(0) == []
+    assert scene.wait(3) == prefixes(scene.reader.ids)
+
+
+def test_the_summaries_wait_until_the_peer_responds_again():
+    scene = Scene()
+    scene.reader.alive = False
+    ids = scene.publish(3)
+    during = scene.wait(1)
+    ids += scene.publish(3)
+    scene.reader.alive = True
+
+    assert during == []
+    assert sorted(scene.wait(1)) == prefixes(ids)
+
+
+def test_a_peer_with_our_own_hash_is_not_asked():
+    scene = Scene()
+    scene.publish(5)
+    scene.reader.ids = [codec.sha256(b"%d" % number) for number in range(scene.published)]
+
+    assert scene.wait(2) == []
+
+
+def test_a_peer_with_a_full_cache_is_not_asked_because_it_would_deliver_packets_twice():
+    scene = Scene(separate_rooms=True)
+    scene.publish(5)
+    scene.reader.ids = [named(str(number)) for number in range(FULL)]
+
+    assert scene.wait(2) == []
+
+
+def test_our_own_client_is_not_asked():
+    scene = Scene({"traits": CURRENT_TRAITS & ~32, "cookie": 77_777})
+    scene.publish(5)
+
+    assert scene.wait(2) == []
+
+
+@pytest.mark.parametrize(("missed", "comparisons"), [(0, 0), (1, 1)])
+def test_a_gap_among_many_packets_starts_a_comparison(missed, comparisons):
+    scene = Scene()
+    ids = scene.publish(100)
+    scene.reader.ids = ids[missed:]
+
+    asked = scene.wait(3)
+
+    assert sorted(asked) == [ROOT] * comparisons + prefixes(ids[-SUMMARIES_MAX:])
+
+
+@pytest.mark.parametrize(("separate_rooms", "expected"), [(False, []), (True, [ROOT])])
+def test_a_surplus_starts_a_comparison_only_in_separate_rooms(separate_rooms, expected):
+    scene = Scene(separate_rooms=separate_rooms)
+    scene.reader.ids = [named("published while it was cut off")]
+
+    assert scene.wait(3) == expected
+
+
+def test_comparisons_have_growing_pauses_and_the_last_surplus_is_not_forgotten():
+    scene = Scene(separate_rooms=True)
+    early = []
+    for number in range(12):
+        scene.reader.ids = [*scene.reader.ids, named(str(number))]
+        early += scene.wait(1)
+
+    assert 3 <= len(early) <= 6
+    assert scene.wait(14) == [ROOT]
