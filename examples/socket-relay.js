@@ -140,6 +140,7 @@ function attachParts(peer, core, entries, credential) {
     fetchAfterOutages(core, entries),
     () => outbox.check(),
     rejoinWhenAdmitted(core, entries),
+    askAboutQuota(core, entries),
     reportRefusals(core, entries, credential),
     reportFailedStart(core, entries)
   ])
@@ -179,6 +180,22 @@ function rejoinWhenAdmitted(core, entries) {
       core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
     }
     for (const room of rooms) core.join(room.sharedKey, room)
+  }
+}
+
+/**
+ * Returns a check that sends our challenge when no heartbeat gets a pong. A server that has used up
+ * its quota ignores heartbeats, but still sends pings. A NAT discovery sends the challenge itself.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function askAboutQuota(core, entries) {
+  let askedMs = 0
+  return () => {
+    const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
+    const isOverdue = Date.now() - sinceMs > core.config.keepalive + GRACE_MS
+    if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
+    askedMs = Date.now()
+    for (const entry of entries) entry.ping(core)
   }
 }
 
@@ -360,7 +377,6 @@ function readToken(text) {
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
 const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
 const OFFLINE_PING_TICKS = 4
-const SILENT_PING_TICKS = 30
 const UNREACHABLE_TICKS = 15
 const PAUSED = 'paused'
 const UNREACHABLE_CAUSES =
@@ -370,17 +386,8 @@ const UNREACHABLE_CAUSES =
 /** @type {(core: Core, entries: Entry[]) => void} */
 function superviseDiscovery(core, entries) {
   let discoveryTicks = 0
-  let silentTicks = 0
   const check = async () => {
-    const isDead = entry => isSilent(core, entry)
-    skipEntries(entries, isDead)
-
-    // Direct partners keep the peer from discovering, and a heartbeat does not reveal the quota.
-    silentTicks = entries.every(isDead) && isOnline() ? silentTicks + 1 : 0
-    if (silentTicks % SILENT_PING_TICKS === DISCOVERY_TICKS && core.natType) {
-      for (const entry of entries) entry.ping(core)
-    }
-
+    skipEntries(entries, entry => isSilent(core, entry))
     const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
     discoveryTicks = isDiscovering ? discoveryTicks + 1 : 0
     if (discoveryTicks <= DISCOVERY_TICKS) return
@@ -909,7 +916,9 @@ function listenOnPool(core) {
       }
       return pool
     },
-    set: sockets => (pool = sockets)
+    set(sockets) {
+      pool = sockets
+    }
   })
 }
 
@@ -1218,6 +1227,7 @@ class Verdict {
   needsJoin = false
   isInDoubt = false
   doubtedMs = 0
+  lastPongMs = 0
   #shown // the refusal in the last echo
   #refusals = 0
   #denialCode
@@ -1257,6 +1267,7 @@ class Verdict {
 
   /** @type {(pong: Decoded, isEchoed: boolean) => void} */
   readPong(pong, isEchoed) {
+    this.lastPongMs = Date.now()
     const shown = readRefusal(pong)
     const isNews = shown !== this.#believed
     if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]

@@ -37,6 +37,22 @@ export function rejoinWhenAdmitted(core, entries) {
 }
 
 /**
+ * Returns a check that sends our challenge when no heartbeat gets a pong. A server that has used up
+ * its quota ignores heartbeats, but still sends pings. A NAT discovery sends the challenge itself.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+export function askAboutQuota(core, entries) {
+  let askedMs = 0
+  return () => {
+    const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
+    const isOverdue = Date.now() - sinceMs > core.config.keepalive + GRACE_MS
+    if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
+    askedMs = Date.now()
+    for (const entry of entries) entry.ping(core)
+  }
+}
+
+/**
  * Returns a check that renews the token, and fires `#error` if all servers that respond refuse us.
  * @type {(core: Core, entries: Entry[], credential: TokenSupply) => () => void}
  */

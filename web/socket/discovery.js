@@ -6,7 +6,6 @@ import { canSpare, isSilent, skipEntries } from './servers.js'
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
 const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
 const OFFLINE_PING_TICKS = 4
-const SILENT_PING_TICKS = 30
 const UNREACHABLE_TICKS = 15
 const PAUSED = 'paused'
 const UNREACHABLE_CAUSES =
@@ -16,17 +15,8 @@ const UNREACHABLE_CAUSES =
 /** @type {(core: Core, entries: Entry[]) => void} */
 export function superviseDiscovery(core, entries) {
   let discoveryTicks = 0
-  let silentTicks = 0
   const check = async () => {
-    const isDead = entry => isSilent(core, entry)
-    skipEntries(entries, isDead)
-
-    // Direct partners keep the peer from discovering, and a heartbeat does not reveal the quota.
-    silentTicks = entries.every(isDead) && isOnline() ? silentTicks + 1 : 0
-    if (silentTicks % SILENT_PING_TICKS === DISCOVERY_TICKS && core.natType) {
-      for (const entry of entries) entry.ping(core)
-    }
-
+    skipEntries(entries, entry => isSilent(core, entry))
     const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
     discoveryTicks = isDiscovering ? discoveryTicks + 1 : 0
     if (discoveryTicks <= DISCOVERY_TICKS) return

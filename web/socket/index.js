@@ -25,7 +25,7 @@
 // room.peers             index.js      0.5.4 encrypts an event once more for each member there.
 // getMetrics             index.js      rc.8 has this method only with its worker.
 
-import { rejoinWhenAdmitted, reportRefusals } from './admission.js'
+import { askAboutQuota, rejoinWhenAdmitted, reportRefusals } from './admission.js'
 import { runEachTick, warnOnce } from './base.js'
 import { TokenSupply } from './credential.js'
 import { reportFailedStart, superviseDiscovery } from './discovery.js'
@@ -149,6 +149,7 @@ function attachParts(peer, core, entries, credential) {
     fetchAfterOutages(core, entries),
     () => outbox.check(),
     rejoinWhenAdmitted(core, entries),
+    askAboutQuota(core, entries),
     reportRefusals(core, entries, credential),
     reportFailedStart(core, entries)
   ])

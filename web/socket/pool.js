@@ -18,7 +18,9 @@ export function listenOnPool(core) {
       }
       return pool
     },
-    set: sockets => (pool = sockets)
+    set(sockets) {
+      pool = sockets
+    }
   })
 }
 

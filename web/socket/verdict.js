@@ -31,6 +31,7 @@ export class Verdict {
   needsJoin = false
   isInDoubt = false
   doubtedMs = 0
+  lastPongMs = 0
   #shown // the refusal in the last echo
   #refusals = 0
   #denialCode
@@ -70,6 +71,7 @@ export class Verdict {
 
   /** @type {(pong: Decoded, isEchoed: boolean) => void} */
   readPong(pong, isEchoed) {
+    this.lastPongMs = Date.now()
     const shown = readRefusal(pong)
     const isNews = shown !== this.#believed
     if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]
