@@ -61,7 +61,8 @@ $(STAMPS)/node-frameworks: tests/platforms.mk | $(STAMPS)
 	@touch $@
 
 # The Socket runtime links with WebKitGTK. It knows public servers, so none of its code runs here.
+# Vite 6 builds an application for it.
 $(STAMPS)/webkit: tests/platforms.mk | $(STAMPS)/nodejs
 	$(call install,dbus-daemon libwebkit2gtk-4.1-dev xvfb)
-	npm install --silent --ignore-scripts --no-audit --no-fund --prefix build/socket @socketsupply/socket@0.5.4
+	npm install --silent --ignore-scripts --no-audit --no-fund --prefix build/socket @socketsupply/socket@0.5.4 vite@6
 	@touch $@

@@ -10,13 +10,19 @@ from tests.socket import earlier_samples as earlier
 from tests.support.base.needs import ROOT
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.manual import blocks, shell, substitute, talking
-from tests.support.clients.socket_runtime import FIRST_PROGRAM, PAGE, fill_in_sample, make_command
+from tests.support.clients.socket_runtime import (
+    FIRST_PROGRAM,
+    PAGE,
+    WHOLE_FIRST_PROGRAM,
+    fill_in_sample,
+    make_command,
+)
 from tests.support.servers.command import srpnode
 from tests.support.wire.reference import VERSIONS
 
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("version", VERSIONS)]
 
-(MOVE,) = blocks(PAGE, "js", "Move an existing program")
+MOVE = blocks(PAGE, "js", "Move an existing program")[0].replace("'relay.example.org'", "NODES")
 # Once it knows both other members, it publishes an event and sends each a direct message.
 GREET_BOTH = """
 room.on('#join', function greet() {
@@ -69,7 +75,9 @@ def test_three_members_get_each_others_events_and_direct_messages(version, node)
                 member.wait_for(f"message of {other}")
 
 
-@pytest.mark.parametrize("sample", [FIRST_PROGRAM, earlier.FIRST_PROGRAM], ids=["now", "earlier"])
+@pytest.mark.parametrize(
+    "sample", [WHOLE_FIRST_PROGRAM, earlier.FIRST_PROGRAM], ids=["now", "earlier"]
+)
 def test_the_first_program_and_the_commands_hear_each_other(version, node, sample):
     entries = node.ask("info")
     places = ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
@@ -131,7 +139,7 @@ def test_a_single_entry_is_refused_with_the_remedy(version):
     "change",
     [
         "options.mcast = null",
-        "Object.defineProperty(options, 'onListening', { set() {} })",
+        "Object.defineProperty(options, '_listen', { set() {}, configurable: true })",
     ],
     ids=["a missing method", "no core"],
 )

@@ -19,7 +19,9 @@ from tests.support.clients.manual import blocks, substitute
 from tools.node import node, reference_dir
 
 PAGE = "docs/guide/socket-runtime.md"
-(FIRST_PROGRAM,) = blocks(PAGE, "js", "A first program")
+(WHOLE_FIRST_PROGRAM,) = blocks(PAGE, "js", "A first program")
+# Without its function main(), so that the lines that a test appends see its variables.
+FIRST_PROGRAM = substitute(WHOLE_FIRST_PROGRAM, {"async function main() {": "", "}\n\nmain()": ""})
 MODULE = ROOT / "examples/socket-relay.js"
 PACKAGES = ROOT / "build/socket/node_modules/@socketsupply"
 IDENTIFIER = f"org.example.hello{secrets.token_hex(4)}"
