@@ -89,11 +89,11 @@ def test_a_light_user_loses_nothing_behind_the_nat_of_heavy_ones(setting, office
     assert calls.has_lost_nothing("light")
 
 
-@pytest.mark.parametrize("setting", LIMITS[:2])
+@pytest.mark.parametrize("setting", [LIMITS[0], pytest.param(LIMITS[1], marks=pytest.mark.full)])
 def test_a_light_user_loses_nothing_beside_400_modest_callers(setting):
     calls = Calls(setting, limit=1_000_000)
-    calls.add_addresses("callers", 400, 1.5)
-    calls.add("light", HOME, 0.0004, size=20)
+    calls.add_addresses("callers", 400, 3)
+    calls.add("light", HOME, 0.001, size=400)
 
     calls.run()
 

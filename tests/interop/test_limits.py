@@ -17,12 +17,12 @@ FREE_PORT = 1024  # no member uses it
 LIMIT = 50_000
 EVENTS = 15
 PUBLISH_EARLY = f"""
-if (device.address === '{HOMES[0]}') {{
-  setTimeout(async () => {{
-    options.sharedKey = sharedKey
-    for (let i = 0; i < {EVENTS}; i++) await peer.emit('said', `early ${{i}}`.padEnd(700))
-  }}, 3000)
-}}
+setTimeout(async () => {{
+  options.sharedKey = sharedKey
+  for (let i = 0; i < {EVENTS}; i++) {{
+    await peer.emit('said', `${{options.peerId}} ${{i}}`.padEnd(700))
+  }}
+}}, 3000)
 """
 
 
@@ -77,4 +77,4 @@ def test_a_newcomer_behind_a_nat_with_too_many_calls_gets_the_cached_events(mode
     writer, newcomer = run.journals
     assert newcomer.started_ms > writer.started_ms + 5000
     assert all(counters["drop_address_bandwidth"] > 100 for counters in run.counters)
-    assert len({text for text in newcomer.received if text.startswith("early")}) == EVENTS
+    assert len({text for text in newcomer.received if text.startswith(writer.peer_id)}) == EVENTS
