@@ -1,11 +1,15 @@
 """In the real Socket runtime, the sockets for hole punching receive."""
 
+import json
+
 import pytest
 
-from tests.support.base.waiting import eventually
-from tests.support.clients.internet import Internet
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import eventually_async
 from tests.support.clients.socket_runtime import fill_in_sample, needs_runtime, running
 from tests.support.lab.fixtures import laboratory
+from tests.support.lab.nat import NatKind
+from tests.support.lab.scene import Scene
 
 __all__ = ["laboratory"]
 pytestmark = [pytest.mark.long, needs_runtime]
@@ -31,9 +35,14 @@ peer.once('#ready', () => {
 """
 
 
-def test_the_peer_hears_the_reply_to_a_punch(laboratory, tmp_path):
-    with Internet(link=None) as internet:
-        source = fill_in_sample(internet.server.entries) + PUNCH
+@asynchronous
+async def test_the_peer_hears_the_reply_to_a_punch(laboratory, tmp_path):
+    async with Scene() as scene:
+        server = await scene.server()
+        _, entries = await scene.command(server, "info", "--json", "-c", server.config)
+        source = fill_in_sample(json.loads(entries)) + PUNCH
+        (phone,) = scene.world.site("phone", NatKind.SYMMETRIC).hosts
 
-        with running(internet.home("runtime").namespace, tmp_path, source) as application:
-            eventually(lambda: "punched" in application.output, "the reply")
+        application = scene.enter_context(running(phone.namespace, tmp_path, source))
+
+        await eventually_async(lambda: "punched" in application.output, "the reply")
