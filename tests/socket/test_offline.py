@@ -11,7 +11,19 @@ from tests.support.lab.model.populations import SYMMETRIC, Member
 
 pytestmark = pytest.mark.full
 
-OLD_S = 800  # the node's pauses between two offers of its cache have reached their maximum
+OLD_S = 480
+# While two caches differ, each connection doubles the pause before the node offers its cache again.
+# At OLD_S, its next offer is five minutes away.
+GROW_OLD = """
+const foreign = await sha256('foreign', { bytes: true })
+core.firewall = ({ type, usr1 }) => type !== 5 || !foreign.equals(usr1)
+setTimeout(() => room.emit('foreign', core.peerId), 3000)
+const timer = setInterval(() => {
+  for (const entry of core.peers.filter(other => other.indexed)) {
+    core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
+  }
+}, 5000)
+setTimeout(() => clearInterval(timer), 450_000)"""
 EMIT = """
 for (const second of SECONDS) {
   setTimeout(() => room.emit('said', `${second} ${core.peerId}`), 1000 * second)
@@ -44,11 +56,11 @@ def list_arrivals(run, sender, receiver):
 
 @pytest.mark.parametrize(
     ("outages", "servers"),
-    [([(20, 15)], 1), ([(20, 40)], 2), ([(OLD_S, 25)], 1), ([(200, 15), (230, 15)], 1)],
+    [([(20, 15)], 1), ([(20, 40)], 2), ([(OLD_S, 25)], 1), ([(OLD_S, 15), (OLD_S + 30, 15)], 1)],
     ids=["short", "long", "an old program", "twice in a minute"],
 )
 def test_events_cross_a_reported_outage_within_ten_seconds_of_its_end(model, outages, servers):
-    run, seconds = emit_during(model, "disconnect", outages, servers=servers)
+    run, seconds = emit_during(model, "disconnect", outages, GROW_OLD, servers=servers)
 
     for arrivals in list_arrivals(run, 0, 1), list_arrivals(run, 1, 0):
         assert [emitted_s for emitted_s, _ in arrivals] == seconds
@@ -79,9 +91,13 @@ def test_each_unpublished_event_is_multicast_once(model):
 
 
 def test_an_old_program_fetches_what_it_missed_while_all_entries_were_silent(model):
-    run, seconds = emit_during(model, "cut", [(OLD_S + 30, 45)], after_s=35)
+    outages = [(OLD_S, 45), (OLD_S + 120, 45)]
 
-    assert len(list_arrivals(run, 0, 1)) == len(list_arrivals(run, 1, 0)) == len(seconds)
+    run, seconds = emit_during(model, "cut", outages, GROW_OLD, after_s=35)
+
+    for arrivals in list_arrivals(run, 0, 1), list_arrivals(run, 1, 0):
+        assert len(arrivals) == len(seconds)
+        assert max(arrived_s - emitted_s for emitted_s, arrived_s in arrivals) < 45 + 35
 
 
 def test_a_line_that_comes_and_goes_causes_at_most_one_fetch_a_minute(model):
