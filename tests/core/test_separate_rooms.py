@@ -155,3 +155,17 @@ def test_a_linked_server_without_the_setting_passes_a_join_only_to_members():
 
     assert [item.to for item in copies] == [member.endpoint]
     assert introduced(rendezvous, member) == [joiner.endpoint]
+
+
+def test_a_comparison_that_a_member_starts_brings_only_the_packets_of_its_room():
+    world = World(separate_rooms=True)
+    writer, reader = enter(world), enter(world, "192.0.2.2")
+    for number in range(200):
+        room = SUB if number < 20 else OTHER
+        world.send(writer, writer.publish(b"%d" % number, hops=16, subcluster_id=room))
+    world.advance(1)
+
+    world.send(reader, reader.summary([]))
+    world.advance(5)
+
+    assert sorted(got(reader)) == sorted(codec.sha256(b"%d" % number) for number in range(20))
