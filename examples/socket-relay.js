@@ -20,7 +20,8 @@
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
-// socketPool             pool.js       The runtime does not read from the sockets that punch holes.
+// socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
+//   _onMessage                         Once it does, they outlive close().
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
@@ -708,6 +709,8 @@ function followNames(peer, core, entries) {
     const isCandidate = each => each.port === port && each.candidates.includes(address)
     const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
     if (!entry) return
+    // A false host keeps our challenge, so it could otherwise reclaim the entry at any time.
+    if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
     // The peer credits a datagram to the first item with its source, which must not be a member.
     if (!entry.address) core.peers.unshift(entry)
     entry.moveTo(address)
@@ -728,14 +731,11 @@ function searchName(core, entries, name) {
   const named = entries.filter(entry => entry.host === name)
   const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
   const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
-  // A refusal at an address from the resolver may be the result of a false answer.
-  const needsLookup = entry =>
-    entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
   let pauseMs = firstPauseMs
   let sinceMs = Date.now()
 
   return async () => {
-    const sought = named.filter(entry => needsLookup(entry) || isAway(entry))
+    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
     if (sought.length === 0 || !isOnline()) {
       pauseMs = firstPauseMs
       sinceMs = Date.now()
@@ -743,13 +743,21 @@ function searchName(core, entries, name) {
     }
     pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
     if (Date.now() < sinceMs + pauseMs) return
-    if (sought.some(needsLookup)) await resolveName(name, named)
+    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
     for (const entry of sought) {
       for (const address of entry.candidates) entry.ping(core, address)
     }
     pauseMs = Math.max(2 * pauseMs, TICK_MS)
     sinceMs = Date.now()
   }
+}
+
+/**
+ * A refusal at an address from the resolver may be the result of a false answer.
+ * @type {(core: Core, entry: Entry) => boolean}
+ */
+function needsLookup(core, entry) {
+  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
 }
 
 /**
@@ -920,6 +928,12 @@ function listenOnPool(core) {
       pool = sockets
     }
   })
+
+  // close() leaves these sockets open, so a partner would go on talking to a closed peer.
+  const receive = core._onMessage.bind(core)
+  core._onMessage = (/** @type {unknown[]} */ ...datagram) => {
+    if (!core.closing) return receive(...datagram)
+  }
 }
 
 /**
@@ -1137,7 +1151,6 @@ async function startPeer(options, entries, onCore) {
   config._listen = function () {
     core = this
     delete core._listen
-    removeOurKeys(config)
     removeOurKeys(core.config)
     restoreCache(core)
     onCore(core)

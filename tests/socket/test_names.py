@@ -23,6 +23,7 @@ pytestmark = pytest.mark.full
 
 NAME = "relay.test"
 FIRST, SECOND = "198.51.100.1", "198.51.100.2"
+FALSE = "203.0.113.66"
 RECORDS = {NAME: FIRST}
 BY_NAME = f"'{NAME}'"
 AS_ADDRESS = f"entries.map(entry => ({{ ...entry, address: '{NAME}' }}))"
@@ -83,6 +84,30 @@ def test_a_false_answer_for_a_host_does_not_break_an_entry(model, answer):
     assert run.lookups
     assert measure_gap_s(run, from_s=140) == 0
     assert count([run]).lost_publishes == 0
+
+
+def test_a_false_host_cannot_draw_an_entry_away_from_an_address_that_responds(model):
+    before = f"""
+    const {{ Packet }} = await import('socket:network')
+    const liar = new device.constructor(device.world, dns.records['{NAME}'], 'none', 1)
+    for (const {{ port, peerId: responderPeerId }} of entries) {{
+      liar.sockets.set(port, async (data, client) => {{
+        liar.sockets.delete(port)
+        const {{ requesterPeerId, reflectionId }} = Packet.decode(data).message
+        const message = {{ requesterPeerId, responderPeerId, reflectionId }}
+        const pong = await Packet.encode(new Packet({{ type: 2, message }}))
+        setInterval(() => liar.send(pong, port, client.port, client.address), 500)
+      }})
+    }}"""
+    habit = """
+    const listAddresses = () => core.peers.filter(each => each.indexed).map(each => each.address)
+    setTimeout(() => note(listAddresses()), 8000)
+    setTimeout(() => note(listAddresses()), 40_000)"""
+    changes = {"outages": [Outage(0, 0, 10)], "length_s": 45}
+
+    run = connect_to(model, AS_HOST, habit, before=before, records={NAME: FALSE}, **ALONE | changes)
+
+    assert list_notes(run.journals[0]) == [[FALSE] * 2, [FIRST] * 2]
 
 
 def test_a_host_is_not_looked_up_while_its_address_responds(model):
@@ -159,7 +184,7 @@ def test_a_false_host_that_forwards_everything_is_not_admitted(model, nodes):
       }})
     }}"""
 
-    run = connect_to(model, nodes, before=before, records={NAME: "203.0.113.66"}, **ALONE)
+    run = connect_to(model, nodes, before=before, records={NAME: FALSE}, **ALONE)
 
     assert list_codes(run) == [["token_invalid"]]
 

@@ -191,3 +191,16 @@ def test_the_members_of_a_single_room_send_each_join_to_one_common_entry(model):
                 places.setdefault((member.peer_id, clock), set()).add(place)
     assert len(places) > 10
     assert set.intersection(*places.values())
+
+
+def test_a_closed_peer_receives_nothing_through_a_punched_hole(model):
+    habit = """
+    if (device.nat === 'symmetric') setTimeout(() => {
+      note(core.peers.some(other => other.socket))
+      core.close()
+      peer.on('#data', () => note('received'))
+    }, 10_000)"""
+
+    run = play(model, habit, members=[PHONE, HOME], length_s=15)
+
+    assert list_notes(run.journals[0]) == [True]

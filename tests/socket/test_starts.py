@@ -69,6 +69,15 @@ def test_only_a_taken_port_is_replaced(model, taken):
     assert_no_loss(run)
 
 
+def test_two_calls_at_once_with_the_same_options_list_no_public_server(model):
+    start = "return (await Promise.all([1, 2].map(() => connect(options, entries))))[1]"
+    habit = "note([...new Set(core.peers.map(other => other.address))])"
+
+    run = play(model, habit, members=[replace(PHONE, start=start)], is_idle=True, length_s=1)
+
+    assert list_notes(run.journals[0]) == [["198.51.100.1"]]
+
+
 @pytest.mark.parametrize("size", [100, 1000, 5000])
 def test_each_handler_gets_an_event_once_and_whole(model, size):
     habit = f"""

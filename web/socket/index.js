@@ -18,7 +18,8 @@
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
-// socketPool             pool.js       The runtime does not read from the sockets that punch holes.
+// socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
+//   _onMessage                         Once it does, they outlive close().
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy

@@ -19,6 +19,8 @@ export function followNames(peer, core, entries) {
     const isCandidate = each => each.port === port && each.candidates.includes(address)
     const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
     if (!entry) return
+    // A false host keeps our challenge, so it could otherwise reclaim the entry at any time.
+    if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
     // The peer credits a datagram to the first item with its source, which must not be a member.
     if (!entry.address) core.peers.unshift(entry)
     entry.moveTo(address)
@@ -39,14 +41,11 @@ function searchName(core, entries, name) {
   const named = entries.filter(entry => entry.host === name)
   const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
   const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
-  // A refusal at an address from the resolver may be the result of a false answer.
-  const needsLookup = entry =>
-    entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
   let pauseMs = firstPauseMs
   let sinceMs = Date.now()
 
   return async () => {
-    const sought = named.filter(entry => needsLookup(entry) || isAway(entry))
+    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
     if (sought.length === 0 || !isOnline()) {
       pauseMs = firstPauseMs
       sinceMs = Date.now()
@@ -54,13 +53,21 @@ function searchName(core, entries, name) {
     }
     pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
     if (Date.now() < sinceMs + pauseMs) return
-    if (sought.some(needsLookup)) await resolveName(name, named)
+    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
     for (const entry of sought) {
       for (const address of entry.candidates) entry.ping(core, address)
     }
     pauseMs = Math.max(2 * pauseMs, TICK_MS)
     sinceMs = Date.now()
   }
+}
+
+/**
+ * A refusal at an address from the resolver may be the result of a false answer.
+ * @type {(core: Core, entry: Entry) => boolean}
+ */
+function needsLookup(core, entry) {
+  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
 }
 
 /**

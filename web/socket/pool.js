@@ -22,6 +22,12 @@ export function listenOnPool(core) {
       pool = sockets
     }
   })
+
+  // close() leaves these sockets open, so a partner would go on talking to a closed peer.
+  const receive = core._onMessage.bind(core)
+  core._onMessage = (/** @type {unknown[]} */ ...datagram) => {
+    if (!core.closing) return receive(...datagram)
+  }
 }
 
 /**

@@ -24,7 +24,6 @@ export async function startPeer(options, entries, onCore) {
   config._listen = function () {
     core = this
     delete core._listen
-    removeOurKeys(config)
     removeOurKeys(core.config)
     restoreCache(core)
     onCore(core)
