@@ -25,6 +25,7 @@
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
+// a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
 // room.peers             index.js      0.5.4 encrypts an event once more for each member there.
 // getMetrics             index.js      rc.8 has this method only with its worker.
 
@@ -135,6 +136,7 @@ function attachParts(peer, core, entries, credential) {
   onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
   onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
   keepPartners(peer, core, entries, probe)
+  expireDeadPaths(peer, core)
   if (peer.peer === core) meetInEveryRoom(peer, core, entries) // only 0.5.4 has `peer.peer`
 
   runEachTick(core, [
@@ -848,6 +850,7 @@ function wrapMcast(core, entries, outbox) {
 // Keeps a working path to each member, and accepts its direct messages.
 
 const KNOWN_PARTNERS = 1024 // four times as many as the peer means to list
+const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
 /** @type {(peer: Bus, core: Core, entries: Entry[], probe: (entry: Entry) => unknown) => void} */
@@ -877,6 +880,25 @@ function keepPartners(peer, core, entries, probe) {
     if (entry && Date.now() - entry.lastUpdate > TICK_MS) probe(entry)
     return Object.getPrototypeOf(this).write.apply(this, message)
   }
+}
+
+/**
+ * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
+ * a dead direct path for ever, because it ignores introductions to a listed member.
+ * @type {(peer: Bus, core: Core) => void}
+ */
+function expireDeadPaths(peer, core) {
+  const heardMs = new WeakMap() // by item of `core.peers`
+  peer.on('#data', async (packet, port, address) => {
+    const sender = findAt(core.peers, { address, port })
+    if (sender) heardMs.set(sender, Date.now())
+    const partner = packet.type === JOIN && core.getPeer(packet.message?.requesterPeerId)
+    const isDirect = partner?.write && findAt(core.peers, partner.proxy ?? partner) === partner
+    if (!isDirect) return
+    await Promise.resolve() // the peer handles the join first
+    const isDead = Date.now() - heardMs.get(partner) > DEAD_PATH_HEARTBEATS * core.config.keepalive
+    if (isDead) partner.lastUpdate = heardMs.get(partner)
+  })
 }
 
 /**

@@ -63,6 +63,19 @@ def test_a_phone_and_a_home_keep_their_direct_path_between_rare_messages(model):
         assert member.sent_datagrams < 2000  # a punch takes up to 1024
 
 
+def test_a_direct_path_that_dies_gives_way_to_the_relay(model):
+    habit = """
+    const send = device.send.bind(device)
+    setTimeout(() => {
+      device.send = (...datagram) => datagram[3].startsWith('198.18.') || send(...datagram)
+    }, 15_000)"""
+
+    run = play(model, habit, members=[PHONE, HOME], every_s=3, length_s=240)
+
+    assert measure_gap_s(run) > 0
+    assert measure_gap_s(run, from_s=190) == 0
+
+
 @pytest.mark.parametrize("nat", NAT_TYPES)
 def test_a_further_discovery_beside_a_partner_finds_the_same_nat_type(model, nat):
     habit = "setTimeout(() => { core.natType = null; core.requestReflection() }, 20_000)"

@@ -23,6 +23,7 @@
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
+// a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
 // room.peers             index.js      0.5.4 encrypts an event once more for each member there.
 // getMetrics             index.js      rc.8 has this method only with its worker.
 
@@ -35,7 +36,7 @@ import { Outbox, composeOwnEvents } from './events.js'
 import { followNames } from './names.js'
 import { fetchAfterOutages } from './outages.js'
 import { wrapMcast, wrapSend } from './outgoing.js'
-import { keepPartners } from './partners.js'
+import { expireDeadPaths, keepPartners } from './partners.js'
 import { listenOnPool } from './pool.js'
 import { Prover } from './proof.js'
 import { meetInEveryRoom, watchedRooms } from './rooms.js'
@@ -144,6 +145,7 @@ function attachParts(peer, core, entries, credential) {
   onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
   onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
   keepPartners(peer, core, entries, probe)
+  expireDeadPaths(peer, core)
   if (peer.peer === core) meetInEveryRoom(peer, core, entries) // only 0.5.4 has `peer.peer`
 
   runEachTick(core, [

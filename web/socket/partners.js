@@ -1,9 +1,10 @@
 // Keeps a working path to each member, and accepts its direct messages.
 
-import { STREAM, TICK_MS, findAt } from './base.js'
+import { JOIN, STREAM, TICK_MS, findAt } from './base.js'
 import { findLive, isLost } from './servers.js'
 
 const KNOWN_PARTNERS = 1024 // four times as many as the peer means to list
+const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
 /** @type {(peer: Bus, core: Core, entries: Entry[], probe: (entry: Entry) => unknown) => void} */
@@ -33,6 +34,25 @@ export function keepPartners(peer, core, entries, probe) {
     if (entry && Date.now() - entry.lastUpdate > TICK_MS) probe(entry)
     return Object.getPrototypeOf(this).write.apply(this, message)
   }
+}
+
+/**
+ * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
+ * a dead direct path for ever, because it ignores introductions to a listed member.
+ * @type {(peer: Bus, core: Core) => void}
+ */
+export function expireDeadPaths(peer, core) {
+  const heardMs = new WeakMap() // by item of `core.peers`
+  peer.on('#data', async (packet, port, address) => {
+    const sender = findAt(core.peers, { address, port })
+    if (sender) heardMs.set(sender, Date.now())
+    const partner = packet.type === JOIN && core.getPeer(packet.message?.requesterPeerId)
+    const isDirect = partner?.write && findAt(core.peers, partner.proxy ?? partner) === partner
+    if (!isDirect) return
+    await Promise.resolve() // the peer handles the join first
+    const isDead = Date.now() - heardMs.get(partner) > DEAD_PATH_HEARTBEATS * core.config.keepalive
+    if (isDead) partner.lastUpdate = heardMs.get(partner)
+  })
 }
 
 /**
