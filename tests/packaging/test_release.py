@@ -23,7 +23,8 @@ VERSIONED = [
     "web/socket/index.js",
     "web/src/nodejs/web.js",
 ]
-CHANGELOG = "# Changelog\n\n## Unreleased\n\n* A fix.\n\n## 9.8.0 (2027-01-01)\n\n* A feature.\n"
+HEAD = "# Changelog\n\nAn introduction.\n\n"
+CHANGELOG = f"{HEAD}## Unreleased\n\n* A fix.\n\n## 9.8.0 (2027-01-01)\n\n* A feature.\n"
 # A step also prints what it has inherited from the outer make.
 STEP = '#!/bin/sh\necho step: "${0##*/}" "$@" $KEY $MAKEFLAGS $MAKELEVEL\n[ "$0" != "$FAILING" ]\n'
 
@@ -138,5 +139,7 @@ def test_the_next_version_opens_a_section_that_a_release_needs_filled(clone):
 
     done = make(clone, "release", "VERSION=9.9.0")
 
-    assert "# Changelog\n\n## Unreleased\n\n## 9.8.1 (" in (clone / "CHANGELOG.md").read_text()
+    changelog = (clone / "CHANGELOG.md").read_text()
+    assert changelog.startswith(f"{HEAD}## Unreleased\n\n## 9.8.1 (")
+    assert changelog.count("## Unreleased") == 1
     assert "list the changes" in done.stderr
