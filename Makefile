@@ -60,7 +60,7 @@ IS_QUICK  := $(if $(filter quick,$(OPTIMIZE)),1)
 
 EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/config/schema.py $(wildcard srpnode/*/*.pyx srpnode/*/*.pxd srpnode/*/*/*.pxd srpnode/*/*.pxi srpnode/*/*.c srpnode/*/*.h cext/*.c cext/*.h cext/*.py)
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard examples/socket-relay.* *.md web/*.js web/*.json) \
-                     $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
+                     $(shell find conf docs packaging srpnode systemd web/examples web/socket web/src -type f ! -name '*.so' ! -name '*.pyc')
 
 .PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
