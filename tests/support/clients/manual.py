@@ -55,6 +55,10 @@ class Terminal:
         for line in self._process.stdout:
             self.lines.append(line.rstrip())
 
+    @property
+    def output(self):
+        return "\n".join(self.lines)
+
     def type(self, line):
         print(line, file=self._process.stdin, flush=True)
 

@@ -16,7 +16,7 @@ from tests.support.base.needs import ROOT
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.desktop import ENVIRONMENT, Desktop
 from tests.support.clients.manual import blocks, substitute
-from tools.node import node, reference_dir
+from tools.node import WEB, node, reference_dir
 
 PAGE = "docs/guide/socket-runtime.md"
 (WHOLE_FIRST_PROGRAM,) = blocks(PAGE, "js", "A first program")
@@ -52,13 +52,23 @@ def make_command(version, source, network="127.0.0.0/8"):
     return ["env", *settings, node(), *options, "--eval", source]
 
 
-def build(namespace, folder, source):
+def minify(folder):
+    """Makes index.js the only script, as the build of an application does."""
+    options = "--bundle", "--minify", "--format=esm", "--external:socket:*", "--log-level=warning"
+    command = [node(), WEB / "node_modules/.bin/esbuild", "index.js", *options]
+    (folder / "index.js").write_bytes(subprocess.check_output(command, cwd=folder))
+    (folder / MODULE.name).unlink()
+
+
+def build(namespace, folder, source, is_minified):
     """Returns the executable. The wrapper of ssc would first run its installer."""
     (folder / "socket.ini").write_text(SETTINGS)
-    (folder / "src").mkdir()
+    (folder / "src").mkdir(exist_ok=True)
     (folder / "src/index.html").write_text(HTML)
     (folder / "src/index.js").write_text(source)
     shutil.copy(MODULE, folder / "src")
+    if is_minified:
+        minify(folder / "src")
     (native,) = PACKAGES.glob("socket-linux-*")
     variables = {
         "CXX": "g++",
@@ -73,9 +83,9 @@ def build(namespace, folder, source):
 
 
 @contextlib.contextmanager
-def running(namespace, folder, source):
-    """Builds and starts an application. Yields its Desktop."""
-    executable = build(namespace, folder, source)
+def running(namespace, folder, source, is_minified=False):
+    """Builds and starts an application, whose storage is in `folder`. Yields its Desktop."""
+    executable = build(namespace, folder, source, is_minified)
     try:
         with contextlib.closing(Desktop(namespace, folder, [executable])) as application:
             yield application

@@ -18,7 +18,9 @@ class Handler(socketserver.DatagramRequestHandler):
         while size := self.rfile.read(1)[0]:
             labels.append(self.rfile.read(size).decode())
         kind, _ = struct.unpack("!HH", self.rfile.read(4))
-        address = self.server.addresses.get(".".join(labels))
+        name = ".".join(labels)
+        self.server.questions.append(name)
+        address = self.server.addresses.get(name)
         has_answer = bool(address) and kind == TYPE_A
         flags = RESPONSE if address else RESPONSE | NXDOMAIN
         self.wfile.write(header[:2] + struct.pack("!5H", flags, 1, has_answer, 0, 0))
@@ -37,6 +39,8 @@ class NameServer(socketserver.UDPServer):
         self.socket = namespace.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.server_bind()
         self.addresses = {}
+        self.questions = []
+        self.is_silent = False
         config = folder / "resolv.conf"
         config.write_text("nameserver 127.0.0.1\n")
         script = 'mount --bind "$0" /etc/resolv.conf && exec "$@"'
@@ -45,6 +49,9 @@ class NameServer(socketserver.UDPServer):
 
     def enter(self, command):
         return [*self._prefix, *command]
+
+    def verify_request(self, request, client_address):
+        return not self.is_silent
 
     def server_close(self):
         self.shutdown()
