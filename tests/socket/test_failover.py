@@ -195,7 +195,9 @@ def test_an_offline_peer_pings_every_four_seconds_and_then_starts(model):
 
     run = model.run(replace(PAIR, offline_s=60, length_s=60), SEED, module=True, habit=habit)
 
-    assert run.errors == ["4 pings in 16 s"]
+    warning, pings = run.errors
+    assert "(unreachable)" in warning
+    assert pings == "4 pings in 16 s"
     assert all(each.joins for each in run.journals)
 
 
@@ -209,8 +211,9 @@ def test_the_supervision_reports_an_exception_once_and_goes_on(model):
 
     run = model.run(replace(PAIR, offline_s=20, length_s=20), SEED, module=True, habit=habit)
 
-    (warning,) = run.errors
-    assert warning.endswith("will be repeated. Error: failure 1")
+    failure, warning = run.errors
+    assert failure.endswith("will be repeated. Error: failure 1")
+    assert "(unreachable)" in warning
     assert all(each.joins for each in run.journals)
 
 
@@ -228,5 +231,5 @@ def test_a_peer_without_a_network_does_not_try_more_and_more_often(model):
 
     run = model.run(replace(PAIR, offline_s=200), SEED, module=True, habit=habit)
 
-    assert run.errors == []
+    assert ["(unreachable)" in warning for warning in run.errors] == [True]
     assert all(each.joins for each in run.journals)

@@ -149,8 +149,11 @@ def test_members_talk_again_without_an_error(model, changes, settings):
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_a_lossy_line_causes_no_error(model, seed):
-    assert list_codes(talk(model, [ANN] * 4, seed=seed, loss=0.1, length_s=10)) == [[]] * 4
+def test_a_lossy_line_causes_no_refusal(model, seed):
+    """NAT discovery can take more than 15 s on such a line."""
+    run = talk(model, [ANN] * 4, seed=seed, loss=0.1, length_s=10)
+
+    assert {code for codes in list_codes(run) for code in codes} <= {"unreachable"}
 
 
 @pytest.mark.parametrize("fields", ["rejected: true", "reflectionId: '0123456789ab'"])
