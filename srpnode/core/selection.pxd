@@ -332,7 +332,7 @@ cdef inline bint allow_crossing(State *s, srp.Bucket *bucket, bint quiet) noexce
 
 cdef inline bint allow_stored_crossing(State *s, uint32_t entry, bint quiet) noexcept nogil:
     """The same for a cached packet, which counts only once."""
-    if entry == srp.NONE:
+    if entry == srp.NONE or s.limits.separate_rooms:
         return allow_crossing(s, &s.selection.relayed_packets, quiet)
     if not s.cache.entry[entry].carried:
         s.cache.entry[entry].carried = allow_crossing(s, &s.selection.relayed_packets, quiet)

@@ -114,6 +114,20 @@ def test_members_meet_and_get_live_and_cached_packets():
     assert got(second) == [codec.sha256(b"cached"), codec.sha256(b"live")]
 
 
+def test_a_packet_that_strangers_carried_before_a_reload_expires_unheard():
+    world = World()
+    writer = enter(world)
+    carriers = world.connect_many(3, network="198.51.102", subcluster=OTHER)
+    world.send(writer, writer.publish(b"event", ttl=1000))
+    assert only(heard(carriers), codec.PUBLISH)
+    world.node.set_limits(separate_rooms=True)
+
+    sent = only(world.advance(5), codec.PUBLISH)
+
+    assert world.count("cache_expired") == 1
+    assert {item.to for item in sent} <= {writer.endpoint}
+
+
 def test_a_reload_turns_the_setting_on_and_off():
     world = World()
     strangers = add_strangers(world)
