@@ -190,31 +190,17 @@ cdef inline bint reply(State *s, Packet *packet, uint8_t *data, uint32_t size) n
     return queue(s, &packet.source, data, size)
 
 cdef enum:
-    # The part of an address's bandwidth that a datagram may use.
+    # The part of an address's bandwidth that any datagram may use. Above it, fairness.pxd decides.
     URGENT = rate.ALL           # heartbeats, and packets of networks that publish little
     COMMON = rate.MOST
-    # Forwarded and stored packets, summaries and answers. Only the first quarter is free for all.
-    # Above it, the heaviest users get about half, and the lightest nearly as much as COMMON.
-    BULK = rate.QUARTER
-
-cdef inline srp.Rate bulk_limit(const State *s) noexcept nogil:
-    """The limit of an address with the half of its bucket that the heaviest users may empty."""
-    cdef srp.Rate limit = s.limits.address_out_bytes_per_second
-    limit.burst_ns //= 2
-    return limit
-
-cdef inline bint allow_bulk(State *s, srp.Bucket *bucket, const srp.Peer *p, const uint8_t *data,
-                            uint32_t size) noexcept nogil:
-    cdef srp.Rate limit = bulk_limit(s)
-    return fairness.allow_by_rank(s, bucket, &limit, <uint32_t>p.address_hash, &p.endpoint, data,
-                                  size)
+    BULK = rate.QUARTER         # forwarded and stored packets, summaries and answers
 
 cdef inline bint send(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
                       uint32_t part) noexcept nogil:
     """Sends to a peer of the table. All peers of one address share its bandwidth."""
     cdef srp.Bucket *bucket = srp.bucket_at(&s.networks, p.address_hash)
     if rate.take(s, bucket, &s.limits.address_out_bytes_per_second, size, part) \
-            or (part == BULK and allow_bulk(s, bucket, p, data, size)):
+            or (part != URGENT and fairness.allow_share(s, bucket, p, data, size)):
         return queue(s, &p.endpoint, data, size)
     state.drop(s, counters.DROP_ADDRESS_BANDWIDTH)
     return False
@@ -233,10 +219,8 @@ cdef inline bint has_spare_bandwidth(State *s, const srp.Peer *p, uint32_t size)
 
 cdef inline bint has_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
     """Whether send() would accept BULK payload. A datagram that can wait is then no drop."""
-    cdef srp.Rate limit = bulk_limit(s)
     return has_spare_bandwidth(s, p, size) \
-        or fairness.has_share(s, srp.bucket_at(&s.networks, p.address_hash)[0], &limit,
-                              <uint32_t>p.address_hash, &p.endpoint, size)
+        or fairness.has_share(s, srp.bucket_at(&s.networks, p.address_hash)[0], p, size)
 
 cdef inline bint send_paced(State *s, srp.Peer *p, uint8_t *data, uint32_t size) noexcept nogil:
     """Like send(), for byte streams: their congestion control replaces the limit per address."""

@@ -158,7 +158,7 @@ def test_streams_leave_room_for_a_peers_other_packets() -> None:
         ]
         sizes.append(sum(len(item.data) for sent in streams for item in sent))
     assert sizes[0] <= 55_000
-    assert 10_000 < sum(sizes) <= 75_000
+    assert 10_000 < sum(sizes) <= 80_000
     assert world.count("drop_address_bandwidth") > 0
     assert world.send(receiver, receiver.ping()) != []
     assert len(world.send(senders[0], senders[0].publish(b"x" * 900))) == 2

@@ -158,3 +158,16 @@ def test_a_newcomer_behind_a_busy_nat_gets_the_cached_events(callers, has_cookie
     events = {item.frame["packet_id"] for item in only(newcomer.received, codec.PUBLISH)}
     assert len(events) == 15
     assert calls.passed["callers"] < 0.8 * calls.offered["callers"]
+
+
+def test_members_behind_a_busy_nat_are_introduced():
+    calls = Calls("address_out_bytes_per_second")
+    world = calls.world
+    member = world.connect(Peer(calls.sink.address, 9001, subcluster=SUB))
+    joiner = world.prove(Peer(ELSEWHERE, subcluster=SUB))
+    calls.add_addresses("callers", 20, 2)
+    calls.load(WARM_UP_S)
+
+    sent = world.send(joiner, joiner.join())
+
+    assert member.endpoint in {item.to for item in only(sent, codec.INTRO)}

@@ -194,7 +194,7 @@ def flood(world: World, sender: Peer, receiver: Peer, count: int) -> int:
     return sum(len(world.send(sender, data)) for _ in range(count))
 
 
-def test_a_flood_takes_about_half_of_a_peers_bandwidth_and_leaves_a_burst_to_others() -> None:
+def test_a_flood_takes_half_of_a_peers_bandwidth_and_another_sender_still_has_a_quarter() -> None:
     """What that sender has sent to an idle peer before does not count."""
     world = World(address_out_bytes_per_second=40_000)
     flooder, other, receiver, idle = world.connect_many(4)
@@ -202,7 +202,30 @@ def test_a_flood_takes_about_half_of_a_peers_bandwidth_and_leaves_a_burst_to_oth
     assert flood(world, other, idle, 9) == 9
 
     assert flood(world, flooder, receiver, 40) in (20, 21, 22)
-    assert flood(world, other, receiver, 40) in (2, 3)
+    assert flood(world, other, receiver, 40) in (9, 10)
+
+
+@pytest.mark.parametrize(("senders", "kilobytes"), [(1, 1000), (2, 700), (3, 450), (5, 300)])
+def test_simultaneous_bursts_may_use_three_quarters_of_a_peers_bandwidth(senders, kilobytes):
+    world = World()
+    receiver, *others = world.connect_many(1 + senders)
+    world.pass_time(1)
+
+    arrived = sum(flood(world, each, receiver, 10) for each in others * (kilobytes // 10))
+
+    assert arrived == senders * kilobytes
+
+
+@pytest.mark.parametrize("callers", [1, 3])
+def test_a_burst_passes_beside_calls_that_exceed_a_peers_bandwidth(callers):
+    world = World(address_out_bytes_per_second=200_000)
+    receiver, sender, *others = world.connect_many(2 + callers)
+    for caller in others * (900 // callers):
+        world.pass_time(1 / 260)
+        flood(world, caller, receiver, 1)
+    assert world.count("drop_address_bandwidth") > 0
+
+    assert flood(world, sender, receiver, 40) == 40
 
 
 # --- ours ---

@@ -117,5 +117,5 @@ one. So a large burst of publishes can briefly drop the sender's stream packets.
 
 Many callers may use only a part of a bucket (rate.pxd). That limits their bursts, and gives other
 callers priority, but a steady flow alone still gets the whole rate. For example, heartbeats may use
-the whole bucket of address_out_bytes_per_second, and introductions three quarters.
+the whole bucket of address_out_bytes_per_second, and a flood of stream packets about half.
 """

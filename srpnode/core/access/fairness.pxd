@@ -110,34 +110,60 @@ cdef inline void charge(const State *s, const Accounts *accounts, uint32_t size)
     if accounts.light != NULL:
         srp.add_usage(accounts.light, now_ns, size)
 
-# --- sending ---
+# --- the limits of the node and of an application ---
 
-cdef inline bint allow_by_rank(State *s, srp.Bucket *bucket, const srp.Rate *limit,
-                               uint32_t limit_number, const srp.Endpoint *receiver,
-                               const uint8_t *data, uint32_t size) noexcept nogil:
-    """Takes a datagram's bytes from a limit, and charges its payer.
+cdef inline bint allow_datagram(State *s, srp.Bucket *bucket, const srp.Rate *limit,
+                                uint32_t limit_number, const srp.Endpoint *receiver,
+                                const uint8_t *data, uint32_t size) noexcept nogil:
+    """Takes a datagram's bytes from a limit, and charges its payer unless the limit is nearly idle.
 
     limit_number: keeps the accounts of different limits apart
     """
     cdef bint is_control = not is_payload(data, size)
     cdef Accounts accounts
-    cdef uint32_t usage = rank(s, find_payer(s, limit_number, receiver, is_control), &accounts)
+    cdef uint32_t usage
+    if rate.take(s, bucket, limit, size, rate.SIXTEENTH):
+        return True
+    usage = rank(s, find_payer(s, limit_number, receiver, is_control), &accounts)
     if not srp.take_fairly(bucket, limit, s.now.ns, size, usage, is_control):
         return False
     charge(s, &accounts, size)
     return True
 
-cdef inline bint allow_datagram(State *s, srp.Bucket *bucket, const srp.Rate *limit,
-                                uint32_t limit_number, const srp.Endpoint *receiver,
-                                const uint8_t *data, uint32_t size) noexcept nogil:
-    """Like allow_by_rank(). A nearly full bucket needs no ranking, so nobody is charged then."""
-    return rate.take(s, bucket, limit, size, rate.SIXTEENTH) \
-        or allow_by_rank(s, bucket, limit, limit_number, receiver, data, size)
+# --- the limit of an address ---
 
-cdef inline bint has_share(State *s, srp.Bucket bucket, const srp.Rate *limit,
-                           uint32_t limit_number, const srp.Endpoint *receiver,
-                           uint32_t size) noexcept nogil:
-    """Whether allow_by_rank() would accept payload of this size."""
+cdef inline bint take_share(State *s, srp.Bucket *bucket, Payer payer, Accounts *accounts,
+                            uint32_t size, bint is_control) noexcept nogil:
+    """A payer may empty three quarters of the bucket, or half once its address has used a quarter.
+
+    So a burst of that size passes beside a flood. Overdrafts rank the payers of each group, and
+    leave the last eighth to heartbeats.
+    """
+    cdef srp.Rate limit = s.limits.address_out_bytes_per_second
+    cdef int64_t quarter_ns = limit.burst_ns // 4
+    cdef srp.Rate half = srp.Rate(limit.unit_ps, 2 * quarter_ns)
+    cdef int64_t overdraft_ns = srp.overdraft_ns(&half, rank(s, payer, accounts), is_control)
+    if srp.usage_of(accounts.address, s.now.ns) >= 1000 * quarter_ns // limit.unit_ps:
+        limit.burst_ns = 2 * quarter_ns + overdraft_ns
+    else:
+        limit.burst_ns = 3 * quarter_ns + overdraft_ns // 2
+    return rate.take(s, bucket, &limit, size, rate.ALL)
+
+cdef inline bint allow_share(State *s, srp.Bucket *bucket, const srp.Peer *receiver,
+                             const uint8_t *data, uint32_t size) noexcept nogil:
+    """Takes a datagram's bytes from an address's limit, which must be set. Charges its payer."""
+    cdef bint is_control = not is_payload(data, size)
+    cdef Payer payer = find_payer(s, <uint32_t>receiver.address_hash, &receiver.endpoint,
+                                  is_control)
     cdef Accounts accounts
-    cdef uint32_t usage = rank(s, find_payer(s, limit_number, receiver, False), &accounts)
-    return srp.take_fairly(&bucket, limit, s.now.ns, size, usage, False)
+    if not take_share(s, bucket, payer, &accounts, size, is_control):
+        return False
+    charge(s, &accounts, size)
+    return True
+
+cdef inline bint has_share(State *s, srp.Bucket bucket, const srp.Peer *receiver,
+                           uint32_t size) noexcept nogil:
+    """Whether allow_share() would accept payload of this size."""
+    cdef Payer payer = find_payer(s, <uint32_t>receiver.address_hash, &receiver.endpoint, False)
+    cdef Accounts accounts
+    return take_share(s, &bucket, payer, &accounts, size, False)
