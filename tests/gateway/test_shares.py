@@ -32,7 +32,9 @@ def pair(gateway, room, way):
     with Tunnel(gateway.at) as client, other:
         other.join(cluster=named(room))
         client.join(cluster=named(room))
-        client.send(client.await_intro(), b"hello")
+        while client.await_intro() != other.peer.endpoint:  # the other pair's members may be first
+            pass
+        client.send(other.peer.endpoint, b"hello")
         other.send(other.await_data(b"hello"), b"welcome")
         client.await_data(b"welcome")
         yield (other, client) if way == "to clients" else (client, other)
