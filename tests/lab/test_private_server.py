@@ -25,7 +25,7 @@ from tests.support.clients.devices import (
     wait_for_messages,
 )
 from tests.support.clients.manual import blocks
-from tests.support.clients.release import TODAY, WITH_SIBLING_RELAY
+from tests.support.clients.release import TODAY, WITH_SIBLING_RELAY, case
 from tests.support.clients.socket_runtime import PAGE, fill_in_sample, needs_runtime
 from tests.support.lab.nat import NatKind
 from tests.support.lab.scene import Scene
@@ -72,7 +72,7 @@ async def start_sample(scene, server, version, user, fetch=None, more=""):
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize(
-    ("release", "code"), [(TODAY, "token_revoked"), (WITH_SIBLING_RELAY, "denied")]
+    ("release", "code"), [case(TODAY, "token_revoked"), case(WITH_SIBLING_RELAY, "denied")]
 )
 @asynchronous
 async def test_members_talk_and_strangers_are_told(version, release, code):
