@@ -228,6 +228,21 @@ def test_a_burst_passes_beside_calls_that_exceed_a_peers_bandwidth(callers):
     assert flood(world, sender, receiver, 40) == 40
 
 
+def test_a_burst_in_each_second_passes_beside_a_call_that_exceeds_a_peers_bandwidth():
+    world = World(address_out_bytes_per_second=200_000)
+    receiver, sender, caller = world.connect_many(3)
+    bursts = []
+
+    for _ in range(8):
+        for _ in range(260):
+            world.pass_time(1 / 260)
+            flood(world, caller, receiver, 1)
+        bursts.append(flood(world, sender, receiver, 40))
+
+    assert world.count("drop_address_bandwidth") > 0
+    assert bursts == [40] * 8
+
+
 # --- ours ---
 
 

@@ -24,7 +24,8 @@ cdef enum:
 cdef enum:
     WHOLE_ADDRESS = 0
     LIGHT_ENDPOINTS = 1
-    FIRST_ENDPOINT = 2
+    ALLOWANCE = 2               # no account, but a token bucket for a quarter of the limit
+    FIRST_ENDPOINT = 3
 
 ctypedef struct Payer:
     uint64_t key                # a secret hash of its address, plus the use and the limit
@@ -132,6 +133,19 @@ cdef inline bint allow_datagram(State *s, srp.Bucket *bucket, const srp.Rate *li
 
 # --- the limit of an address ---
 
+cdef inline srp.Bucket *find_allowance(State *s, Payer payer) noexcept nogil:
+    return <srp.Bucket *>find_account(s, payer, ALLOWANCE)
+
+cdef inline bint has_allowance(State *s, Payer payer, uint32_t size) noexcept nogil:
+    """Whether a payer keeps below a quarter of the limit.
+
+    Its usage cannot tell, because that of a steady sender is up to twice its rate. The last
+    sixteenth does not count, because a flood regains some of it between two datagrams.
+    """
+    cdef srp.Bucket copy = find_allowance(s, payer)[0]
+    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, 4 * size,
+                     rate.ALL - rate.SIXTEENTH)
+
 cdef inline bint take_share(State *s, srp.Bucket *bucket, Payer payer, Accounts *accounts,
                             uint32_t size, bint is_control) noexcept nogil:
     """A payer may empty three quarters of the bucket, or half once its address has used a quarter.
@@ -143,7 +157,8 @@ cdef inline bint take_share(State *s, srp.Bucket *bucket, Payer payer, Accounts 
     cdef int64_t quarter_ns = limit.burst_ns // 4
     cdef srp.Rate half = srp.Rate(limit.unit_ps, 2 * quarter_ns)
     cdef int64_t overdraft_ns = srp.overdraft_ns(&half, rank(s, payer, accounts), is_control)
-    if srp.usage_of(accounts.address, s.now.ns) >= 1000 * quarter_ns // limit.unit_ps:
+    if srp.usage_of(accounts.address, s.now.ns) >= 1000 * quarter_ns // limit.unit_ps \
+            and not has_allowance(s, payer, size):
         limit.burst_ns = 2 * quarter_ns + overdraft_ns
     else:
         limit.burst_ns = 3 * quarter_ns + overdraft_ns // 2
@@ -159,6 +174,7 @@ cdef inline bint allow_share(State *s, srp.Bucket *bucket, const srp.Peer *recei
     if not take_share(s, bucket, payer, &accounts, size, is_control):
         return False
     charge(s, &accounts, size)
+    srp.charge(find_allowance(s, payer), &s.limits.address_out_bytes_per_second, s.now.ns, 4 * size)
     return True
 
 cdef inline bint has_share(State *s, srp.Bucket bucket, const srp.Peer *receiver,
