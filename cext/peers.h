@@ -67,7 +67,7 @@ typedef struct srp_peer {
     uint32_t cookie;      /* from its last pong */
     uint8_t sync_pauses;  /* offers of our summary since both summaries were equal */
     uint8_t claim;        /* of its last own join; 0: none yet (presence.pxd) */
-    uint8_t leaves;       /* subclusters that it has left: the next join is no duplicate */
+    uint8_t leaves;       /* counts its leaves and restarts: the next join is no duplicate */
     uint8_t retries;      /* repetitions of the unanswered ping */
 
     int64_t clock_ms;   /* its wall clock minus our monotonic clock */

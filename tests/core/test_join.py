@@ -228,6 +228,28 @@ def test_a_peer_that_pretends_to_restart_causes_few_introductions(world: World) 
     assert met <= 6
 
 
+def test_a_reference_peer_that_restarts_at_its_endpoint_is_introduced_at_once(world: World) -> None:
+    joiner, other = world.connect_many(2)
+    assert join(world, joiner) == [other.endpoint]
+    world.advance(3)
+    world.send(joiner, joiner.ping(natType=joiner.nat_type))
+    assert join(world, joiner) == []
+
+    world.send(joiner, joiner.connection_ping())
+
+    assert [join(world, joiner), join(world, joiner)] == [[other.endpoint], []]
+
+
+def test_repeated_connection_pings_cause_few_introductions(world: World) -> None:
+    joiner, _ = world.connect_many(2)
+    met = 0
+    for _ in range(40):
+        world.send(joiner, joiner.connection_ping())
+        met += len(join(world, joiner))
+        world.advance(0.25)
+    assert met <= 6
+
+
 def test_a_program_that_was_restarted_needs_no_cookie_for_its_first_join(world: World) -> None:
     other = world.connect(Peer("198.51.100.8"))
     joiner = world.connect(Peer("198.51.100.7", cookie=8))

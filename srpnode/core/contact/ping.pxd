@@ -18,6 +18,7 @@ from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
     ASK_AGAIN_MS = 10000
+    RESTART_MS = 2000           # between two restarts that we believe
     FORGOTTEN_KEEP_ALIVES = 2   # an indexed peer may forget us after that time
     VALIDATED_US = 100000       # until a restarted node has our pong, it keeps only one join
     MISSED_HEARTBEATS = 3
@@ -41,6 +42,18 @@ cdef inline bint allow_asking_again(State *s, const Packet *packet) noexcept nog
     return dedup.remember(s, &s.dedup.others, ~srp.endpoint_hash(&s.peers, packet.source),
                           ASK_AGAIN_MS)
 
+cdef inline void note_restart(State *s, srp.Peer *p) noexcept nogil:
+    """Accepts the next joins of a peer that sends a connection ping although it has joined.
+
+    A program that reopens with its saved ports shows its restart in no other way. The ping may be
+    forged, so it counts only once in RESTART_MS.
+    """
+    if s.is_client or not p.flags & srp.PEER_JOINED \
+            or not faults.has_fault(p, faults.RESTARTS_UNNOTICED):
+        return
+    if dedup.remember(s, &s.dedup.joins, srp.endpoint_hash(&s.peers, p.endpoint), RESTART_MS):
+        p.leaves += 1
+
 cdef inline void accept_connection(State *s, Packet *packet) noexcept nogil:
     """Connects a validated peer whose ping tells its NAT type.
 
@@ -55,6 +68,8 @@ cdef inline void accept_connection(State *s, Packet *packet) noexcept nogil:
                 and (srp.is_true(m, srp.IS_CONNECTION) or allow_asking_again(s, packet)):
             validation.park_and_ask(s, packet)
         return
+    if srp.is_true(m, srp.IS_CONNECTION):
+        note_restart(s, p)
     note_summary(p, m)
     peers.connect_sender(s, packet)
     punch.note_reached(s, p)

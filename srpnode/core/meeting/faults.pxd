@@ -46,6 +46,8 @@ cdef enum:
     IGNORES_MOVES = REFERENCE
     # After a move it joins only once, before its old endpoint has given up the peer ID.
     JOINS_TOO_EARLY = REFERENCE
+    # It has no cookie, so after a restart at the same endpoint, its joins look like duplicates.
+    RESTARTS_UNNOTICED = REFERENCE
     # It compares caches only with a new partner, so a packet that it has missed stays lost.
     NEVER_CATCHES_UP = REFERENCE
 
