@@ -53,6 +53,23 @@ def test_a_punch_that_succeeds_after_the_fallback_loses_nothing_on_a_private_ser
     assert_no_loss(run)
 
 
+def test_a_late_reply_to_another_punch_does_not_become_a_members_endpoint(model):
+    habit = """
+    const send = device.send.bind(device)
+    const earlier = { address: '198.18.0.9', port: 5000 }
+    device.send = (data, ownPort, port, address) => {
+      const isPunch = device.nat === 'symmetric' && address.startsWith('198.18.')
+      if (isPunch) setTimeout(() => device.sockets.get(ownPort)(Buffer.from([1]), earlier), 1)
+      send(data, ownPort, port, address)
+    }
+    room.on('#join', member => note(member.address))"""
+
+    run = play(model, habit, members=[PHONE, HOME])
+
+    assert set(list_notes(run.journals[0])) == {"198.18.101.100"}
+    assert_no_loss(run)
+
+
 def test_a_phone_and_a_home_keep_their_direct_path_between_rare_messages(model):
     run = play(model, NOTE_RELAYED, members=[PHONE, HOME], every_s=200, length_s=1000)
 

@@ -1,5 +1,7 @@
 // Lets the sockets for hole punching receive.
 
+import { findAt } from './base.js'
+
 /**
  * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
  * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
@@ -13,7 +15,7 @@ export function listenOnPool(core) {
   Object.defineProperty(core, 'socketPool', {
     get() {
       for (const socket of pool ?? []) {
-        if (!prepared.has(socket)) bindAtFirstSend(socket)
+        if (!prepared.has(socket)) listenToTarget(socket, () => pool.includes(socket))
         prepared.add(socket)
       }
       return pool
@@ -32,15 +34,22 @@ export function listenOnPool(core) {
 
 /**
  * Each bound socket checks every datagram of the page, so the unused ones stay unbound.
+ * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
+ * ignores late replies of earlier targets until a partner keeps it.
  *
- * @param {any} socket
+ * @type {(socket: any, isInPool: () => boolean) => void}
  */
-function bindAtFirstSend(socket) {
-  const { send } = socket
+function listenToTarget(socket, isInPool) {
+  const { send, emit } = socket
+  let target
   socket.legacy = true // rc.8 would open a WebSocket for each
-  socket.send = (/** @type {unknown[]} */ ...datagram) => {
-    socket.send = send
-    socket.bind(0)
-    return socket.send(...datagram)
+  socket.send = (data, port, address, ...rest) => {
+    if (!target) socket.bind(0)
+    target = { address, port }
+    return send.call(socket, data, port, address, ...rest)
+  }
+  socket.emit = (event, ...values) => {
+    const isStray = event === 'message' && !findAt([target], values[1]) && isInPool()
+    return !isStray && emit.call(socket, event, ...values)
   }
 }
