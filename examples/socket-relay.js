@@ -83,7 +83,7 @@ export async function connect(options, nodes, access) {
 export function setToken(peer, token) {
   const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
   if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
-  credential.use(token)
+  credential.use(token, { endsOldToken: true })
   credential.renewIfDue(false)
 }
 
@@ -115,7 +115,11 @@ function reuseFirstPeer(peer, options, token) {
   if ((options.config ?? options).peerId !== peer.peerId) {
     warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
   }
-  if (token) setToken(peer, token)
+  if (!token) return
+  // This call may be a mere repetition, so a function that fails must not end the user's access.
+  const credential = credentials.get(peer.peer)
+  credential.use(token)
+  credential.renewIfDue(false)
 }
 
 /**
@@ -303,6 +307,7 @@ class TokenSupply {
   serial = 0 // counts the sources
   awaitedUntilMs = 0 // a refusal is no error during the first call of a function
   #source
+  #endsOldToken = false
   #dueMs = 0
   #earliestMs = 0
   #pauseMs = TICK_MS
@@ -313,15 +318,17 @@ class TokenSupply {
   }
 
   /**
-   * With a function, the old token serves until the first call ends.
+   * With a function, the old token serves until a call succeeds.
    * @param {import('./index.js').Token} source
+   * @param {{endsOldToken?: boolean}} [options] whether a first call that fails ends it too
    */
-  use(source) {
+  use(source, { endsOldToken = false } = {}) {
     const isFunction = typeof source === 'function'
     if (!isFunction) this.#change(source ? readToken(source) : null)
     this.serial += 1
     this.awaitedUntilMs = isFunction ? Date.now() + RETRY_MAX_MS : 0
     this.#source = isFunction ? source : undefined
+    this.#endsOldToken = endsOldToken
     this.#dueMs = 0
     this.#earliestMs = 0
     this.#pauseMs = TICK_MS
@@ -341,8 +348,8 @@ class TokenSupply {
       this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
       if (!isRefused) this.#pauseMs = TICK_MS
     }
-    const isFirstResult = this.awaitedUntilMs > 0
-    if (token || (isFirstResult && this.token)) this.#change(token)
+    if (token || (this.#endsOldToken && this.token)) this.#change(token)
+    this.#endsOldToken = false
     this.awaitedUntilMs = 0
     this.#earliestMs = Date.now() + this.#pauseMs
     this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)

@@ -23,6 +23,7 @@ pytestmark = pytest.mark.full
 LOGIN_S = 12
 AS_ANN = replace(PHONE, token=ANN)
 START = "device.entries = entries; return connect(options, entries, { token })"
+FAILING = "() => Promise.reject(new Error('the backend is down'))"
 AGAIN = "connect({ ...options, OTHER }, device.entries, { token: mint('bob', 3600) })"
 
 
@@ -89,3 +90,17 @@ def test_a_second_connect_presents_its_token_and_warns_of_another_peer_id(other,
 
     assert (list_notes(run.journals[0]), users) == ([True], ["node:bob"] * 2)
     assert ["peer ID" in warning for warning in run.warnings] == [True] * warnings
+
+
+def test_a_second_connect_keeps_the_token_while_its_function_fails():
+    with Model(STABLE) as model:
+        login = f"connect(options, device.entries, {{ token: {FAILING} }})"
+        run, users = log_in(model, login, after_s=70)
+
+    assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
+
+
+def test_a_login_whose_function_fails_ends_the_access_of_the_earlier_user(model):
+    run, _ = log_in(model, f"setToken(peer, {FAILING})", after_s=70)
+
+    assert list_codes(run) == [["token_missing"]]

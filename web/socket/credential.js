@@ -16,6 +16,7 @@ export class TokenSupply {
   serial = 0 // counts the sources
   awaitedUntilMs = 0 // a refusal is no error during the first call of a function
   #source
+  #endsOldToken = false
   #dueMs = 0
   #earliestMs = 0
   #pauseMs = TICK_MS
@@ -26,15 +27,17 @@ export class TokenSupply {
   }
 
   /**
-   * With a function, the old token serves until the first call ends.
+   * With a function, the old token serves until a call succeeds.
    * @param {import('./index.js').Token} source
+   * @param {{endsOldToken?: boolean}} [options] whether a first call that fails ends it too
    */
-  use(source) {
+  use(source, { endsOldToken = false } = {}) {
     const isFunction = typeof source === 'function'
     if (!isFunction) this.#change(source ? readToken(source) : null)
     this.serial += 1
     this.awaitedUntilMs = isFunction ? Date.now() + RETRY_MAX_MS : 0
     this.#source = isFunction ? source : undefined
+    this.#endsOldToken = endsOldToken
     this.#dueMs = 0
     this.#earliestMs = 0
     this.#pauseMs = TICK_MS
@@ -54,8 +57,8 @@ export class TokenSupply {
       this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
       if (!isRefused) this.#pauseMs = TICK_MS
     }
-    const isFirstResult = this.awaitedUntilMs > 0
-    if (token || (isFirstResult && this.token)) this.#change(token)
+    if (token || (this.#endsOldToken && this.token)) this.#change(token)
+    this.#endsOldToken = false
     this.awaitedUntilMs = 0
     this.#earliestMs = Date.now() + this.#pauseMs
     this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)

@@ -92,7 +92,7 @@ export async function connect(options, nodes, access) {
 export function setToken(peer, token) {
   const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
   if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
-  credential.use(token)
+  credential.use(token, { endsOldToken: true })
   credential.renewIfDue(false)
 }
 
@@ -124,7 +124,11 @@ function reuseFirstPeer(peer, options, token) {
   if ((options.config ?? options).peerId !== peer.peerId) {
     warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
   }
-  if (token) setToken(peer, token)
+  if (!token) return
+  // This call may be a mere repetition, so a function that fails must not end the user's access.
+  const credential = credentials.get(peer.peer)
+  credential.use(token)
+  credential.renewIfDue(false)
 }
 
 /**
