@@ -20,6 +20,8 @@
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
+// streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
@@ -134,6 +136,8 @@ function attachParts(peer, core, entries, credential) {
   wrapSend(core, prover)
   wrapMcast(core, entries, outbox)
   composeOwnEvents(core)
+  makeHeadsUnique(core)
+  keepRecentFragments(core)
   listenOnPool(core)
 
   followNames(peer, core, entries)
@@ -697,6 +701,40 @@ function composeOwnEvents(core) {
     const [head] = parts.values()
     if (packet.index < head.message.indexes) return
     onPacket(await core.cache.compose(packet, parts), ...rest)
+  }
+}
+
+// --- fragments.js ---
+// Keeps large messages that travel at the same time from spoiling each other.
+
+const FRAGMENT_BYTES = 1024
+const INCOMPLETE_MS = 10_000
+
+/**
+ * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
+ * mix the fragments of two messages with one ID, also those of different senders.
+ * @param {Core} core
+ */
+function makeHeadsUnique(core) {
+  const split = core._message2packets
+  core._message2packets = (type, message, fields) => {
+    const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+    if (!isLarge) return split.call(core, type, message, fields)
+    const meta = { ...fields.meta, srpNonce: makeChallenge() }
+    return split.call(core, type, message, { ...fields, meta })
+  }
+}
+
+/**
+ * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
+ * @param {Core} core
+ */
+function keepRecentFragments({ streamBuffer }) {
+  if (!streamBuffer) return
+  streamBuffer.clear = () => {
+    for (const [id, fragment] of streamBuffer) {
+      if (Date.now() - fragment.timestamp > INCOMPLETE_MS) streamBuffer.delete(id)
+    }
   }
 }
 

@@ -18,6 +18,8 @@
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
+// streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
 // onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
@@ -33,6 +35,7 @@ import { TokenSupply } from './credential.js'
 import { reportFailedStart, superviseDiscovery } from './discovery.js'
 import { readEntries } from './entry.js'
 import { Outbox, composeOwnEvents } from './events.js'
+import { keepRecentFragments, makeHeadsUnique } from './fragments.js'
 import { followNames } from './names.js'
 import { fetchAfterOutages } from './outages.js'
 import { wrapMcast, wrapSend } from './outgoing.js'
@@ -143,6 +146,8 @@ function attachParts(peer, core, entries, credential) {
   wrapSend(core, prover)
   wrapMcast(core, entries, outbox)
   composeOwnEvents(core)
+  makeHeadsUnique(core)
+  keepRecentFragments(core)
   listenOnPool(core)
 
   followNames(peer, core, entries)

@@ -1,0 +1,55 @@
+"""Messages that need several packets arrive once and whole, in virtual time."""
+
+import pytest
+
+from tests.socket.scenes import PHONE, list_notes, play
+from tests.support.lab.model.runner import Model
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.parametrize("size", [100, 1000, 5000])
+def test_each_handler_gets_an_event_once_and_whole(model, size):
+    habit = f"""
+    await room.on('large', value => note(value?.length ?? 'a part'))
+    setTimeout(() => room.emit('large', 'x'.repeat({size})), 5000)"""
+
+    run = play(model, habit, is_idle=True, length_s=10)
+
+    assert [list_notes(each) for each in run.journals] == [[size, size]] * 2
+    assert run.errors == []
+
+
+@pytest.mark.parametrize(("receiver", "senders"), [("room", 3), ("member", 2)])
+def test_large_messages_of_the_same_size_and_millisecond_stay_apart(model, receiver, senders):
+    habit = f"""
+    const members = new Map()
+    room.on('#join', member => members.set(member.peerId, member))
+    await room.on('large', (value, packet) => note(`${{packet.meta.name}} ${{value?.length}}`))
+    function send(name) {{
+      const receivers = {{ room: [room], member: members.values() }}.{receiver}
+      for (const each of receivers) each.emit('large', name.repeat(2000), {{ meta: {{ name }} }})
+    }}
+    setTimeout(() => ['a', 'a', 'b'].forEach(send), 8000)"""
+
+    run = play(model, habit, members=[PHONE] * 3, is_idle=True, length_s=15)
+
+    expected = sorted(f"{name} 2000" for name in "aab" * senders)
+    assert [sorted(list_notes(each)) for each in run.journals] == [expected] * 3
+
+
+def test_a_direct_message_that_stays_incomplete_leaves_the_buffer_of_rc_8():
+    """Only the peer's internals show the buffer."""
+    habit = """
+    const send = core.send
+    const loseFullFragments = (data, ...to) => data.length < 1024 && send(data, ...to)
+    let partner
+    room.on('#join', member => (partner = member))
+    setTimeout(() => (core.send = loseFullFragments), 5000)
+    for (const ms of [6000, 8000, 20_000]) setTimeout(() => partner.emit('a', 'x'.repeat(1000)), ms)
+    for (const ms of [12_000, 24_000]) setTimeout(() => note(core.streamBuffer.size), ms)"""
+
+    with Model("0.6.0-rc.8") as model:
+        run = play(model, habit, is_idle=True)
+
+    assert [list_notes(each) for each in run.journals] == [[4, 2]] * 2
