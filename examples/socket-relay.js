@@ -145,7 +145,7 @@ function attachParts(peer, core, entries, credential) {
   onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
   keepPartners(peer, core, entries, probe)
   expireDeadPaths(peer, core)
-  if (peer.peer === core) meetInEveryRoom(peer, core, entries) // only 0.5.4 has `peer.peer`
+  meetInEveryRoom(peer, core, entries)
 
   runEachTick(core, [
     fetchAfterOutages(core, entries),
@@ -243,6 +243,7 @@ function reportRefusals(core, entries, credential) {
 
 const TICK_MS = 1000
 const PONG = 2
+const INTRO = 3
 const JOIN = 4
 const PUBLISH = 5
 const STREAM = 6
@@ -1098,24 +1099,39 @@ async function hmac(key, parts) {
 // Lets the members of each room meet.
 
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
+const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
 
 const watchedRooms = new WeakMap() // with their members
 
 /**
- * 0.5.4 fires `#join` only for a new connection, although a server's joins name further rooms.
+ * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
+ * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
  * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
  */
 function meetInEveryRoom(peer, core, entries) {
-  const roomOf = join => peer.subclusters.get(join.subclusterId.toString('base64'))
-  const membersOf = join => watchedRooms.get(roomOf(join))
+  const isStable = peer.peer === core // only 0.5.4 has `peer.peer`
+
+  function namesMember(packet, room) {
+    if (packet.type === INTRO) return MEMBER_CLAIMS.includes(packet.usr3[0])
+    return isStable && watchedRooms.has(room)
+  }
+
+  // In 0.5.4, an item of `room.peers` spoils that room's events, so we add none in a further room.
+  function hasMet(partner, room) {
+    const find = each => (watchedRooms.get(each) ?? each.peers).get(partner.peerId)
+    if (isStable && !watchedRooms.has(room)) return [...peer.subclusters.values()].some(find)
+    return find(room)?._peer === partner
+  }
 
   peer.on('#data', async (packet, port, address) => {
-    if (packet.type !== JOIN || !findAt(entries, { address, port })) return
-    if (!membersOf(packet) || !core.clusters[packet.clusterId.toString('base64')]) return
+    if (![INTRO, JOIN].includes(packet.type) || !findAt(entries, { address, port })) return
+    const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
+    if (!room || !namesMember(packet, room)) return
+    if (!core.clusters[packet.clusterId.toString('base64')]) return
     const peerId = packet.message?.requesterPeerId
     for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
     const partner = core.getPeer(peerId)
-    const isNew = partner?.write && membersOf(packet).get(peerId)?._peer !== partner
+    const isNew = partner?.write && !hasMet(partner, room)
     if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
   })
 }

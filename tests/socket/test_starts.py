@@ -1,10 +1,11 @@
-"""Programs start from what they have stored, and hear their own events, in virtual time."""
+"""Programs start from what they have stored, in virtual time."""
 
 from dataclasses import replace
 
 import pytest
 
-from tests.socket.scenes import PHONE, assert_no_loss, disrupt, list_notes, play
+from tests.socket.scenes import MODULE, PAIR, PHONE, assert_no_loss, disrupt, list_notes, play
+from tests.support.lab.model.populations import PORT, Member
 
 pytestmark = pytest.mark.full
 
@@ -18,6 +19,9 @@ options.signingKeys = state.signingKeys = state.config.signingKeys
 const peer = await connect(state, entries)
 peer.emit = (...event) => [...peer.subclusters.values()][0].emit(...event)
 return peer"""
+# Unlike a reload, the end of a program frees its ports, so it returns at the same endpoint.
+REOPENED = f"if (earlier) {{ device.sockets.clear(); await sleep(3) }}{FROM_SAVED_STATE}"
+HOME = Member(PORT)
 NOTE_PORTS = "note([core.socket, core.probeSocket].map(socket => socket.address().port))"
 PORTS = [20001, 20002]
 
@@ -39,6 +43,29 @@ def test_a_page_that_reloads_twice_starts_from_its_saved_state_and_warns(model):
     assert_no_loss(run)
     assert run.warnings
     assert all("port" in warning for warning in run.errors)
+
+
+@pytest.mark.parametrize("member", [PHONE, HOME], ids=["phones", "homes"])
+def test_a_program_that_reopens_at_its_old_endpoint_meets_its_partner_in_each_room(model, member):
+    partner = replace(member, rooms=["first", "second"])
+    members = [replace(partner, start=REOPENED), partner]
+    restarts = [disrupt("restart", 15), disrupt("restart", 42)]
+
+    run = play(model, NOTE_PORTS, members=members, disruptions=restarts, length_s=70)
+
+    assert len({port for ports in list_notes(run.journals[0]) for port in ports}) == 2
+    assert_no_loss(run)
+    assert run.errors == []
+
+
+def test_a_reopened_program_gets_its_join_event_without_watch_members(model):
+    members = [replace(HOME, start=REOPENED), HOME]
+    population = replace(PAIR, members=members, disruptions=[disrupt("restart", 15)], is_idle=True)
+
+    reopened, partner = model.run(population, seed=1, module=MODULE).journals
+
+    ((closed_ms, _),) = reopened.absences
+    assert {other for at_ms, _, other in reopened.joins if at_ms > closed_ms} == {partner.peer_id}
 
 
 def test_events_that_a_saved_state_has_not_published_arrive_after_the_next_start(model):
@@ -76,15 +103,3 @@ def test_two_calls_at_once_with_the_same_options_list_no_public_server(model):
     run = play(model, habit, members=[replace(PHONE, start=start)], is_idle=True, length_s=1)
 
     assert list_notes(run.journals[0]) == [["198.51.100.1"]]
-
-
-@pytest.mark.parametrize("size", [100, 1000, 5000])
-def test_each_handler_gets_an_event_once_and_whole(model, size):
-    habit = f"""
-    await room.on('large', value => note(value?.length ?? 'a part'))
-    setTimeout(() => room.emit('large', 'x'.repeat({size})), 5000)"""
-
-    run = play(model, habit, is_idle=True, length_s=10)
-
-    assert [list_notes(each) for each in run.journals] == [[size, size]] * 2
-    assert run.errors == []

@@ -2,6 +2,7 @@
 
 export const TICK_MS = 1000
 export const PONG = 2
+export const INTRO = 3
 export const JOIN = 4
 export const PUBLISH = 5
 export const STREAM = 6

@@ -155,7 +155,7 @@ function attachParts(peer, core, entries, credential) {
   onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
   keepPartners(peer, core, entries, probe)
   expireDeadPaths(peer, core)
-  if (peer.peer === core) meetInEveryRoom(peer, core, entries) // only 0.5.4 has `peer.peer`
+  meetInEveryRoom(peer, core, entries)
 
   runEachTick(core, [
     fetchAfterOutages(core, entries),
