@@ -75,6 +75,7 @@ LOGINS = {
 }
 EMIT_LARGE = """
 room.on('large', value => console.log(`large event of ${value?.length} bytes`))
+room._on('warning', error => console.log(`cannot open an event: ${error} ${error.stack}`))
 await firstMessage
 room.emit('large', 'x'.repeat(SIZE))
 """
