@@ -1110,28 +1110,19 @@ const watchedRooms = new WeakMap() // with their members
  */
 function meetInEveryRoom(peer, core, entries) {
   const isStable = peer.peer === core // only 0.5.4 has `peer.peer`
-
-  function namesMember(packet, room) {
-    if (packet.type === INTRO) return MEMBER_CLAIMS.includes(packet.usr3[0])
-    return isStable && watchedRooms.has(room)
-  }
-
-  // In 0.5.4, an item of `room.peers` spoils that room's events, so we add none in a further room.
-  function hasMet(partner, room) {
-    const find = each => (watchedRooms.get(each) ?? each.peers).get(partner.peerId)
-    if (isStable && !watchedRooms.has(room)) return [...peer.subclusters.values()].some(find)
-    return find(room)?._peer === partner
-  }
+  const namesMember = ({ type, usr3 }) =>
+    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isStable
 
   peer.on('#data', async (packet, port, address) => {
-    if (![INTRO, JOIN].includes(packet.type) || !findAt(entries, { address, port })) return
+    if (!namesMember(packet) || !findAt(entries, { address, port })) return
     const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
-    if (!room || !namesMember(packet, room)) return
-    if (!core.clusters[packet.clusterId.toString('base64')]) return
+    // In 0.5.4, a further item of `room.peers` would spoil the room's events.
+    const members = watchedRooms.get(room) ?? (isStable ? undefined : room?.peers)
+    if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
     const peerId = packet.message?.requesterPeerId
     for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
     const partner = core.getPeer(peerId)
-    const isNew = partner?.write && !hasMet(partner, room)
+    const isNew = partner?.write && members.get(peerId)?._peer !== partner
     if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
   })
 }

@@ -6,6 +6,7 @@ import pytest
 
 from tests.socket.scenes import MODULE, PAIR, PHONE, assert_no_loss, disrupt, list_notes, play
 from tests.support.lab.model.populations import PORT, Member
+from tests.support.lab.model.runner import Model
 
 pytestmark = pytest.mark.full
 
@@ -58,14 +59,17 @@ def test_a_program_that_reopens_at_its_old_endpoint_meets_its_partner_in_each_ro
     assert run.errors == []
 
 
-def test_a_reopened_program_gets_its_join_event_without_watch_members(model):
+@pytest.mark.parametrize(("version", "does_meet"), [("0.5.4", False), ("0.6.0-rc.8", True)])
+def test_without_watch_members_only_rc_8_gets_a_join_after_it_reopens(version, does_meet):
+    """In 0.5.4, that `#join` would turn the program's events into noise."""
     members = [replace(HOME, start=REOPENED), HOME]
     population = replace(PAIR, members=members, disruptions=[disrupt("restart", 15)], is_idle=True)
 
-    reopened, partner = model.run(population, seed=1, module=MODULE).journals
+    with Model(version) as model:
+        reopened, _ = model.run(population, seed=1, module=MODULE).journals
 
     ((closed_ms, _),) = reopened.absences
-    assert {other for at_ms, _, other in reopened.joins if at_ms > closed_ms} == {partner.peer_id}
+    assert any(at_ms > closed_ms for at_ms, *_ in reopened.joins) == does_meet
 
 
 def test_events_that_a_saved_state_has_not_published_arrive_after_the_next_start(model):
