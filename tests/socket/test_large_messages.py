@@ -1,5 +1,7 @@
 """Messages that need several packets arrive once and whole, in virtual time."""
 
+import json
+
 import pytest
 
 from tests.socket.scenes import PHONE, list_notes, play
@@ -38,6 +40,34 @@ def test_large_messages_of_the_same_size_and_millisecond_stay_apart(model, recei
     assert [sorted(list_notes(each)) for each in run.journals] == [expected] * 3
 
 
+def emit_with_meta(model, meta):
+    habit = f"""
+    await room.on('large', (_value, {{ meta }}) => note(meta.title ?? meta))
+    const emit = () => room.emit('large', 'x'.repeat(3000), {{ meta: {json.dumps(meta)} }})
+    setTimeout(emit, 5000)"""
+    return play(model, habit, is_idle=True, length_s=10)
+
+
+@pytest.mark.parametrize("size", [902, 903, 940])
+def test_a_meta_that_nearly_fills_the_first_fragment_arrives(model, size):
+    run = emit_with_meta(model, {"title": "x" * size})
+
+    assert [list_notes(each) for each in run.journals] == [["x" * size] * 2] * 2
+    assert run.errors == []
+
+
+def test_a_list_as_meta_stays_a_list(model):
+    run = emit_with_meta(model, ["a", "b"])
+
+    assert [list_notes(each) for each in run.journals] == [[["a", "b"]] * 2] * 2
+
+
+def test_a_meta_that_the_peer_cuts_short_causes_a_warning(model):
+    run = emit_with_meta(model, {"title": "café"})
+
+    assert ["ASCII" in warning for warning in run.warnings] == [True] * 2
+
+
 def test_a_direct_message_that_stays_incomplete_leaves_the_buffer_of_rc_8():
     """Only the peer's internals show the buffer."""
     habit = """
@@ -46,7 +76,7 @@ def test_a_direct_message_that_stays_incomplete_leaves_the_buffer_of_rc_8():
     let partner
     room.on('#join', member => (partner = member))
     setTimeout(() => (core.send = loseFullFragments), 5000)
-    for (const ms of [6000, 8000, 20_000]) setTimeout(() => partner.emit('a', 'x'.repeat(1000)), ms)
+    for (const ms of [6000, 7000, 20_000]) setTimeout(() => partner.emit('a', 'x'.repeat(1000)), ms)
     for (const ms of [12_000, 24_000]) setTimeout(() => note(core.streamBuffer.size), ms)"""
 
     with Model("0.6.0-rc.8") as model:

@@ -1,9 +1,11 @@
 // Keeps large messages that travel at the same time from spoiling each other.
 
+import { warnOnce } from './base.js'
 import { makeChallenge } from './entry.js'
 
 const FRAGMENT_BYTES = 1024
-const INCOMPLETE_MS = 10_000
+const META_BYTES = 940 // the rest of the first fragment holds the size and the times
+const INCOMPLETE_MS = 2000 // after the newest fragment of a message
 
 /**
  * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
@@ -14,10 +16,18 @@ export function makeHeadsUnique(core) {
   const split = core._message2packets
   core._message2packets = (type, message, fields) => {
     const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
-    if (!isLarge) return split.call(core, type, message, fields)
-    const meta = { ...fields.meta, srpNonce: makeChallenge() }
+    const meta = isLarge ? addNonce(fields.meta) : fields.meta
     return split.call(core, type, message, { ...fields, meta })
   }
+}
+
+/** @type {(meta: any) => object} */
+function addNonce(meta) {
+  const unique = { ...meta, srpNonce: makeChallenge() }
+  const text = JSON.stringify(unique)
+  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
+  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
+  return Array.isArray(meta) || text.length > META_BYTES ? meta : unique
 }
 
 /**
@@ -26,9 +36,11 @@ export function makeHeadsUnique(core) {
  */
 export function keepRecentFragments({ streamBuffer }) {
   if (!streamBuffer) return
+  const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
   streamBuffer.clear = () => {
+    const newestMs = new Map([...streamBuffer.values()].map(each => [headOf(each), each.timestamp]))
     for (const [id, fragment] of streamBuffer) {
-      if (Date.now() - fragment.timestamp > INCOMPLETE_MS) streamBuffer.delete(id)
+      if (Date.now() - newestMs.get(headOf(fragment)) > INCOMPLETE_MS) streamBuffer.delete(id)
     }
   }
 }
