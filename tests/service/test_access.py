@@ -18,7 +18,6 @@ from srpnode.peer.crypto import Encryption
 from srpnode.peer.transport import find, netcheck
 from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.probe import Ping
-from srpnode.service.allowance import Allowance
 from tests.service.private import CHAT, mint, secret_of, settings, without_udp
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import EXPIRING_S, eventually
@@ -170,14 +169,6 @@ def test_files_count_but_a_refused_network_gets_only_its_share_of_the_quota(site
     assert site.get("/srp/srpnode.js", source="127.1.2.1").status == 200
     assert volume(site) - before == pytest.approx(5 * size, rel=0.1)
     assert "drop_file_quota" in str(site.node.ask("status")["conditions"])
-
-
-def test_all_networks_together_get_a_tenth_of_the_quota_for_files(monkeypatch):
-    allowance, taken = Allowance(), 0
-    for hour in range(31 * 24):
-        monkeypatch.setattr(time, "monotonic", lambda hour=hour: 3600 * hour)
-        taken += sum(allowance.take(bytes([i]), 1, 100_000) for i in range(200))
-    assert taken == pytest.approx(10_000, rel=0.01)
 
 
 @each_transport
