@@ -118,9 +118,9 @@ function reuseFirstPeer(peer, options, token) {
     warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
   }
   if (!token) return
-  // This call may be a mere repetition, so a function that fails must not end the user's access.
+  // This call may be a mere repetition, so it must not end the user's access.
   const credential = credentials.get(peer.peer)
-  credential.use(token)
+  credential.offer(token)
   credential.renewIfDue(false)
 }
 
@@ -339,6 +339,16 @@ class TokenSupply {
     this.#pauseMs = TICK_MS
   }
 
+  /**
+   * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
+   * @param {import('./index.js').Token} source
+   */
+  offer(source) {
+    const token = typeof source === 'string' && readToken(source)
+    if (!token || token.user !== this.token?.user) this.use(source)
+    else if (token.expiresMs >= this.token.expiresMs) this.#change(token)
+  }
+
   /** @param {boolean} isRefused */
   async renewIfDue(isRefused) {
     const isDue = isRefused || Date.now() >= this.#dueMs
@@ -377,13 +387,14 @@ async function fetchToken(source) {
   }
 }
 
-/** @type {(text: string) => {claims: string, key: Uint8Array, expiresMs: number}} */
+/** @type {(text: string) => {claims: string, user: string, key: Uint8Array, expiresMs: number}} */
 function readToken(text) {
   const match = TOKEN.exec(String(text).trim())
   if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
   const [, claims, expiry, guestExpiry = expiry, key] = match
   const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
-  return { claims, key: Buffer.from(key, 'hex'), expiresMs }
+  const [issuer, , subject] = claims.split(/[:/]/)
+  return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
 }
 
 // --- discovery.js ---
@@ -728,11 +739,12 @@ function makeHeadsUnique(core) {
 
 /** @type {(meta: any) => object} */
 function addNonce(meta) {
-  const unique = { ...meta, srpNonce: makeChallenge() }
+  const content = meta?.toJSON?.() ?? meta
+  const unique = { ...content, srpNonce: makeChallenge() }
   const text = JSON.stringify(unique)
   // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
   if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
-  return Array.isArray(meta) || text.length > META_BYTES ? meta : unique
+  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
 }
 
 /**

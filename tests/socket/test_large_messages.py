@@ -41,29 +41,39 @@ def test_large_messages_of_the_same_size_and_millisecond_stay_apart(model, recei
 
 
 def emit_with_meta(model, meta):
+    """`meta` is an expression of JavaScript."""
     habit = f"""
     await room.on('large', (_value, {{ meta }}) => note(meta.title ?? meta))
-    const emit = () => room.emit('large', 'x'.repeat(3000), {{ meta: {json.dumps(meta)} }})
+    const emit = () => room.emit('large', 'x'.repeat(3000), {{ meta: {meta} }})
     setTimeout(emit, 5000)"""
     return play(model, habit, is_idle=True, length_s=10)
 
 
 @pytest.mark.parametrize("size", [902, 903, 940])
 def test_a_meta_that_nearly_fills_the_first_fragment_arrives(model, size):
-    run = emit_with_meta(model, {"title": "x" * size})
+    run = emit_with_meta(model, json.dumps({"title": "x" * size}))
 
     assert [list_notes(each) for each in run.journals] == [["x" * size] * 2] * 2
     assert run.errors == []
 
 
-def test_a_list_as_meta_stays_a_list(model):
-    run = emit_with_meta(model, ["a", "b"])
+@pytest.mark.parametrize(
+    ("meta", "expected"),
+    [
+        ("['a', 'b']", ["a", "b"]),
+        ("({ toJSON: () => ['a', 'b'] })", ["a", "b"]),
+        ("new (class { toJSON() { return { title: 'hi' } } })()", "hi"),
+    ],
+    ids=["list", "list from toJSON", "class with toJSON"],
+)
+def test_a_meta_that_is_no_plain_object_keeps_its_content(model, meta, expected):
+    run = emit_with_meta(model, meta)
 
-    assert [list_notes(each) for each in run.journals] == [[["a", "b"]] * 2] * 2
+    assert [list_notes(each) for each in run.journals] == [[expected] * 2] * 2
 
 
 def test_a_meta_that_the_peer_cuts_short_causes_a_warning(model):
-    run = emit_with_meta(model, {"title": "café"})
+    run = emit_with_meta(model, "{ title: 'café' }")
 
     assert ["ASCII" in warning for warning in run.warnings] == [True] * 2
 

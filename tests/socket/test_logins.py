@@ -100,6 +100,28 @@ def test_a_second_connect_keeps_the_token_while_its_function_fails():
     assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
 
 
+@pytest.mark.parametrize(
+    ("first", "second_s"),
+    [("return mint('ann', 30)", 40), ("return mint('ann', 30)", -60), (ANN, -60)],
+    ids=["a newer text after a function", "an expired text after a function", "an older text"],
+)
+def test_a_second_connect_as_the_same_user_never_shortens_the_access(first, second_s):
+    with Model(STABLE) as model:
+        login = f"connect(options, device.entries, {{ token: mint('ann', {second_s}) }})"
+        run, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
+
+    assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
+
+
+def test_a_second_connect_as_the_same_user_presents_a_newer_text():
+    first = "if (seconds > 5) throw new Error('the backend is down'); return mint('ann', 30)"
+    with Model(STABLE) as model:
+        login = "connect(options, device.entries, { token: mint('ann', 3600) })"
+        run, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
+
+    assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
+
+
 def test_a_login_whose_function_fails_ends_the_access_of_the_earlier_user(model):
     run, _ = log_in(model, f"setToken(peer, {FAILING})", after_s=70)
 

@@ -43,6 +43,16 @@ export class TokenSupply {
     this.#pauseMs = TICK_MS
   }
 
+  /**
+   * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
+   * @param {import('./index.js').Token} source
+   */
+  offer(source) {
+    const token = typeof source === 'string' && readToken(source)
+    if (!token || token.user !== this.token?.user) this.use(source)
+    else if (token.expiresMs >= this.token.expiresMs) this.#change(token)
+  }
+
   /** @param {boolean} isRefused */
   async renewIfDue(isRefused) {
     const isDue = isRefused || Date.now() >= this.#dueMs
@@ -81,11 +91,12 @@ async function fetchToken(source) {
   }
 }
 
-/** @type {(text: string) => {claims: string, key: Uint8Array, expiresMs: number}} */
+/** @type {(text: string) => {claims: string, user: string, key: Uint8Array, expiresMs: number}} */
 function readToken(text) {
   const match = TOKEN.exec(String(text).trim())
   if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
   const [, claims, expiry, guestExpiry = expiry, key] = match
   const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
-  return { claims, key: Buffer.from(key, 'hex'), expiresMs }
+  const [issuer, , subject] = claims.split(/[:/]/)
+  return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
 }

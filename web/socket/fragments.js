@@ -23,11 +23,12 @@ export function makeHeadsUnique(core) {
 
 /** @type {(meta: any) => object} */
 function addNonce(meta) {
-  const unique = { ...meta, srpNonce: makeChallenge() }
+  const content = meta?.toJSON?.() ?? meta
+  const unique = { ...content, srpNonce: makeChallenge() }
   const text = JSON.stringify(unique)
   // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
   if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
-  return Array.isArray(meta) || text.length > META_BYTES ? meta : unique
+  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
 }
 
 /**

@@ -128,9 +128,9 @@ function reuseFirstPeer(peer, options, token) {
     warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
   }
   if (!token) return
-  // This call may be a mere repetition, so a function that fails must not end the user's access.
+  // This call may be a mere repetition, so it must not end the user's access.
   const credential = credentials.get(peer.peer)
-  credential.use(token)
+  credential.offer(token)
   credential.renewIfDue(false)
 }
 
