@@ -122,6 +122,25 @@ def test_a_second_connect_as_the_same_user_presents_a_newer_text():
     assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
 
 
+@pytest.mark.parametrize(("user", "seconds"), [("ann", 30), ("bob", 3600)])
+def test_a_second_connect_keeps_a_slow_function_only_if_it_is_for_that_user(user, seconds):
+    first = f"if (seconds < 1) await sleep({LOGIN_S + 3}); return mint('ann', 30)"
+    with Model(STABLE) as model:
+        login = f"connect(options, device.entries, {{ token: mint('{user}', {seconds}) }})"
+        _, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
+
+    assert users == [f"node:{user}"] * 2
+
+
+def test_a_second_connect_with_a_text_overrides_an_unfinished_login():
+    login = """setToken(peer, async () => { await sleep(5); return mint('bob', 3600) })
+    connect(options, device.entries, { token: mint('ann', 3600) })"""
+    with Model(STABLE) as model:
+        _, users = log_in(model, login, after_s=70)
+
+    assert users == ["node:ann"] * 2
+
+
 def test_a_login_whose_function_fails_ends_the_access_of_the_earlier_user(model):
     run, _ = log_in(model, f"setToken(peer, {FAILING})", after_s=70)
 

@@ -17,6 +17,7 @@ export class TokenSupply {
   awaitedUntilMs = 0 // a refusal is no error during the first call of a function
   #source
   #endsOldToken = false
+  #offeredUser // the function stays only if its next token is for this user
   #dueMs = 0
   #earliestMs = 0
   #pauseMs = TICK_MS
@@ -38,6 +39,7 @@ export class TokenSupply {
     this.awaitedUntilMs = isFunction ? Date.now() + RETRY_MAX_MS : 0
     this.#source = isFunction ? source : undefined
     this.#endsOldToken = endsOldToken
+    this.#offeredUser = undefined
     this.#dueMs = 0
     this.#earliestMs = 0
     this.#pauseMs = TICK_MS
@@ -49,8 +51,10 @@ export class TokenSupply {
    */
   offer(source) {
     const token = typeof source === 'string' && readToken(source)
-    if (!token || token.user !== this.token?.user) this.use(source)
-    else if (token.expiresMs >= this.token.expiresMs) this.#change(token)
+    if (!token || (this.token && token.user !== this.token.user)) return this.use(source)
+    this.#offeredUser = token.user
+    this.#endsOldToken = false
+    if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
   }
 
   /** @param {boolean} isRefused */
@@ -61,8 +65,14 @@ export class TokenSupply {
     const { serial } = this
     const token = await fetchToken(this.#source)
     if (serial !== this.serial) return // another user has logged in meanwhile
+    if (token && this.#offeredUser && token.user !== this.#offeredUser) {
+      this.#source = undefined
+      this.awaitedUntilMs = 0
+      return
+    }
 
     if (token) {
+      this.#offeredUser = undefined
       const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
       this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
       if (!isRefused) this.#pauseMs = TICK_MS
