@@ -1,0 +1,1427 @@
+// @ts-nocheck
+// Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
+/*! From srpnode 0.16.0. SPDX-License-Identifier: Apache-2.0 */
+// Connects a Socket application to your own servers, and keeps it going through outages.
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8, and replaces these parts of the peer:
+//
+// what it replaces       in            the fault behind it
+// ---------------------  ------------  ------------------------------------------------------------
+// peers                  start.js      The peer contacts Socket's public servers.
+// _listen, a socket's    start.js      rc.8 hides its core. The start hangs if a port is taken.
+//   bind
+// clusterId, cache.data  start.js      Stored buffers lose their type, and `#join` never fires.
+// an entry's address,    entry.js      Any packet with the entry's ID changes them, and its sender
+//   port, natType,                     would get our proofs.
+//   proxy and socket
+// an entry's peerId      entry.js      The peer does not use a server that has new keys.
+// an entry's lastUpdate  servers.js    The peer sends to a dead server for two minutes.
+// reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
+//   reflectionStage
+// send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
+//                                      that the receiver does not know.
+// mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
+// streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
+// socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
+//   _onMessage                         Once it does, they outlive close().
+// onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
+// a member's write and   partners.js   A member keeps its relay, even a dead one.
+//   proxy
+// a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
+// room.peers             index.js      0.5.4 encrypts an event once more for each member there.
+// getMetrics             index.js      rc.8 has this method only with its worker.
+
+import { Buffer } from 'socket:buffer'
+import { randomBytes } from 'socket:crypto'
+import { lookup } from 'socket:dns/promises'
+import { Packet, network, sha256 } from 'socket:network'
+
+const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
+
+const credentials = new WeakMap() // by peer, and by core
+
+/**
+ * @typedef {object} Emitter
+ * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} on
+ * @property {(event: string, value: any, options?: object) => Promise<any>} emit
+ */
+/** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
+/** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
+/** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
+/** @typedef {string | (() => string | Promise<string>) | null | undefined} Token */
+
+/**
+ * Use this in place of `network(options)`.
+ *
+ * @param {object} options those of `network()`, or a saved state
+ * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
+ *   the output of `srpnode info --json`
+ * @param {{token?: Token}} [access] for a private server
+ * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
+ *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
+ */
+export async function connect(options, nodes, access) {
+  const entries = readEntries(nodes)
+  const credential = new TokenSupply(access?.token)
+  const onCore = core => credentials.set(core, credential)
+  const { peer, core } = await startPeer(options, entries, onCore)
+  if (!core && credentials.has(peer.peer)) {
+    reuseFirstPeer(peer, options, access?.token)
+  } else if (CORE_METHODS.every(name => core?.[name])) {
+    credentials.set(peer, credential)
+    attachParts(peer, core, entries, credential)
+  } else {
+    warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
+  }
+  return peer
+}
+
+/**
+ * Presents another token to the servers at once, for example after a login.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @param {Token} token as for `connect()`, or null to go on without one
+ */
+export function setToken(peer, token) {
+  const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
+  if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
+  credential.use(token, { endsOldToken: true })
+  credential.renewIfDue(false)
+}
+
+/**
+ * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
+ * event once more for each member there, and keeps that member's first path for ever.
+ * That disables `member.on()`, and rc.8's `room.stream()`.
+ * It also lets members of 0.5.4 meet here if they have first met in another room.
+ *
+ * @param {Room} room
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. That is no roster: it
+ *   keeps those who have left, and can include peers of other rooms and applications.
+ */
+export function watchMembers(room) {
+  const members = new Map()
+  watchedRooms.set(room, members)
+  room.on('#join', member => {
+    members.set(member.peerId, member)
+    room.peers.clear()
+  })
+  return members
+}
+
+/**
+ * 0.5.4 creates only one peer in a page, and returns it again.
+ * @type {(peer: Bus, options: any, token: Token) => void}
+ */
+function reuseFirstPeer(peer, options, token) {
+  if ((options.config ?? options).peerId !== peer.peerId) {
+    warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
+  }
+  if (!token) return
+  // This call may be a mere repetition, so it must not end the user's access.
+  const credential = credentials.get(peer.peer)
+  credential.offer(token)
+  credential.renewIfDue(false)
+}
+
+/**
+ * The listeners and the checks run in this order, because each relies on those before it.
+ * @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void}
+ */
+function attachParts(peer, core, entries, credential) {
+  core.getMetrics ??= async () => core.metrics
+  const probe = makeProbe(core, entries)
+  const outbox = new Outbox(core, entries, probe)
+  const prover = new Prover(core, entries, credential)
+  wrapSend(core, prover)
+  wrapMcast(core, entries, outbox)
+  composeOwnEvents(core)
+  makeHeadsUnique(core)
+  keepRecentFragments(core)
+  listenOnPool(core)
+
+  followNames(peer, core, entries)
+  onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
+  onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
+  keepPartners(peer, core, entries, probe)
+  expireDeadPaths(peer, core)
+  meetInEveryRoom(peer, core, entries)
+
+  runEachTick(core, [
+    fetchAfterOutages(core, entries),
+    () => outbox.check(),
+    rejoinWhenAdmitted(core, entries),
+    askAboutQuota(core, entries),
+    reportRefusals(core, entries, credential),
+    reportFailedStart(core, entries)
+  ])
+  superviseDiscovery(core, entries)
+}
+
+// --- admission.js ---
+// Acts on the verdicts of the servers: joins again, renews the token, and tells the program.
+
+const TOKEN_REMEDY = "Give connect() a valid `token`, or ask the server's operator."
+const OTHER_REMEDY = "It keeps trying. Ask the server's operator."
+
+/**
+ * Returns a check that settles doubts, and joins the rooms where a server may have forgotten them.
+ * It runs once a tick, so forged pongs cannot cause more.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function rejoinWhenAdmitted(core, entries) {
+  let roomCount = 0
+  let hasRejoined = false
+  return () => {
+    // Only a later pong tells whether a server has refused a join.
+    const rooms = Object.values(core.clusters).flatMap(Object.values)
+    const hasJoined = hasRejoined || rooms.length > roomCount
+    roomCount = rooms.length
+    for (const entry of entries) {
+      const { isInDoubt, doubtedMs } = entry.verdict
+      const mayRespond = !isSilent(core, entry) || Date.now() - doubtedMs < GRACE_MS
+      if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
+    }
+
+    const forgetful = entries.filter(entry => entry.verdict.needsJoin)
+    for (const entry of forgetful) entry.verdict.needsJoin = false
+    hasRejoined = forgetful.length > 0 && Boolean(core.natType)
+    if (!hasRejoined) return
+    for (const entry of forgetful) {
+      core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
+    }
+    for (const room of rooms) core.join(room.sharedKey, room)
+  }
+}
+
+/**
+ * Returns a check that sends our challenge when no heartbeat gets a pong. A server that has used up
+ * its quota ignores heartbeats, but still sends pings. A NAT discovery sends the challenge itself.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function askAboutQuota(core, entries) {
+  let askedMs = 0
+  return () => {
+    const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
+    const isOverdue = Date.now() - sinceMs > core.config.keepalive + GRACE_MS
+    if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
+    askedMs = Date.now()
+    for (const entry of entries) entry.ping(core)
+  }
+}
+
+/**
+ * Returns a check that renews the token, and fires `#error` if all servers that respond refuse us.
+ * @type {(core: Core, entries: Entry[], credential: TokenSupply) => () => void}
+ */
+function reportRefusals(core, entries, credential) {
+  let reported
+  return () => {
+    const responds = entry => !isSilent(core, entry) || entry.verdict.refusal === 'quota'
+    const verdicts = entries.filter(responds).map(entry => entry.verdict)
+    const refusing = verdicts.filter(verdict => verdict.refusal)
+    credential.renewIfDue(refusing.some(verdict => verdict.isDenied))
+
+    if (verdicts.some(verdict => verdict.isAdmitted)) {
+      reported = undefined
+      if (refusing.length > 0) warnOnce('only some servers admit this program.')
+    }
+    if (refusing.length === 0 || refusing.length < verdicts.length) return
+    const [{ isDenied, refusal }] = refusing
+    const code = isDenied && !credential.token ? 'token_missing' : refusal
+    const report = `${code} ${credential.serial}`
+    if (report === reported || (isDenied && Date.now() < credential.awaitedUntilMs)) return
+    reported = report
+    const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
+    const text = `the server does not admit this program (${code}). ${remedy}`
+    reportError(core, text, { name: 'AccessError', code })
+  }
+}
+
+// --- base.js ---
+// What all parts share.
+
+const TICK_MS = 1000
+const PONG = 2
+const INTRO = 3
+const JOIN = 4
+const PUBLISH = 5
+const STREAM = 6
+
+const warnings = new Set()
+
+/** @returns {boolean} */
+function isOnline() {
+  return globalThis.navigator?.onLine !== false
+}
+
+/** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
+function findAt(list, { address, port }) {
+  return list.find(each => each.address === address && each.port === port)
+}
+
+/** @type {(core: Core) => Promise<void>} */
+function waitOneTick(core) {
+  return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
+}
+
+/**
+ * Runs the checks until the peer closes. One that returns a promise delays the others.
+ * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
+ */
+async function runEachTick(core, checks) {
+  for (; !core.closing; await waitOneTick(core)) {
+    for (const check of checks) {
+      try {
+        await check()
+      } catch (error) {
+        warnOnce('a check of the servers failed, and will be repeated.', error)
+      }
+    }
+  }
+}
+
+/** @type {(text: string, ...details: unknown[]) => void} */
+function warnOnce(text, ...details) {
+  if (!warnings.has(text)) console.warn(`socket-relay.js: ${text}`, ...details)
+  warnings.add(text)
+}
+
+/**
+ * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
+ * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ */
+async function reportError(core, text, fields) {
+  warnOnce(text)
+  core.onError(Object.assign(new Error(text), fields))
+}
+
+// --- credential.js ---
+// Keeps the access token fresh.
+
+const RETRY_MAX_MS = 30_000
+const RENEW_AT = 0.8 // of the time that a token has left
+// ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
+const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
+
+/** The token, and when to call the function that supplies it. */
+class TokenSupply {
+  /** @type {ReturnType<typeof readToken> | null} */
+  token = null
+  onChange = () => {}
+  serial = 0 // counts the sources
+  awaitedUntilMs = 0 // a refusal is no error during the first call of a function
+  #source
+  #endsOldToken = false
+  #offeredUser // the function stays only if its next token is for this user
+  #dueMs = 0
+  #earliestMs = 0
+  #pauseMs = TICK_MS
+
+  /** @param {import('./index.js').Token} source */
+  constructor(source) {
+    this.use(source)
+  }
+
+  /**
+   * With a function, the old token serves until a call succeeds.
+   * @param {import('./index.js').Token} source
+   * @param {{endsOldToken?: boolean}} [options] whether a first call that fails ends it too
+   */
+  use(source, { endsOldToken = false } = {}) {
+    const isFunction = typeof source === 'function'
+    if (!isFunction) this.#change(source ? readToken(source) : null)
+    this.serial += 1
+    this.awaitedUntilMs = isFunction ? Date.now() + RETRY_MAX_MS : 0
+    this.#source = isFunction ? source : undefined
+    this.#endsOldToken = endsOldToken
+    this.#offeredUser = undefined
+    this.#dueMs = 0
+    this.#earliestMs = 0
+    this.#pauseMs = TICK_MS
+  }
+
+  /**
+   * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
+   * @param {import('./index.js').Token} source
+   */
+  offer(source) {
+    const token = typeof source === 'string' && readToken(source)
+    if (!token || (this.token && token.user !== this.token.user)) return this.use(source)
+    this.#offeredUser = token.user
+    this.#endsOldToken = false
+    if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
+  }
+
+  /** @param {boolean} isRefused */
+  async renewIfDue(isRefused) {
+    const isDue = isRefused || Date.now() >= this.#dueMs
+    if (!this.#source || !isDue || Date.now() < this.#earliestMs) return
+    this.#earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
+    const { serial } = this
+    const token = await fetchToken(this.#source)
+    if (serial !== this.serial) return // another user has logged in meanwhile
+    if (token && this.#offeredUser && token.user !== this.#offeredUser) {
+      this.#source = undefined
+      this.awaitedUntilMs = 0
+      return
+    }
+
+    if (token) {
+      this.#offeredUser = undefined
+      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
+      this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      if (!isRefused) this.#pauseMs = TICK_MS
+    }
+    if (token || (this.#endsOldToken && this.token)) this.#change(token)
+    this.#endsOldToken = false
+    this.awaitedUntilMs = 0
+    this.#earliestMs = Date.now() + this.#pauseMs
+    this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)
+  }
+
+  /** @param {TokenSupply['token']} token */
+  #change(token) {
+    this.token = token
+    this.onChange()
+  }
+}
+
+/** @type {(source: () => string | Promise<string>) => Promise<TokenSupply['token']>} */
+async function fetchToken(source) {
+  try {
+    return readToken(await source())
+  } catch (error) {
+    warnOnce('the token function failed, and will be called again.', error)
+    return null
+  }
+}
+
+/** @type {(text: string) => {claims: string, user: string, key: Uint8Array, expiresMs: number}} */
+function readToken(text) {
+  const match = TOKEN.exec(String(text).trim())
+  if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
+  const [, claims, expiry, guestExpiry = expiry, key] = match
+  const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
+  const [issuer, , subject] = claims.split(/[:/]/)
+  return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
+}
+
+// --- discovery.js ---
+// Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
+
+const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
+const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
+const OFFLINE_PING_TICKS = 4
+const UNREACHABLE_TICKS = 15
+const PAUSED = 'paused'
+const UNREACHABLE_CAUSES =
+  'Check that the server runs, that its firewall admits both UDP ports, that this network allows ' +
+  'UDP, and that the server has not blocked this address. It keeps trying.'
+
+/** @type {(core: Core, entries: Entry[]) => void} */
+function superviseDiscovery(core, entries) {
+  let discoveryTicks = 0
+  const check = async () => {
+    skipEntries(entries, entry => isSilent(core, entry))
+    const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
+    discoveryTicks = isDiscovering ? discoveryTicks + 1 : 0
+    if (discoveryTicks <= DISCOVERY_TICKS) return
+    await repeatDiscovery(core, entries)
+    discoveryTicks = 1 // the new attempt has begun
+  }
+  runEachTick(core, [check])
+}
+
+/**
+ * A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost.
+ * @type {(core: Core, entries: Entry[]) => Promise<void>}
+ */
+async function repeatDiscovery(core, entries) {
+  // Any ID stops the peer's own attempts, which multiply while no entry responds.
+  core.reflectionId = PAUSED
+  core.reflectionStage = 0
+  core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
+
+  // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
+  const askedMs = Date.now()
+  const isDead = entry => entry.lastUpdate < askedMs
+  let ticks = 0
+  do {
+    if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
+      for (const entry of entries) entry.ping(core)
+    }
+    await waitOneTick(core)
+    ticks += 1
+    const hasSucceeded = core.reflectionId !== PAUSED
+    if (hasSucceeded || core.closing) return
+  } while (!canSpare(entries, isDead))
+  skipEntries(entries, isDead)
+
+  // The discovery needs one entry that it has never probed.
+  for (const other of core.peers) other.probed = 0
+  core.reflectionId = null
+  core.lastUpdate = 0
+  core.requestReflection()
+}
+
+/**
+ * Returns a check that fires `#error` once if the peer never becomes ready.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function reportFailedStart(core, entries) {
+  let isDone = false
+  let onlineTicks = 0
+  return () => {
+    isDone ||= Boolean(core.isReady)
+    const isExplained = entries.some(entry => entry.verdict.refusal === 'quota')
+    onlineTicks = isOnline() && !isExplained ? onlineTicks + 1 : 0
+    if (isDone || onlineTicks <= UNREACHABLE_TICKS) return
+    isDone = true
+    const faults = new Set(entries.filter(entry => isSilent(core, entry)).map(describeSilence))
+    const found = [...faults].join(', ') || 'NAT discovery does not finish'
+    const text = `the program cannot start (unreachable): ${found}. ${UNREACHABLE_CAUSES}`
+    reportError(core, text, { code: 'unreachable' })
+  }
+}
+
+/** @type {(entry: Entry) => string} */
+function describeSilence({ address, host, port, resolvedAddress }) {
+  const tried = address ?? resolvedAddress
+  if (!tried) return `${host} does not resolve`
+  return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
+}
+
+// --- entry.js ---
+// What we know of each identity of the servers.
+
+const DEFAULT_PORTS = [3511, 3512]
+const UNRESTRICTED = 31 // the NAT type of a server
+const CHALLENGE_BYTES = 6
+const IPV4 = /^\d+\.\d+\.\d+\.\d+$/
+
+/**
+ * @param {unknown} nodes as for `connect()`
+ * @returns {Entry[]}
+ */
+function readEntries(nodes) {
+  const listPorts = address => DEFAULT_PORTS.map(port => ({ address, port }))
+  const listed = [nodes].flat().flatMap(node => (typeof node === 'string' ? listPorts(node) : node))
+  if (listed.length < DISCOVERY_ENTRIES) {
+    throw new TypeError(
+      "connect() needs a server's name, or two entries or more: pass all of `srpnode info --json`"
+    )
+  }
+  const entries = listed.map(node => new Entry(node))
+  const labels = new Set()
+  for (const { address, host, port } of entries) {
+    const label = `${address ?? host}:${port}`
+    const isValid = /^[^\s:/]+$/.test(address ?? host ?? '') && Number.isInteger(port) && port > 0
+    if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
+    else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
+    labels.add(label)
+  }
+  return entries
+}
+
+/** @returns {string} */
+function makeChallenge() {
+  return randomBytes(CHALLENGE_BYTES).toString('hex')
+}
+
+/**
+ * One identity of a server, as an item of `core.peers`. Only a pong that echoes our random
+ * challenge changes its peer ID or its address. Private fields stay out of the saved state.
+ */
+class Entry {
+  #shipped
+  #address
+  #formerAddress
+  #resolvedAddress
+  #challenge = makeChallenge()
+  #verdict = new Verdict()
+
+  /** @param {any} node */
+  constructor(node) {
+    const given = typeof node?.address === 'string' ? node.address : undefined
+    const address = IPV4.test(given) ? given : undefined
+    this.#shipped = { address, peerId: node?.peerId }
+    this.#address = address
+
+    // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
+    // probing the first entry, even if only others respond.
+    Object.assign(this, { indexed: true }, node, { clusters: {} })
+    this.lastUpdate = 0
+    this.peerId = node?.peerId ?? ''
+    this.port = node?.port
+    /** @type {string | undefined} the server's name in the DNS */
+    this.host = given && !address ? given : node?.host
+    /** @type {string} undefined until a server has responded at the entry's name */
+    this.address = address
+    const natType = node?.natType || UNRESTRICTED
+    const fixed = { port: this.port, natType, proxy: undefined, socket: undefined }
+    for (const [key, value] of Object.entries(fixed)) {
+      Object.defineProperty(this, key, { get: () => value, set() {} })
+    }
+    Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
+    if (!this.peerId) this.#verdict.doubt()
+  }
+
+  get verdict() {
+    return this.#verdict
+  }
+
+  /** @returns {string | undefined} */
+  get shippedAddress() {
+    return this.#shipped.address
+  }
+
+  /** @param {string | undefined} address what the resolver has last answered */
+  set resolvedAddress(address) {
+    this.#resolvedAddress = address
+  }
+
+  get resolvedAddress() {
+    return this.#resolvedAddress
+  }
+
+  /** The other addresses at which the server may be. */
+  get candidates() {
+    const addresses = new Set([this.#shipped.address, this.#resolvedAddress])
+    return [...addresses].filter(address => address && address !== this.#address)
+  }
+
+  /** @param {string} peerId */
+  isAsShipped(peerId) {
+    return peerId === this.#shipped.peerId && this.#address === this.#shipped.address
+  }
+
+  /** @param {Endpoint} endpoint */
+  hasBeenAt({ address, port }) {
+    return port === this.port && [this.#address, this.#formerAddress].includes(address)
+  }
+
+  /** @param {Decoded} pong */
+  isEchoedIn(pong) {
+    const echo = showsQuota(pong) ? String(pong.usr3) : pong.message.reflectionId
+    return echo === this.#challenge
+  }
+
+  /**
+   * A server that has not admitted us responds to a ping by asking for the token. One that has used
+   * up its quota responds only to a ping with a `pingId`.
+   * @param {Core} core
+   * @param {string} [address]
+   */
+  ping(core, address = this.#address) {
+    const message = { reflectionId: this.#challenge, pingId: this.#challenge }
+    if (address) core.ping({ ...this, address }, false, { message })
+  }
+
+  /** @param {string} address */
+  moveTo(address) {
+    this.#formerAddress = this.#address
+    this.#address = address
+    this.lastUpdate = Date.now()
+    this.#verdict.reset()
+  }
+
+  /** @param {Decoded} pong */
+  readPong(pong) {
+    const isEchoed = this.isEchoedIn(pong)
+    // A server that is installed again has new IDs. The peer would not use it as a relay.
+    if (isEchoed) this.peerId = pong.message.responderPeerId
+    if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
+    this.#verdict.readPong(pong, isEchoed)
+    if (isEchoed && showsQuota(pong)) this.lastUpdate = 0 // it responds to nothing else
+  }
+}
+
+// --- events.js ---
+// Brings the program's events to a server, and to its own handlers.
+
+const WAITING_PACKETS = 10_000 // about 12 MB
+const BATCH_PACKETS = 8
+const PROBE_WITHIN_MS = 2 * TICK_MS // of an event, because a probe that is running blocks another
+
+/**
+ * The peer sends its event to three random others, which can all be dead or out of reach. So after
+ * the next pong of a server, that server gets each packet once more, and drops those that it has.
+ */
+class Outbox {
+  #core
+  #entries
+  #probe
+  #waiting = [] // promises of datagrams
+  #addedMs = 0
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#probe = probe
+  }
+
+  /** @param {Decoded} packet */
+  add(packet) {
+    // mcast() reports a packet that cannot be encoded. It must not fail its whole batch.
+    this.#waiting.push(Packet.encode({ ...packet, hops: 1 }).catch(() => null))
+    this.#addedMs = Date.now()
+    if (this.#waiting.length > WAITING_PACKETS) {
+      this.#waiting.shift()
+      warnOnce('too many events wait for a server, so the oldest may be lost.')
+    }
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const core = this.#core
+    if (!isOnline()) return
+    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
+    for (const id of Object.keys(core.unpublished)) {
+      const packet = core.cache.get(id)
+      if (packet?.hops === 0) core.mcast(packet)
+    }
+    const entry = findLive(core, this.#entries)
+    const hasNewEvents = this.#waiting.length > 0 && Date.now() - this.#addedMs < PROBE_WITHIN_MS
+    if (entry && hasNewEvents) this.#probe(entry)
+  }
+
+  /**
+   * A round trip of its own precedes each batch. It paces the batches, and lets a server that has
+   * forgotten us validate us.
+   * @type {(entry: Entry, pong: Decoded) => Promise<void>}
+   */
+  async readPong(entry, pong) {
+    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
+    const reflectionId = this.#challenge
+    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
+    const datagrams = await Promise.all(this.#waiting.splice(0, size))
+    for (const data of datagrams.filter(Boolean)) this.#core.send(data, entry.port, entry.address)
+    if (this.#waiting.length > 0) this.#core.ping(entry, false, { message: { reflectionId } })
+  }
+}
+
+/**
+ * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
+ * @param {Core} core
+ */
+function composeOwnEvents(core) {
+  const { onPacket } = core
+  let parts
+  core.onPacket = async (packet, ...rest) => {
+    if (packet.index < 0) return onPacket(packet, ...rest)
+    // compose() changes the head's `meta`, which mcast() is still encoding.
+    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+    if (packet.index === 0) parts = new Map()
+    parts.set(packet.packetId.toString('hex'), { ...packet, message })
+    const [head] = parts.values()
+    if (packet.index < head.message.indexes) return
+    onPacket(await core.cache.compose(packet, parts), ...rest)
+  }
+}
+
+// --- fragments.js ---
+// Keeps large messages that travel at the same time from spoiling each other.
+
+const FRAGMENT_BYTES = 1024
+const META_BYTES = 940 // the rest of the first fragment holds the size and the times
+const INCOMPLETE_MS = 2000 // after the newest fragment of a message
+
+/**
+ * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
+ * mix the fragments of two messages with one ID, also those of different senders.
+ * @param {Core} core
+ */
+function makeHeadsUnique(core) {
+  const split = core._message2packets
+  core._message2packets = (type, message, fields) => {
+    const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+    const meta = isLarge ? addNonce(fields.meta) : fields.meta
+    return split.call(core, type, message, { ...fields, meta })
+  }
+}
+
+/** @type {(meta: any) => object} */
+function addNonce(meta) {
+  const content = meta?.toJSON?.() ?? meta
+  const unique = { ...content, srpNonce: makeChallenge() }
+  const text = JSON.stringify(unique)
+  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
+  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
+  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
+}
+
+/**
+ * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
+ * @param {Core} core
+ */
+function keepRecentFragments({ streamBuffer }) {
+  if (!streamBuffer) return
+  const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
+  streamBuffer.clear = () => {
+    const newestMs = new Map([...streamBuffer.values()].map(each => [headOf(each), each.timestamp]))
+    for (const [id, fragment] of streamBuffer) {
+      if (Date.now() - newestMs.get(headOf(fragment)) > INCOMPLETE_MS) streamBuffer.delete(id)
+    }
+  }
+}
+
+// --- names.js ---
+// Follows the servers that have a name to their current addresses.
+
+const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
+const SEARCH_MAX_MS = 15_000
+const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
+const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
+
+/**
+ * An answer of the resolver is only a candidate. An entry moves when its server responds there.
+ * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ */
+function followNames(peer, core, entries) {
+  peer.on('#data', (packet, port, address) => {
+    if (packet.type !== PONG || findAt(entries, { address, port })) return
+    const isCandidate = each => each.port === port && each.candidates.includes(address)
+    const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
+    if (!entry) return
+    // A false host keeps our challenge, so it could otherwise reclaim the entry at any time.
+    if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
+    // The peer credits a datagram to the first item with its source, which must not be a member.
+    if (!entry.address) core.peers.unshift(entry)
+    entry.moveTo(address)
+  })
+
+  // Each name has a loop of its own, because a lookup can take many seconds.
+  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
+    runEachTick(core, [searchName(core, entries, name)])
+  }
+}
+
+/**
+ * Returns a check that looks for the server with growing pauses, while its entries are lost or
+ * have left their shipped address.
+ * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
+ */
+function searchName(core, entries, name) {
+  const named = entries.filter(entry => entry.host === name)
+  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
+  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
+  let pauseMs = firstPauseMs
+  let sinceMs = Date.now()
+
+  return async () => {
+    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
+    if (sought.length === 0 || !isOnline()) {
+      pauseMs = firstPauseMs
+      sinceMs = Date.now()
+      return
+    }
+    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
+    if (Date.now() < sinceMs + pauseMs) return
+    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
+    for (const entry of sought) {
+      for (const address of entry.candidates) entry.ping(core, address)
+    }
+    pauseMs = Math.max(2 * pauseMs, TICK_MS)
+    sinceMs = Date.now()
+  }
+}
+
+/**
+ * A refusal at an address from the resolver may be the result of a false answer.
+ * @type {(core: Core, entry: Entry) => boolean}
+ */
+function needsLookup(core, entry) {
+  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
+}
+
+/**
+ * The runtime reports all failures alike. The last answer stays a candidate after one.
+ * @type {(name: string, named: Entry[]) => Promise<void>}
+ */
+async function resolveName(name, named) {
+  const answer = await lookup(name, { family: 4 }).catch(() => null)
+  if (!answer || answer.address === BLOCKED_ANSWER) return
+  for (const entry of named) entry.resolvedAddress = answer.address
+}
+
+// --- outages.js ---
+// Fetches the events that the program has missed during an outage.
+
+const FETCH_TICKS = 2 // after a server has responded; it needs that time for our proof and joins
+const FETCH_PAUSE_MS = 60_000 // for outages that `navigator.onLine` does not report
+
+/**
+ * Returns a check that compares our cache with a server's once the outage is over. A server offers
+ * its cache by itself, but at pauses that grow to minutes.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function fetchAfterOutages(core, entries) {
+  let wasOnline = isOnline()
+  let isDue = false
+  let earliestMs = 0
+  let servedTicks = 0
+  return () => {
+    const hasReturned = isOnline() && !wasOnline
+    wasOnline = isOnline()
+    if (hasReturned) {
+      earliestMs = 0
+      for (const entry of entries) entry.verdict.doubt()
+      // The peer does this after a long silence, but not once our pings have been answered.
+      core.requestReflection()
+    }
+    if (!core.natType) return // a server offers its cache to a new peer at once
+    if (hasReturned || entries.every(entry => isSilent(core, entry))) isDue = true
+
+    const entry = entries.find(each => !isSilent(core, each) && each.verdict.isAdmitted)
+    servedTicks = isDue && entry && isOnline() ? servedTicks + 1 : 0
+    if (servedTicks < FETCH_TICKS || Date.now() < earliestMs) return
+    isDue = false
+    earliestMs = Date.now() + FETCH_PAUSE_MS
+    core.sync(entry)
+  }
+}
+
+// --- outgoing.js ---
+// Wraps the two methods through which the peer sends.
+
+/** @type {(core: Core, prover: Prover) => void} */
+function wrapSend(core, prover) {
+  const send = core.send.bind(core)
+  core.send = (data, port, address, given) => {
+    const socket = chooseSocket(core, { address, port }, given)
+    const proven = prover.prove(data, { address, port })
+    if (proven) proven.then(proof => send(proof, port, address, socket))
+    else send(data, port, address, socket)
+  }
+}
+
+/**
+ * Behind a symmetric NAT, a partner knows only the socket that has punched the hole, and a server
+ * only the main one. NAT discovery needs its probe socket, or it misjudges the NAT.
+ * @type {(core: Core, to: Endpoint, given: unknown) => unknown}
+ */
+function chooseSocket(core, to, given) {
+  if (given === core.probeSocket) return given
+  /** @type {Partner} */
+  const receiver = findAt(core.peers, to)
+  return receiver ? (receiver.socket ?? core.socket) : given
+}
+
+/** @type {(core: Core, entries: Entry[], outbox: Outbox) => void} */
+function wrapMcast(core, entries, outbox) {
+  const mcast = core.mcast.bind(core)
+  core.mcast = (packet, ...rest) => {
+    const isOwn = packet.hops === 0
+    if (isOwn && packet.type === PUBLISH) outbox.add(packet)
+    if (isOwn && packet.type === JOIN) copyJoin(core, entries, packet)
+    return mcast(packet, ...rest)
+  }
+}
+
+// --- partners.js ---
+// Keeps a working path to each member, and accepts its direct messages.
+
+const KNOWN_PARTNERS = 1024 // four times as many as the peer means to list
+const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
+const NO_CLUSTER = 'AA==' // what a server's connection ping names
+
+/** @type {(peer: Bus, core: Core, entries: Entry[], probe: (entry: Entry) => unknown) => void} */
+function keepPartners(peer, core, entries, probe) {
+  const known = new Map() // by peer ID, in the order of their last `#join`
+
+  peer.on('#join', (_packet, partner) => {
+    if (!partner?.write) return
+    Object.defineProperty(partner, 'write', { value: write })
+    known.delete(partner.peerId)
+    known.set(partner.peerId, partner)
+    if (known.size > KNOWN_PARTNERS) known.delete(known.keys().next().value)
+  })
+
+  // The peer drops the messages of a member that it has removed, often a live one. Anybody can
+  // forge a message, so only a known member is listed again, and only with the path that it had.
+  peer.on('#data', packet => {
+    if (packet.type !== STREAM || packet.usr3.toString('hex') !== core.peerId) return
+    const partner = known.get(packet.usr4.toString('hex'))
+    if (partner && !core.getPeer(partner.peerId)) core.peers.push(partner)
+  })
+
+  // The check precedes each message, because 0.5.4 also sends to partners that it has removed.
+  function write(...message) {
+    replaceRelay(core, entries, this)
+    const entry = findAt(entries, this.proxy ?? this)
+    if (entry && Date.now() - entry.lastUpdate > TICK_MS) probe(entry)
+    return Object.getPrototypeOf(this).write.apply(this, message)
+  }
+}
+
+/**
+ * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
+ * a dead direct path for ever, because it ignores introductions to a listed member.
+ * @type {(peer: Bus, core: Core) => void}
+ */
+function expireDeadPaths(peer, core) {
+  const heardMs = new WeakMap() // by item of `core.peers`
+  peer.on('#data', async (packet, port, address) => {
+    const sender = findAt(core.peers, { address, port })
+    if (sender) heardMs.set(sender, Date.now())
+    const partner = packet.type === JOIN && core.getPeer(packet.message?.requesterPeerId)
+    const isDirect = partner?.write && findAt(core.peers, partner.proxy ?? partner) === partner
+    if (!isDirect) return
+    await Promise.resolve() // the peer handles the join first
+    const isDead = Date.now() - heardMs.get(partner) > DEAD_PATH_HEARTBEATS * core.config.keepalive
+    if (isDead) partner.lastUpdate = heardMs.get(partner)
+  })
+}
+
+/**
+ * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
+ * or have moved, or it is a member that has introduced the two and may not reach both.
+ * @type {(core: Core, entries: Entry[], partner: Partner) => void}
+ */
+function replaceRelay(core, entries, partner) {
+  const way = partner.proxy ?? partner
+  const entry = findAt(entries, way) ?? entries.find(each => each.hasBeenAt(way))
+  const isDirect = !entry && way.peerId === partner.peerId
+  if (isDirect) return
+  const isMember = !entry && isMemberOfRoom(way)
+  const live = findLive(core, entries)
+  if (live && (isMember || isLost(core, entry ?? way))) partner.proxy = live
+  else if (entry && entry.address !== way.address) partner.proxy = entry
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
+}
+
+// --- pool.js ---
+// Lets the sockets for hole punching receive.
+
+/**
+ * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
+ * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
+ * attempt, and replaces each socket that it keeps for a partner.
+ *
+ * @param {Core} core
+ */
+function listenOnPool(core) {
+  const prepared = new WeakSet()
+  let pool = core.socketPool
+  Object.defineProperty(core, 'socketPool', {
+    get() {
+      for (const socket of pool ?? []) {
+        if (!prepared.has(socket)) listenToTarget(socket, () => pool.includes(socket))
+        prepared.add(socket)
+      }
+      return pool
+    },
+    set(sockets) {
+      pool = sockets
+    }
+  })
+
+  // close() leaves these sockets open, so a partner would go on talking to a closed peer.
+  const receive = core._onMessage.bind(core)
+  core._onMessage = (/** @type {unknown[]} */ ...datagram) => {
+    if (!core.closing) return receive(...datagram)
+  }
+}
+
+/**
+ * Each bound socket checks every datagram of the page, so the unused ones stay unbound.
+ * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
+ * ignores late replies of earlier targets until a partner keeps it.
+ *
+ * @type {(socket: any, isInPool: () => boolean) => void}
+ */
+function listenToTarget(socket, isInPool) {
+  const { send, emit } = socket
+  let target
+  socket.legacy = true // rc.8 would open a WebSocket for each
+  socket.send = (data, port, address, ...rest) => {
+    if (!target) socket.bind(0)
+    target = { address, port }
+    return send.call(socket, data, port, address, ...rest)
+  }
+  socket.emit = (event, ...values) => {
+    const isStray = event === 'message' && !findAt([target], values[1]) && isInPool()
+    return !isStray && emit.call(socket, event, ...values)
+  }
+}
+
+// --- proof.js ---
+// Proves the access token to the servers.
+
+const TYPE_AT = 4
+
+/**
+ * Adds the proof to each response to an entry's ping. It adds no cookie, because the server would
+ * then stop working around the faults of this peer.
+ */
+class Prover {
+  #entries
+  #credential
+  #lastResponses = new Map() // by entry, without a proof
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {TokenSupply} credential
+   */
+  constructor(core, entries, credential) {
+    this.#entries = entries
+    this.#credential = credential
+    // A server accepts a further response to its last ping, so a new token need not wait.
+    credential.onChange = () => {
+      if (core.closing) return
+      for (const [entry, data] of this.#lastResponses) core.send(data, entry.port, entry.address)
+      for (const entry of entries) entry.verdict.reset()
+    }
+  }
+
+  /**
+   * Returns the datagram with its proof, or undefined if it needs none.
+   * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
+   */
+  prove(data, to) {
+    const entry = data[TYPE_AT] === PONG && findAt(this.#entries, to)
+    const pong = entry && Packet.decode(data)
+    if (!pong?.message?.pingId) return undefined
+    this.#lastResponses.set(entry, data)
+    const { token } = this.#credential
+    return token ? addProof(pong, entry, token) : undefined
+  }
+}
+
+/** @type {(pong: Decoded, entry: Entry, token: TokenSupply['token']) => Promise<Uint8Array>} */
+async function addProof(pong, entry, { claims, key }) {
+  const { pingId, requesterPeerId, responderPeerId } = pong.message
+  const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
+  const context = [Buffer.from(`srp-access1${pingId}`), ids]
+  // Neither a host that a false DNS answer names nor the next owner of an address must be able to
+  // pass the proof on to the real server.
+  if (!entry.isAsShipped(requesterPeerId)) {
+    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...entry.address.split('.')]
+    pong.usr3 = Buffer.from([...mappedAddress, entry.port >> 8, entry.port & 0xff].map(Number))
+    context.push(pong.usr3)
+  }
+  return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
+}
+
+/**
+ * HMAC-SHA-256 of RFC 2104, for a key of at most one block.
+ * @type {(key: Uint8Array, parts: Uint8Array[]) => Promise<Uint8Array>}
+ */
+async function hmac(key, parts) {
+  const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
+  const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))
+  return hash(pad(0x5c), await hash(pad(0x36), ...parts))
+}
+
+// --- rooms.js ---
+// Lets the members of each room meet.
+
+const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
+const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
+
+const watchedRooms = new WeakMap() // with their members
+
+/**
+ * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
+ * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
+ * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ */
+function meetInEveryRoom(peer, core, entries) {
+  const isStable = peer.peer === core // only 0.5.4 has `peer.peer`
+  const namesMember = ({ type, usr3 }) =>
+    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isStable
+
+  peer.on('#data', async (packet, port, address) => {
+    if (!namesMember(packet) || !findAt(entries, { address, port })) return
+    const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
+    // In 0.5.4, a further item of `room.peers` would spoil the room's events.
+    const members = watchedRooms.get(room) ?? (isStable ? undefined : room?.peers)
+    if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
+    const peerId = packet.message?.requesterPeerId
+    for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
+    const partner = core.getPeer(peerId)
+    const isNew = partner?.write && members.get(peerId)?._peer !== partner
+    if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
+  })
+}
+
+/**
+ * A join goes to random peers, so the members of a room may seldom reach the same server.
+ * @type {(core: Core, entries: Entry[], join: Decoded) => Promise<void>}
+ */
+async function copyJoin(core, entries, join) {
+  const data = await Packet.encode({ ...join, hops: 1 })
+  const entry = findLive(core, entries)
+  if (entry) core.send(data, entry.port, entry.address)
+}
+
+// --- servers.js ---
+// Finds the entries that respond.
+
+const DISCOVERY_ENTRIES = 2
+const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+const PROBE_TICKS = 3
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isSilent(core, other) {
+  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
+}
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isLost(core, other) {
+  return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
+}
+
+/**
+ * All members prefer the same entry, so that it knows both ends of a relayed pair.
+ * @type {(core: Core, entries: Entry[]) => Entry | undefined}
+ */
+function findLive(core, entries) {
+  return entries.find(entry => !isLost(core, entry))
+}
+
+/**
+ * Returns a function that finds out within PROBE_TICKS whether an entry has died. If no other
+ * server responds either, the fault is probably ours, and nothing changes.
+ * @type {(core: Core, entries: Entry[]) => (entry: Entry) => Promise<void>}
+ */
+function makeProbe(core, entries) {
+  const probed = new Set()
+  return async entry => {
+    const isElsewhere = other => other.address !== entry.address && !isLost(core, other)
+    if (probed.has(entry) || !isOnline() || !entries.some(isElsewhere)) return
+    probed.add(entry)
+    const askedMs = Date.now()
+    const isDead = other => other.lastUpdate < askedMs
+    for (let tick = 0; tick < PROBE_TICKS && isDead(entry); tick++) {
+      for (const other of tick === 0 ? [entry] : entries) other.ping(core)
+      await waitOneTick(core)
+    }
+    if (isDead(entry)) skipEntries(entries, isDead)
+    probed.delete(entry)
+  }
+}
+
+/**
+ * The peer sends joins and events to a dead entry for two minutes, and probes it for ever. It skips
+ * one whose `lastUpdate` is 0, until that entry responds.
+ * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
+ */
+function skipEntries(entries, isDead) {
+  if (!canSpare(entries, isDead)) return
+  for (const entry of entries.filter(isDead)) entry.lastUpdate = 0
+}
+
+/** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
+function canSpare(entries, isDead) {
+  return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+/** @type {(peer: Bus, entries: Entry[], on: (entry: Entry, pong: Decoded) => void) => void} */
+function onServerPong(peer, entries, listener) {
+  peer.on('#data', (packet, port, address) => {
+    // A relay sends connection pongs in the names of our partners.
+    if (packet.type !== PONG || packet.message.isConnection) return
+    const entry = findAt(entries, { address, port })
+    if (entry) listener(entry, packet)
+  })
+}
+
+// --- start.js ---
+// Creates the peer, also from stored options or a saved state.
+
+/**
+ * Returns the peer, and the `Peer` object behind it as `core` if this call has created one.
+ * @param {any} options
+ * @param {Entry[]} entries
+ * @param {(core: Core) => void} onCore is called before the peer binds its ports
+ * @returns {Promise<{peer: Bus, core?: Core}>}
+ */
+async function startPeer(options, entries, onCore) {
+  // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
+  const config = options.config ?? options
+  config.peers = entries.filter(entry => entry.address)
+  restoreBuffer(options, 'clusterId')
+  restoreBuffer(config, 'clusterId')
+
+  // The core takes its options as properties. rc.8 must run it outside its worker thread.
+  let core
+  options.worker = false
+  config._listen = function () {
+    core = this
+    delete core._listen
+    removeOurKeys(core.config)
+    restoreCache(core)
+    onCore(core)
+    return listen(core)
+  }
+  const peer = await network(options).finally(() => removeOurKeys(config))
+  return { peer, core }
+}
+
+/**
+ * The state could not be saved with these keys.
+ * @param {any} config
+ */
+function removeOurKeys(config) {
+  delete config.peers
+  delete config._listen
+}
+
+/**
+ * IndexedDB returns a buffer as a plain Uint8Array, and JSON as an object.
+ * @type {(holder: any, key: string) => void}
+ */
+function restoreBuffer(holder, key) {
+  const value = holder[key]
+  if (value instanceof Uint8Array || value?.type === 'Buffer') holder[key] = Buffer.from(value)
+}
+
+/** @param {Core} core */
+function restoreCache(core) {
+  for (const [id, packet] of core.cache.data) {
+    for (const key of Object.keys(packet)) restoreBuffer(packet, key)
+    if (id in core.unpublished) packet.hops = 0 // so the outbox takes it for a new event
+  }
+}
+
+/**
+ * After a reload, the runtime keeps the ports of the old page bound.
+ * @type {(core: Core) => Promise<void>}
+ */
+function listen(core) {
+  return new Promise((resolve, reject) => {
+    for (const socket of [core.socket, core.probeSocket]) {
+      const bind = socket.bind.bind(socket)
+      socket.bind = port =>
+        bind(port, error => {
+          if (error && !port) return reject(error)
+          if (!error) return
+          warnOnce('a port that the options name is in use, so the peer takes a free one.')
+          socket.bind(0)
+        })
+    }
+    core._listen().then(resolve, reject)
+  })
+}
+
+// --- verdict.js ---
+// Whether one entry admits the program.
+
+const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
+const DENIED = 'denied' // a refusal of the token, for any reason
+const QUOTA_CODE = 8
+const DENIAL_CODES = {
+  3: 'token_invalid',
+  4: 'token_expired',
+  5: 'token_revoked',
+  6: 'subject_full',
+  7: 'node_full'
+}
+// The packet ID of a server's pong has the label, and a mark with these bits.
+const LABEL = 'srp1'
+const LABEL_AT = 20
+const MARK_AT = 25
+const MARK_CHECKS_TOKENS = 0x01
+const MARK_ADMITTED = 0x02
+const MARK_CLUSTER_REFUSED = 0x20
+const MARK_APPLICATION_FULL = 0x40
+
+/**
+ * The states are admitted, in doubt and refused.
+ *
+ * Anybody can forge a pong, so one without our challenge can only put the verdict in doubt. The
+ * entry then gets the challenge once a tick. One echo without a refusal admits us, and REFUSALS
+ * echoes with the same refusal refuse us. One echo is enough for the quota, which is told seldom.
+ */
+class Verdict {
+  /** A server forgets the rooms of a peer that it has not admitted. */
+  needsJoin = false
+  isInDoubt = false
+  doubtedMs = 0
+  lastPongMs = 0
+  #shown // the refusal in the last echo
+  #refusals = 0
+  #denialCode
+
+  get isAdmitted() {
+    return !this.#shown && !this.isInDoubt
+  }
+
+  get isDenied() {
+    return this.#believed === DENIED
+  }
+
+  /** @returns {string | undefined} its code. Servers up to 0.14.0 seldom tell that of a denial. */
+  get refusal() {
+    return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
+  }
+
+  /** The refusal `cluster` may concern only one of several rooms. */
+  get refusesAll() {
+    return Boolean(this.#believed) && this.#believed !== 'cluster'
+  }
+
+  get #believed() {
+    return this.#refusals >= REFUSALS ? this.#shown : undefined
+  }
+
+  doubt() {
+    this.isInDoubt = true
+    this.doubtedMs = Date.now()
+  }
+
+  /** Earlier refusals say nothing about a new token or a new address. */
+  reset() {
+    this.#refusals = 0
+    this.doubt()
+  }
+
+  /** @type {(pong: Decoded, isEchoed: boolean) => void} */
+  readPong(pong, isEchoed) {
+    this.lastPongMs = Date.now()
+    const shown = readRefusal(pong)
+    const isNews = shown !== this.#believed
+    if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]
+    if (!isEchoed) {
+      if (isNews) this.doubt()
+      return
+    }
+    // A forged join can cause the mark of a refused join. A real join then clears it.
+    if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
+    this.#refusals = shown === this.#shown ? this.#refusals + 1 : 1
+    if (shown === 'quota') this.#refusals = REFUSALS
+    this.#shown = shown
+    this.isInDoubt = Boolean(shown) && !this.#believed
+  }
+}
+
+/** @type {(pong: Decoded) => boolean} */
+function showsQuota(pong) {
+  return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
+}
+
+/** @type {(pong: Decoded) => string | undefined} */
+function readRefusal(pong) {
+  if (showsQuota(pong)) return 'quota'
+  const label = pong.packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length)
+  const mark = label === LABEL ? pong.packetId[MARK_AT] : 0
+  if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
+  if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
+  if (mark & MARK_APPLICATION_FULL) return 'application_full'
+}
