@@ -98,7 +98,6 @@ async function run({ population, server, habit, module, seed: number }) {
   warnings.length = 0
   // The peer's rate limits follow the minutes of the calendar.
   const clock = new Clock(uniform(1e6, 2e6))
-  Date.now = () => clock.wallMs
   const dns = new Names(population.records)
   const world = { clock, hosts: new Map(), dns, mappingMs: 1000 * population.mapping_s }
   // The peers draw from the same random numbers, so a later plan would depend on the server.

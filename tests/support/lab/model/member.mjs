@@ -187,6 +187,11 @@ export class Member {
     this.host.stallsUntilMs = this.clock.ms + ms
   }
 
+  /** The device's wall clock jumps back, or ahead for a negative time. */
+  setClockBack(ms) {
+    this.host.clockErrorMs -= ms
+  }
+
   #noteAbsence(ms) {
     this.journal.absences.push([this.clock.ms, this.clock.ms + ms])
   }
@@ -199,6 +204,8 @@ export class Member {
       nat_type: this.#program.peer.natType,
       received_bytes: this.host.receivedBytes,
       sent_datagrams: this.host.sentDatagrams,
+      open_sockets: this.#program.openSockets.size,
+      running_timers: this.#program.runningTimers.size,
       proxies: Object.fromEntries(partners.map(other => [other.peerId, other.proxy?.peerId ?? '']))
     }
   }

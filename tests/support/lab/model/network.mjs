@@ -24,6 +24,7 @@ const drawPort = range => Math.floor(uniform(...range))
 // The program whose code runs. Its promises settle before the clock calls another program.
 let running = null
 Object.defineProperty(navigator, 'onLine', { get: () => running.host.seemsOnline })
+Date.now = () => running?.host.wallMs ?? 0
 
 export class Host {
   sockets = new Map() // listeners by port
@@ -31,6 +32,7 @@ export class Host {
   sentDatagrams = 0
   receivedBytes = 0
   wakesMs = 0
+  clockErrorMs = 0 // of its wall clock; its timers are not affected
   stallsUntilMs = 0 // its downlink holds all datagrams back until then
   isOffline = false // its line is cut, and the device does not know
   isLinkUp = true // without a link, each send fails
@@ -45,6 +47,10 @@ export class Host {
   constructor(world, address, nat, delayMs) {
     Object.assign(this, { world, clock: world.clock, address, nat, delayMs })
     world.hosts.set(address, this)
+  }
+
+  get wallMs() {
+    return this.clock.wallMs + this.clockErrorMs
   }
 
   get isAsleep() {
@@ -159,6 +165,7 @@ class Socket extends EventEmitter {
     }
     while (!port || sockets.has(port)) port = drawPort(LOCAL_PORTS)
     this.#port = port
+    this.#program.openSockets.add(this)
     sockets.set(port, (...datagram) => this.#receive(...datagram))
     Promise.resolve().then(() => {
       onBound(null)
@@ -199,6 +206,7 @@ class Socket extends EventEmitter {
       throw Object.assign(new Error('Not running'), { code: 'ERR_SOCKET_DGRAM_NOT_RUNNING' })
     }
     this.#program.host.sockets.delete(this.#port)
+    this.#program.openSockets.delete(this)
   }
 }
 
@@ -207,6 +215,8 @@ export class Program {
   #page
   isAlive = true
   peer = null
+  openSockets = new Set() // those that have a port
+  runningTimers = new Set()
   timers = {
     setTimeout: (action, ms) => this.#startTimer(action, ms, false),
     setInterval: (action, ms) => this.#startTimer(action, ms, true),
@@ -238,12 +248,14 @@ export class Program {
 
   #startTimer(action, ms, repeats) {
     const { clock } = this.host
-    const timer = { isStopped: false }
+    const timer = {}
+    this.runningTimers.add(timer)
     const arm = () => clock.at(clock.ms + (ms || 1) + uniform(0, TIMER_JITTER_MS), fire)
     const fire = () => {
-      if (timer.isStopped || !this.isAlive) return false
+      if (!this.runningTimers.has(timer) || !this.isAlive) return false
       if (this.host.isAsleep) return clock.at(this.host.wakesMs, fire)
       if (repeats) arm()
+      else this.runningTimers.delete(timer)
       this.enter()
       action()
       return true
@@ -253,6 +265,6 @@ export class Program {
   }
 
   #stopTimer(timer) {
-    if (timer) timer.isStopped = true
+    this.runningTimers.delete(timer)
   }
 }

@@ -34,6 +34,8 @@ class Journal:
     notes: list[tuple[float, Any]] = field(default_factory=list)  # from its habit
     started_ms: float = 0
     nat_type: int | None = None  # that it has discovered
+    open_sockets: int = 0  # of its last start, at the end
+    running_timers: int = 0  # likewise
 
     def is_present(self, at_ms: float) -> bool:
         absences = [(-math.inf, self.ready_ms), *self.absences]

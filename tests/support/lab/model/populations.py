@@ -27,11 +27,11 @@ class Member:
 class Disruption:
     """A method of member.mjs, which is called at a random time after the last arrival."""
 
-    kind: Literal["restart", "reboot", "sleep", "disconnect", "cut", "stall"]
+    kind: Literal["restart", "reboot", "sleep", "disconnect", "cut", "stall", "setClockBack"]
     member: int
     earliest_s: float = 30
     latest_s: float = 60
-    length_s: float = 0  # of the last three kinds
+    length_s: float = 0  # of the last four kinds
 
 
 @dataclass(frozen=True)
