@@ -17,15 +17,6 @@ export type Peer = Emitter & {
 };
 export type Token = string | (() => string | Promise<string>) | null | undefined;
 /**
- * @typedef {object} Emitter
- * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} on
- * @property {(event: string, value: any, options?: object) => Promise<any>} emit
- */
-/** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
-/** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
-/** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
-/** @typedef {string | (() => string | Promise<string>) | null | undefined} Token */
-/**
  * Use this in place of `network(options)`.
  *
  * @param {object} options those of `network()`, or a saved state

@@ -22,9 +22,9 @@
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
+// onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
-// onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
@@ -85,7 +85,7 @@ export async function connect(options, nodes, access) {
 export function setToken(peer, token) {
   const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
   if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
-  credential.use(token, { endsOldToken: true })
+  credential.use(token, 'end')
   credential.renewIfDue(false)
 }
 
@@ -124,10 +124,7 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
-/**
- * The listeners and the checks run in this order, because each relies on those before it.
- * @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void}
- */
+/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
 function attachParts(peer, core, entries, credential) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
@@ -140,9 +137,11 @@ function attachParts(peer, core, entries, credential) {
   keepRecentFragments(core)
   listenOnPool(core)
 
+  // One pong may move an entry, then admit us there, and then release the outbox, in this order.
   followNames(peer, core, entries)
   onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
   onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
+
   keepPartners(peer, core, entries, probe)
   expireDeadPaths(peer, core)
   meetInEveryRoom(peer, core, entries)
@@ -230,7 +229,7 @@ function reportRefusals(core, entries, credential) {
     const [{ isDenied, refusal }] = refusing
     const code = isDenied && !credential.token ? 'token_missing' : refusal
     const report = `${code} ${credential.serial}`
-    if (report === reported || (isDenied && Date.now() < credential.awaitedUntilMs)) return
+    if (report === reported || (isDenied && credential.isAwaited)) return
     reported = report
     const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
     const text = `the server does not admit this program (${code}). ${remedy}`
@@ -304,80 +303,96 @@ const RENEW_AT = 0.8 // of the time that a token has left
 // ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
 const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
 
-/** The token, and when to call the function that supplies it. */
+/**
+ * What the next call of a function does to the current token. With `keep`, the token serves until a
+ * call succeeds. With `end`, a call that fails ends it too. With `same user`, the token has come
+ * after the function, which stays only if its next token is for that user.
+ * @typedef {'keep' | 'end' | 'same user'} Handover
+ */
+
+/** One text or function that the program has given us, and when to call that function. */
+class TokenSource {
+  dueMs = 0
+  earliestMs = 0
+  pauseMs = TICK_MS
+
+  /**
+   * @param {Function | undefined} fetch
+   * @param {Handover} handover
+   */
+  constructor(fetch, handover) {
+    this.fetch = fetch
+    this.handover = handover
+    /** A refusal is no error during the first call of a function. */
+    this.awaitedUntilMs = fetch ? Date.now() + RETRY_MAX_MS : 0
+  }
+}
+
+/** The token, and its current source. */
 class TokenSupply {
   /** @type {ReturnType<typeof readToken> | null} */
   token = null
   onChange = () => {}
   serial = 0 // counts the sources
-  awaitedUntilMs = 0 // a refusal is no error during the first call of a function
+  /** @type {TokenSource} */
   #source
-  #endsOldToken = false
-  #offeredUser // the function stays only if its next token is for this user
-  #dueMs = 0
-  #earliestMs = 0
-  #pauseMs = TICK_MS
 
-  /** @param {import('./index.js').Token} source */
-  constructor(source) {
-    this.use(source)
+  /** @param {import('./index.js').Token} given */
+  constructor(given) {
+    this.use(given)
+  }
+
+  get isAwaited() {
+    return Date.now() < this.#source.awaitedUntilMs
   }
 
   /**
-   * With a function, the old token serves until a call succeeds.
-   * @param {import('./index.js').Token} source
-   * @param {{endsOldToken?: boolean}} [options] whether a first call that fails ends it too
+   * @param {import('./index.js').Token} given
+   * @param {Handover} [handover]
    */
-  use(source, { endsOldToken = false } = {}) {
-    const isFunction = typeof source === 'function'
-    if (!isFunction) this.#change(source ? readToken(source) : null)
+  use(given, handover = 'keep') {
+    const isFunction = typeof given === 'function'
+    if (!isFunction) this.#change(given ? readToken(given) : null)
     this.serial += 1
-    this.awaitedUntilMs = isFunction ? Date.now() + RETRY_MAX_MS : 0
-    this.#source = isFunction ? source : undefined
-    this.#endsOldToken = endsOldToken
-    this.#offeredUser = undefined
-    this.#dueMs = 0
-    this.#earliestMs = 0
-    this.#pauseMs = TICK_MS
+    this.#source = new TokenSource(isFunction ? given : undefined, handover)
   }
 
   /**
    * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
-   * @param {import('./index.js').Token} source
+   * @param {import('./index.js').Token} given
    */
-  offer(source) {
-    const token = typeof source === 'string' && readToken(source)
-    if (!token || (this.token && token.user !== this.token.user)) return this.use(source)
-    this.#offeredUser = token.user
-    this.#endsOldToken = false
+  offer(given) {
+    const token = typeof given === 'string' && readToken(given)
+    if (!token || (this.token && token.user !== this.token.user)) return this.use(given)
+    this.#source.handover = 'same user'
     if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
   }
 
   /** @param {boolean} isRefused */
   async renewIfDue(isRefused) {
-    const isDue = isRefused || Date.now() >= this.#dueMs
-    if (!this.#source || !isDue || Date.now() < this.#earliestMs) return
-    this.#earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
-    const { serial } = this
-    const token = await fetchToken(this.#source)
-    if (serial !== this.serial) return // another user has logged in meanwhile
-    if (token && this.#offeredUser && token.user !== this.#offeredUser) {
-      this.#source = undefined
-      this.awaitedUntilMs = 0
+    const source = this.#source
+    const isDue = isRefused || Date.now() >= source.dueMs
+    if (!source.fetch || !isDue || Date.now() < source.earliestMs) return
+    source.earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
+    const token = await fetchToken(source.fetch)
+    if (source !== this.#source) return // another user has logged in meanwhile
+    source.awaitedUntilMs = 0
+
+    if (token && source.handover === 'same user' && token.user !== this.token.user) {
+      source.fetch = undefined
       return
     }
-
-    if (token) {
-      this.#offeredUser = undefined
-      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
-      this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
-      if (!isRefused) this.#pauseMs = TICK_MS
+    if (token || source.handover === 'end') {
+      source.handover = 'keep'
+      if (token || this.token) this.#change(token)
     }
-    if (token || (this.#endsOldToken && this.token)) this.#change(token)
-    this.#endsOldToken = false
-    this.awaitedUntilMs = 0
-    this.#earliestMs = Date.now() + this.#pauseMs
-    this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)
+    if (token) {
+      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
+      source.dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      if (!isRefused) source.pauseMs = TICK_MS
+    }
+    source.earliestMs = Date.now() + source.pauseMs
+    source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
   }
 
   /** @param {TokenSupply['token']} token */
@@ -387,10 +402,10 @@ class TokenSupply {
   }
 }
 
-/** @type {(source: () => string | Promise<string>) => Promise<TokenSupply['token']>} */
-async function fetchToken(source) {
+/** @type {(fetch: Function) => Promise<TokenSupply['token']>} */
+async function fetchToken(fetch) {
   try {
-    return readToken(await source())
+    return readToken(await fetch())
   } catch (error) {
     warnOnce('the token function failed, and will be called again.', error)
     return null
@@ -548,10 +563,9 @@ class Entry {
     this.#shipped = { address, peerId: node?.peerId }
     this.#address = address
 
-    // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
-    // probing the first entry, even if only others respond.
+    // An entry without `clusters` causes a TypeError.
     Object.assign(this, { indexed: true }, node, { clusters: {} })
-    this.lastUpdate = 0
+    this.skipUntilHeard()
     this.peerId = node?.peerId ?? ''
     this.port = node?.port
     /** @type {string | undefined} the server's name in the DNS */
@@ -618,6 +632,14 @@ class Entry {
     if (address) core.ping({ ...this, address }, false, { message })
   }
 
+  /**
+   * The peer neither probes such an entry nor sends it joins and events, and we count it as silent.
+   * That suits an entry that has never responded, seems dead, or has used up its quota.
+   */
+  skipUntilHeard() {
+    this.lastUpdate = 0
+  }
+
   /** @param {string} address */
   moveTo(address) {
     this.#formerAddress = this.#address
@@ -633,16 +655,163 @@ class Entry {
     if (isEchoed) this.peerId = pong.message.responderPeerId
     if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
     this.#verdict.readPong(pong, isEchoed)
-    if (isEchoed && showsQuota(pong)) this.lastUpdate = 0 // it responds to nothing else
+    if (isEchoed && showsQuota(pong)) this.skipUntilHeard() // it responds to nothing else
   }
 }
 
-// --- events.js ---
-// Brings the program's events to a server, and to its own handlers.
+// --- fragments.js ---
+// Repairs the handling of large messages, which travel in fragments.
+
+const FRAGMENT_BYTES = 1024
+const META_BYTES = 940 // the rest of the first fragment holds the size and the times
+const INCOMPLETE_MS = 2000 // after the newest fragment of a message
+
+/**
+ * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
+ * mix the fragments of two messages with one ID, also those of different senders.
+ * @param {Core} core
+ */
+function makeHeadsUnique(core) {
+  const split = core._message2packets
+  core._message2packets = (type, message, fields) => {
+    const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+    const meta = isLarge ? addNonce(fields.meta) : fields.meta
+    return split.call(core, type, message, { ...fields, meta })
+  }
+}
+
+/** @type {(meta: any) => object} */
+function addNonce(meta) {
+  const content = meta?.toJSON?.() ?? meta
+  const unique = { ...content, srpNonce: makeChallenge() }
+  const text = JSON.stringify(unique)
+  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
+  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
+  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
+}
+
+/**
+ * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
+ * @param {Core} core
+ */
+function keepRecentFragments({ streamBuffer }) {
+  if (!streamBuffer) return
+  const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
+  streamBuffer.clear = () => {
+    const newestMs = new Map([...streamBuffer.values()].map(each => [headOf(each), each.timestamp]))
+    for (const [id, fragment] of streamBuffer) {
+      if (Date.now() - newestMs.get(headOf(fragment)) > INCOMPLETE_MS) streamBuffer.delete(id)
+    }
+  }
+}
+
+/**
+ * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
+ * @param {Core} core
+ */
+function composeOwnEvents(core) {
+  const { onPacket } = core
+  let parts
+  core.onPacket = async (packet, ...rest) => {
+    if (packet.index < 0) return onPacket(packet, ...rest)
+    // compose() changes the head's `meta`, which mcast() is still encoding.
+    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+    if (packet.index === 0) parts = new Map()
+    parts.set(packet.packetId.toString('hex'), { ...packet, message })
+    const [head] = parts.values()
+    if (packet.index < head.message.indexes) return
+    onPacket(await core.cache.compose(packet, parts), ...rest)
+  }
+}
+
+// --- names.js ---
+// Follows the servers that have a name to their current addresses.
+
+const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
+const SEARCH_MAX_MS = 15_000
+const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
+const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
+
+/**
+ * An answer of the resolver is only a candidate. An entry moves when its server responds there.
+ * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ */
+function followNames(peer, core, entries) {
+  peer.on('#data', (packet, port, address) => {
+    if (packet.type !== PONG || findAt(entries, { address, port })) return
+    const isCandidate = each => each.port === port && each.candidates.includes(address)
+    const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
+    if (!entry) return
+    // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
+    if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
+    // The peer credits a datagram to the first item with its source, which must not be a member.
+    if (!entry.address) core.peers.unshift(entry)
+    entry.moveTo(address)
+  })
+
+  // Each name has a loop of its own, because a lookup can take many seconds.
+  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
+    runEachTick(core, [searchName(core, entries, name)])
+  }
+}
+
+/**
+ * Returns a check that looks for the server with growing pauses, while its entries are lost or
+ * have left their shipped address.
+ * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
+ */
+function searchName(core, entries, name) {
+  const named = entries.filter(entry => entry.host === name)
+  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
+  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
+  let pauseMs = firstPauseMs
+  let sinceMs = Date.now()
+
+  return async () => {
+    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
+    if (sought.length === 0 || !isOnline()) {
+      pauseMs = firstPauseMs
+      sinceMs = Date.now()
+      return
+    }
+    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
+    if (Date.now() < sinceMs + pauseMs) return
+    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
+    for (const entry of sought) {
+      for (const address of entry.candidates) entry.ping(core, address)
+    }
+    pauseMs = Math.max(2 * pauseMs, TICK_MS)
+    sinceMs = Date.now()
+  }
+}
+
+/**
+ * A refusal at an address from the resolver may be the result of a false answer.
+ * @type {(core: Core, entry: Entry) => boolean}
+ */
+function needsLookup(core, entry) {
+  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
+}
+
+/**
+ * The runtime reports all failures alike. The last answer stays a candidate after one.
+ * @type {(name: string, named: Entry[]) => Promise<void>}
+ */
+async function resolveName(name, named) {
+  const answer = await lookup(name, { family: 4 }).catch(() => null)
+  if (!answer || answer.address === BLOCKED_ANSWER) return
+  for (const entry of named) entry.resolvedAddress = answer.address
+}
+
+// --- outages.js ---
+// Brings the program's events to a server, and fetches those that it has missed in an outage.
 
 const WAITING_PACKETS = 10_000 // about 12 MB
 const BATCH_PACKETS = 8
-const PROBE_WITHIN_MS = 2 * TICK_MS // of an event, because a probe that is running blocks another
+// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
+const PROBE_WITHIN_MS = 2 * TICK_MS
+const FETCH_TICKS = 2 // after a server has responded; it needs that time for our proof and joins
+const FETCH_PAUSE_MS = 60_000 // for outages that `navigator.onLine` does not report
 
 /**
  * The peer sends its event to three random others, which can all be dead or out of reach. So after
@@ -708,158 +877,8 @@ class Outbox {
 }
 
 /**
- * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @param {Core} core
- */
-function composeOwnEvents(core) {
-  const { onPacket } = core
-  let parts
-  core.onPacket = async (packet, ...rest) => {
-    if (packet.index < 0) return onPacket(packet, ...rest)
-    // compose() changes the head's `meta`, which mcast() is still encoding.
-    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
-    if (packet.index === 0) parts = new Map()
-    parts.set(packet.packetId.toString('hex'), { ...packet, message })
-    const [head] = parts.values()
-    if (packet.index < head.message.indexes) return
-    onPacket(await core.cache.compose(packet, parts), ...rest)
-  }
-}
-
-// --- fragments.js ---
-// Keeps large messages that travel at the same time from spoiling each other.
-
-const FRAGMENT_BYTES = 1024
-const META_BYTES = 940 // the rest of the first fragment holds the size and the times
-const INCOMPLETE_MS = 2000 // after the newest fragment of a message
-
-/**
- * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
- * mix the fragments of two messages with one ID, also those of different senders.
- * @param {Core} core
- */
-function makeHeadsUnique(core) {
-  const split = core._message2packets
-  core._message2packets = (type, message, fields) => {
-    const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
-    const meta = isLarge ? addNonce(fields.meta) : fields.meta
-    return split.call(core, type, message, { ...fields, meta })
-  }
-}
-
-/** @type {(meta: any) => object} */
-function addNonce(meta) {
-  const content = meta?.toJSON?.() ?? meta
-  const unique = { ...content, srpNonce: makeChallenge() }
-  const text = JSON.stringify(unique)
-  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
-  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
-  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
-}
-
-/**
- * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
- * @param {Core} core
- */
-function keepRecentFragments({ streamBuffer }) {
-  if (!streamBuffer) return
-  const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
-  streamBuffer.clear = () => {
-    const newestMs = new Map([...streamBuffer.values()].map(each => [headOf(each), each.timestamp]))
-    for (const [id, fragment] of streamBuffer) {
-      if (Date.now() - newestMs.get(headOf(fragment)) > INCOMPLETE_MS) streamBuffer.delete(id)
-    }
-  }
-}
-
-// --- names.js ---
-// Follows the servers that have a name to their current addresses.
-
-const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
-const SEARCH_MAX_MS = 15_000
-const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
-const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
-
-/**
- * An answer of the resolver is only a candidate. An entry moves when its server responds there.
- * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
- */
-function followNames(peer, core, entries) {
-  peer.on('#data', (packet, port, address) => {
-    if (packet.type !== PONG || findAt(entries, { address, port })) return
-    const isCandidate = each => each.port === port && each.candidates.includes(address)
-    const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
-    if (!entry) return
-    // A false host keeps our challenge, so it could otherwise reclaim the entry at any time.
-    if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
-    // The peer credits a datagram to the first item with its source, which must not be a member.
-    if (!entry.address) core.peers.unshift(entry)
-    entry.moveTo(address)
-  })
-
-  // Each name has a loop of its own, because a lookup can take many seconds.
-  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
-    runEachTick(core, [searchName(core, entries, name)])
-  }
-}
-
-/**
- * Returns a check that looks for the server with growing pauses, while its entries are lost or
- * have left their shipped address.
- * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
- */
-function searchName(core, entries, name) {
-  const named = entries.filter(entry => entry.host === name)
-  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
-  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
-  let pauseMs = firstPauseMs
-  let sinceMs = Date.now()
-
-  return async () => {
-    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
-    if (sought.length === 0 || !isOnline()) {
-      pauseMs = firstPauseMs
-      sinceMs = Date.now()
-      return
-    }
-    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
-    if (Date.now() < sinceMs + pauseMs) return
-    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
-    for (const entry of sought) {
-      for (const address of entry.candidates) entry.ping(core, address)
-    }
-    pauseMs = Math.max(2 * pauseMs, TICK_MS)
-    sinceMs = Date.now()
-  }
-}
-
-/**
- * A refusal at an address from the resolver may be the result of a false answer.
- * @type {(core: Core, entry: Entry) => boolean}
- */
-function needsLookup(core, entry) {
-  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
-}
-
-/**
- * The runtime reports all failures alike. The last answer stays a candidate after one.
- * @type {(name: string, named: Entry[]) => Promise<void>}
- */
-async function resolveName(name, named) {
-  const answer = await lookup(name, { family: 4 }).catch(() => null)
-  if (!answer || answer.address === BLOCKED_ANSWER) return
-  for (const entry of named) entry.resolvedAddress = answer.address
-}
-
-// --- outages.js ---
-// Fetches the events that the program has missed during an outage.
-
-const FETCH_TICKS = 2 // after a server has responded; it needs that time for our proof and joins
-const FETCH_PAUSE_MS = 60_000 // for outages that `navigator.onLine` does not report
-
-/**
- * Returns a check that compares our cache with a server's once the outage is over. A server offers
- * its cache by itself, but at pauses that grow to minutes.
+ * Returns a check that compares our cache with a server's once the outage is over. A server may
+ * offer its cache by itself, but only after minutes, and never if ours is very large.
  * @type {(core: Core, entries: Entry[]) => () => void}
  */
 function fetchAfterOutages(core, entries) {
@@ -928,7 +947,7 @@ function wrapMcast(core, entries, outbox) {
 // --- partners.js ---
 // Keeps a working path to each member, and accepts its direct messages.
 
-const KNOWN_PARTNERS = 1024 // four times as many as the peer means to list
+const KNOWN_PARTNERS = 1024 // the peer itself means to list at most 256
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
@@ -1038,7 +1057,7 @@ function listenOnPool(core) {
 }
 
 /**
- * Each bound socket checks every datagram of the page, so the unused ones stay unbound.
+ * Each bound socket checks every datagram of the page, so each is bound only at its first use.
  * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
  * ignores late replies of earlier targets until a partner keeps it.
  *
@@ -1142,15 +1161,15 @@ const watchedRooms = new WeakMap() // with their members
  * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
  */
 function meetInEveryRoom(peer, core, entries) {
-  const isStable = peer.peer === core // only 0.5.4 has `peer.peer`
+  const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
   const namesMember = ({ type, usr3 }) =>
-    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isStable
+    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
 
   peer.on('#data', async (packet, port, address) => {
     if (!namesMember(packet) || !findAt(entries, { address, port })) return
     const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
     // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-    const members = watchedRooms.get(room) ?? (isStable ? undefined : room?.peers)
+    const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
     if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
     const peerId = packet.message?.requesterPeerId
     for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
@@ -1218,13 +1237,12 @@ function makeProbe(core, entries) {
 }
 
 /**
- * The peer sends joins and events to a dead entry for two minutes, and probes it for ever. It skips
- * one whose `lastUpdate` is 0, until that entry responds.
+ * The peer sends joins and events to a dead entry for two minutes, and probes it for ever.
  * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
  */
 function skipEntries(entries, isDead) {
   if (!canSpare(entries, isDead)) return
-  for (const entry of entries.filter(isDead)) entry.lastUpdate = 0
+  for (const entry of entries.filter(isDead)) entry.skipUntilHeard()
 }
 
 /** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */

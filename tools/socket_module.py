@@ -14,6 +14,8 @@ SOURCE = WEB / "socket"
 MODULE = WEB.parent / "examples/socket-relay.js"
 IMPORT = re.compile(r"^import \{([^}]*)\} from '([^']*)'\n", re.MULTILINE)
 EXPORT = re.compile(r"^export ", re.MULTILINE)
+# The compiler declares these types, and also keeps the comments that they come from.
+TYPEDEF = re.compile(r"^/\*\*[\s*]*@typedef .*?\*/\n", re.MULTILINE | re.DOTALL)
 # An application's compiler has options of its own, so it reads only the types of the exports.
 NOTICE = """\
 // @ts-nocheck
@@ -52,7 +54,7 @@ def join_parts() -> str:
 def declare_types() -> str:
     with tempfile.TemporaryDirectory() as folder:
         npm_run(installed(WEB), "run", "pretypes", "--", "--noCheck", "--outDir", folder)
-        return Path(folder, "index.d.ts").read_text()
+        return TYPEDEF.sub("", Path(folder, "index.d.ts").read_text())
 
 
 def make_files() -> dict[Path, str]:

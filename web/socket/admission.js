@@ -72,7 +72,7 @@ export function reportRefusals(core, entries, credential) {
     const [{ isDenied, refusal }] = refusing
     const code = isDenied && !credential.token ? 'token_missing' : refusal
     const report = `${code} ${credential.serial}`
-    if (report === reported || (isDenied && Date.now() < credential.awaitedUntilMs)) return
+    if (report === reported || (isDenied && credential.isAwaited)) return
     reported = report
     const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
     const text = `the server does not admit this program (${code}). ${remedy}`

@@ -8,80 +8,96 @@ const RENEW_AT = 0.8 // of the time that a token has left
 // ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
 const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
 
-/** The token, and when to call the function that supplies it. */
+/**
+ * What the next call of a function does to the current token. With `keep`, the token serves until a
+ * call succeeds. With `end`, a call that fails ends it too. With `same user`, the token has come
+ * after the function, which stays only if its next token is for that user.
+ * @typedef {'keep' | 'end' | 'same user'} Handover
+ */
+
+/** One text or function that the program has given us, and when to call that function. */
+class TokenSource {
+  dueMs = 0
+  earliestMs = 0
+  pauseMs = TICK_MS
+
+  /**
+   * @param {Function | undefined} fetch
+   * @param {Handover} handover
+   */
+  constructor(fetch, handover) {
+    this.fetch = fetch
+    this.handover = handover
+    /** A refusal is no error during the first call of a function. */
+    this.awaitedUntilMs = fetch ? Date.now() + RETRY_MAX_MS : 0
+  }
+}
+
+/** The token, and its current source. */
 export class TokenSupply {
   /** @type {ReturnType<typeof readToken> | null} */
   token = null
   onChange = () => {}
   serial = 0 // counts the sources
-  awaitedUntilMs = 0 // a refusal is no error during the first call of a function
+  /** @type {TokenSource} */
   #source
-  #endsOldToken = false
-  #offeredUser // the function stays only if its next token is for this user
-  #dueMs = 0
-  #earliestMs = 0
-  #pauseMs = TICK_MS
 
-  /** @param {import('./index.js').Token} source */
-  constructor(source) {
-    this.use(source)
+  /** @param {import('./index.js').Token} given */
+  constructor(given) {
+    this.use(given)
+  }
+
+  get isAwaited() {
+    return Date.now() < this.#source.awaitedUntilMs
   }
 
   /**
-   * With a function, the old token serves until a call succeeds.
-   * @param {import('./index.js').Token} source
-   * @param {{endsOldToken?: boolean}} [options] whether a first call that fails ends it too
+   * @param {import('./index.js').Token} given
+   * @param {Handover} [handover]
    */
-  use(source, { endsOldToken = false } = {}) {
-    const isFunction = typeof source === 'function'
-    if (!isFunction) this.#change(source ? readToken(source) : null)
+  use(given, handover = 'keep') {
+    const isFunction = typeof given === 'function'
+    if (!isFunction) this.#change(given ? readToken(given) : null)
     this.serial += 1
-    this.awaitedUntilMs = isFunction ? Date.now() + RETRY_MAX_MS : 0
-    this.#source = isFunction ? source : undefined
-    this.#endsOldToken = endsOldToken
-    this.#offeredUser = undefined
-    this.#dueMs = 0
-    this.#earliestMs = 0
-    this.#pauseMs = TICK_MS
+    this.#source = new TokenSource(isFunction ? given : undefined, handover)
   }
 
   /**
    * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
-   * @param {import('./index.js').Token} source
+   * @param {import('./index.js').Token} given
    */
-  offer(source) {
-    const token = typeof source === 'string' && readToken(source)
-    if (!token || (this.token && token.user !== this.token.user)) return this.use(source)
-    this.#offeredUser = token.user
-    this.#endsOldToken = false
+  offer(given) {
+    const token = typeof given === 'string' && readToken(given)
+    if (!token || (this.token && token.user !== this.token.user)) return this.use(given)
+    this.#source.handover = 'same user'
     if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
   }
 
   /** @param {boolean} isRefused */
   async renewIfDue(isRefused) {
-    const isDue = isRefused || Date.now() >= this.#dueMs
-    if (!this.#source || !isDue || Date.now() < this.#earliestMs) return
-    this.#earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
-    const { serial } = this
-    const token = await fetchToken(this.#source)
-    if (serial !== this.serial) return // another user has logged in meanwhile
-    if (token && this.#offeredUser && token.user !== this.#offeredUser) {
-      this.#source = undefined
-      this.awaitedUntilMs = 0
+    const source = this.#source
+    const isDue = isRefused || Date.now() >= source.dueMs
+    if (!source.fetch || !isDue || Date.now() < source.earliestMs) return
+    source.earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
+    const token = await fetchToken(source.fetch)
+    if (source !== this.#source) return // another user has logged in meanwhile
+    source.awaitedUntilMs = 0
+
+    if (token && source.handover === 'same user' && token.user !== this.token.user) {
+      source.fetch = undefined
       return
     }
-
-    if (token) {
-      this.#offeredUser = undefined
-      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
-      this.#dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
-      if (!isRefused) this.#pauseMs = TICK_MS
+    if (token || source.handover === 'end') {
+      source.handover = 'keep'
+      if (token || this.token) this.#change(token)
     }
-    if (token || (this.#endsOldToken && this.token)) this.#change(token)
-    this.#endsOldToken = false
-    this.awaitedUntilMs = 0
-    this.#earliestMs = Date.now() + this.#pauseMs
-    this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MAX_MS)
+    if (token) {
+      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
+      source.dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      if (!isRefused) source.pauseMs = TICK_MS
+    }
+    source.earliestMs = Date.now() + source.pauseMs
+    source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
   }
 
   /** @param {TokenSupply['token']} token */
@@ -91,10 +107,10 @@ export class TokenSupply {
   }
 }
 
-/** @type {(source: () => string | Promise<string>) => Promise<TokenSupply['token']>} */
-async function fetchToken(source) {
+/** @type {(fetch: Function) => Promise<TokenSupply['token']>} */
+async function fetchToken(fetch) {
   try {
-    return readToken(await source())
+    return readToken(await fetch())
   } catch (error) {
     warnOnce('the token function failed, and will be called again.', error)
     return null

@@ -58,10 +58,9 @@ class Entry {
     this.#shipped = { address, peerId: node?.peerId }
     this.#address = address
 
-    // An entry without `clusters` causes a TypeError. Without `lastUpdate: 0`, the peer keeps
-    // probing the first entry, even if only others respond.
+    // An entry without `clusters` causes a TypeError.
     Object.assign(this, { indexed: true }, node, { clusters: {} })
-    this.lastUpdate = 0
+    this.skipUntilHeard()
     this.peerId = node?.peerId ?? ''
     this.port = node?.port
     /** @type {string | undefined} the server's name in the DNS */
@@ -128,6 +127,14 @@ class Entry {
     if (address) core.ping({ ...this, address }, false, { message })
   }
 
+  /**
+   * The peer neither probes such an entry nor sends it joins and events, and we count it as silent.
+   * That suits an entry that has never responded, seems dead, or has used up its quota.
+   */
+  skipUntilHeard() {
+    this.lastUpdate = 0
+  }
+
   /** @param {string} address */
   moveTo(address) {
     this.#formerAddress = this.#address
@@ -143,6 +150,6 @@ class Entry {
     if (isEchoed) this.peerId = pong.message.responderPeerId
     if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
     this.#verdict.readPong(pong, isEchoed)
-    if (isEchoed && showsQuota(pong)) this.lastUpdate = 0 // it responds to nothing else
+    if (isEchoed && showsQuota(pong)) this.skipUntilHeard() // it responds to nothing else
   }
 }

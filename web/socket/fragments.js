@@ -1,4 +1,4 @@
-// Keeps large messages that travel at the same time from spoiling each other.
+// Repairs the handling of large messages, which travel in fragments.
 
 import { warnOnce } from './base.js'
 import { makeChallenge } from './entry.js'
@@ -43,5 +43,24 @@ export function keepRecentFragments({ streamBuffer }) {
     for (const [id, fragment] of streamBuffer) {
       if (Date.now() - newestMs.get(headOf(fragment)) > INCOMPLETE_MS) streamBuffer.delete(id)
     }
+  }
+}
+
+/**
+ * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
+ * @param {Core} core
+ */
+export function composeOwnEvents(core) {
+  const { onPacket } = core
+  let parts
+  core.onPacket = async (packet, ...rest) => {
+    if (packet.index < 0) return onPacket(packet, ...rest)
+    // compose() changes the head's `meta`, which mcast() is still encoding.
+    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+    if (packet.index === 0) parts = new Map()
+    parts.set(packet.packetId.toString('hex'), { ...packet, message })
+    const [head] = parts.values()
+    if (packet.index < head.message.indexes) return
+    onPacket(await core.cache.compose(packet, parts), ...rest)
   }
 }

@@ -20,9 +20,9 @@
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
+// onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
-// onPacket               events.js     0.5.4 hands each part of a large event to its own handlers.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
@@ -34,10 +34,9 @@ import { runEachTick, warnOnce } from './base.js'
 import { TokenSupply } from './credential.js'
 import { reportFailedStart, superviseDiscovery } from './discovery.js'
 import { readEntries } from './entry.js'
-import { Outbox, composeOwnEvents } from './events.js'
-import { keepRecentFragments, makeHeadsUnique } from './fragments.js'
+import { composeOwnEvents, keepRecentFragments, makeHeadsUnique } from './fragments.js'
 import { followNames } from './names.js'
-import { fetchAfterOutages } from './outages.js'
+import { Outbox, fetchAfterOutages } from './outages.js'
 import { wrapMcast, wrapSend } from './outgoing.js'
 import { expireDeadPaths, keepPartners } from './partners.js'
 import { listenOnPool } from './pool.js'
@@ -95,7 +94,7 @@ export async function connect(options, nodes, access) {
 export function setToken(peer, token) {
   const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
   if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
-  credential.use(token, { endsOldToken: true })
+  credential.use(token, 'end')
   credential.renewIfDue(false)
 }
 
@@ -134,10 +133,7 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
-/**
- * The listeners and the checks run in this order, because each relies on those before it.
- * @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void}
- */
+/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
 function attachParts(peer, core, entries, credential) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
@@ -150,9 +146,11 @@ function attachParts(peer, core, entries, credential) {
   keepRecentFragments(core)
   listenOnPool(core)
 
+  // One pong may move an entry, then admit us there, and then release the outbox, in this order.
   followNames(peer, core, entries)
   onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
   onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
+
   keepPartners(peer, core, entries, probe)
   expireDeadPaths(peer, core)
   meetInEveryRoom(peer, core, entries)

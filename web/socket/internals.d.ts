@@ -4,14 +4,61 @@ declare module 'socket:*'
 
 /** What `network()` returns. */
 type Bus = any
-/** The `Peer` object behind it. */
-type Core = any
 /** An item of `core.peers`: another program or a server. */
 type Partner = any
 /** A decoded packet. */
 type Decoded = any
+/** A socket of `socket:dgram`. */
+type UdpSocket = any
 type Endpoint = { address: string; port: number }
 type Entry = import('./entry.js').Entry
-type Outbox = import('./events.js').Outbox
+type Outbox = import('./outages.js').Outbox
 type Prover = import('./proof.js').Prover
 type TokenSupply = import('./credential.js').TokenSupply
+
+/** The `Peer` object behind a `Bus`, as far as the parts use it. */
+interface Core {
+    config: { keepalive: number }
+    peerId: string
+    peers: Partner[]
+    /** The rooms, by cluster ID and subcluster ID in base64. */
+    clusters: Record<string, Record<string, { sharedKey: Uint8Array }>>
+    cache: {
+        data: Map<string, Decoded>
+        get(id: string): Decoded | undefined
+        compose(packet: Decoded, parts: Map<string, Decoded>): Promise<Decoded>
+    }
+    /** Its keys are the IDs of the packets that were published offline. */
+    unpublished: Record<string, number>
+    streamBuffer?: Map<string, Decoded>
+    metrics: object
+    isReady?: boolean
+    closing: boolean
+    lastUpdate: number
+
+    natType: number | null
+    reflectionId: string | null
+    reflectionStage: number
+    reflectionFirstReponderTimeout: unknown
+
+    socket: UdpSocket
+    probeSocket: UdpSocket
+    socketPool?: UdpSocket[]
+
+    getMetrics?(): Promise<object>
+    getPeer(peerId: string): Partner | undefined
+    join(sharedKey: Uint8Array, room: object): Promise<void>
+    mcast(packet: Decoded, ...rest: unknown[]): Promise<void>
+    ping(to: Partner, withRetry: boolean, fields: object, socket?: UdpSocket): Promise<Decoded>
+    requestReflection(): Promise<void>
+    send(data: Uint8Array, port: number, address: string, socket?: UdpSocket): void
+    sync(other: Partner): Promise<void>
+    onError(error: Error): void
+    onJoin(packet: Decoded, partner: Partner, port: number, address: string): void
+    onPacket(packet: Decoded, ...rest: unknown[]): unknown
+    _clearTimeout(timer: unknown): void
+    _listen(): Promise<void>
+    _message2packets(type: unknown, message: any, fields: any): Promise<Decoded[]>
+    _onMessage(data: Uint8Array, from: Endpoint): unknown
+    _setTimeout(action: () => void, ms: number): unknown
+}

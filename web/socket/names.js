@@ -19,7 +19,7 @@ export function followNames(peer, core, entries) {
     const isCandidate = each => each.port === port && each.candidates.includes(address)
     const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
     if (!entry) return
-    // A false host keeps our challenge, so it could otherwise reclaim the entry at any time.
+    // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
     if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
     // The peer credits a datagram to the first item with its source, which must not be a member.
     if (!entry.address) core.peers.unshift(entry)

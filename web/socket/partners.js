@@ -3,7 +3,7 @@
 import { JOIN, STREAM, TICK_MS, findAt } from './base.js'
 import { findLive, isLost } from './servers.js'
 
-const KNOWN_PARTNERS = 1024 // four times as many as the peer means to list
+const KNOWN_PARTNERS = 1024 // the peer itself means to list at most 256
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 const NO_CLUSTER = 'AA==' // what a server's connection ping names
 

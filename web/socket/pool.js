@@ -33,7 +33,7 @@ export function listenOnPool(core) {
 }
 
 /**
- * Each bound socket checks every datagram of the page, so the unused ones stay unbound.
+ * Each bound socket checks every datagram of the page, so each is bound only at its first use.
  * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
  * ignores late replies of earlier targets until a partner keeps it.
  *

@@ -15,15 +15,15 @@ export const watchedRooms = new WeakMap() // with their members
  * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
  */
 export function meetInEveryRoom(peer, core, entries) {
-  const isStable = peer.peer === core // only 0.5.4 has `peer.peer`
+  const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
   const namesMember = ({ type, usr3 }) =>
-    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isStable
+    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
 
   peer.on('#data', async (packet, port, address) => {
     if (!namesMember(packet) || !findAt(entries, { address, port })) return
     const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
     // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-    const members = watchedRooms.get(room) ?? (isStable ? undefined : room?.peers)
+    const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
     if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
     const peerId = packet.message?.requesterPeerId
     for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)

@@ -47,13 +47,12 @@ export function makeProbe(core, entries) {
 }
 
 /**
- * The peer sends joins and events to a dead entry for two minutes, and probes it for ever. It skips
- * one whose `lastUpdate` is 0, until that entry responds.
+ * The peer sends joins and events to a dead entry for two minutes, and probes it for ever.
  * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
  */
 export function skipEntries(entries, isDead) {
   if (!canSpare(entries, isDead)) return
-  for (const entry of entries.filter(isDead)) entry.lastUpdate = 0
+  for (const entry of entries.filter(isDead)) entry.skipUntilHeard()
 }
 
 /** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
