@@ -25,6 +25,7 @@
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
+// send                   punches.js    All messages wait behind 1024 datagrams for each punch.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
@@ -136,6 +137,7 @@ function attachParts(peer, core, entries, credential) {
   makeHeadsUnique(core)
   keepRecentFragments(core)
   listenOnPool(core)
+  queuePunchesApart(core)
 
   // One pong may move an entry, then admit us there, and then release the outbox, in this order.
   followNames(peer, core, entries)
@@ -1145,6 +1147,37 @@ async function hmac(key, parts) {
   const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
   const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))
   return hash(pad(0x5c), await hash(pad(0x36), ...parts))
+}
+
+// --- punches.js ---
+// Keeps the datagrams that open our NAT for a member from delaying all others.
+
+const PUNCH_BYTES = 1
+const PUNCH_MS = 10_240 // the member gives up after that long
+
+/**
+ * The peer has one send queue, from which a timer takes one datagram at a time. It adds 1024 for
+ * each member behind a symmetric NAT. These get a queue of their own, with the same pace.
+ * @param {Core} core
+ */
+function queuePunchesApart(core) {
+  const send = core.send.bind(core)
+  let waiting = []
+
+  core.send = (data, port, address, socket) => {
+    if (data.length !== PUNCH_BYTES) return send(data, port, address, socket)
+    if (waiting.length === 0) core._setTimeout(sendNext, 0)
+    waiting.push({ data, port, address, untilMs: Date.now() + PUNCH_MS })
+  }
+
+  function sendNext() {
+    const isUseful = punch => Date.now() < punch.untilMs && !core.closing
+    if (!isUseful(waiting[0])) waiting = waiting.filter(isUseful)
+    const punch = waiting.shift()
+    if (waiting.length > 0) core._setTimeout(sendNext, 0)
+    // A punch that fails is no error, because the two members then use a relay.
+    if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
+  }
 }
 
 // --- rooms.js ---

@@ -23,6 +23,7 @@
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
+// send                   punches.js    All messages wait behind 1024 datagrams for each punch.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
@@ -41,6 +42,7 @@ import { wrapMcast, wrapSend } from './outgoing.js'
 import { expireDeadPaths, keepPartners } from './partners.js'
 import { listenOnPool } from './pool.js'
 import { Prover } from './proof.js'
+import { queuePunchesApart } from './punches.js'
 import { meetInEveryRoom, watchedRooms } from './rooms.js'
 import { makeProbe, onServerPong } from './servers.js'
 import { startPeer } from './start.js'
@@ -145,6 +147,7 @@ function attachParts(peer, core, entries, credential) {
   makeHeadsUnique(core)
   keepRecentFragments(core)
   listenOnPool(core)
+  queuePunchesApart(core)
 
   // One pong may move an entry, then admit us there, and then release the outbox, in this order.
   followNames(peer, core, entries)
