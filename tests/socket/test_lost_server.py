@@ -17,8 +17,7 @@ SLOW_DOWN = "setTimeout(() => (device.delayMs = 480), 10_000)"  # a round trip o
 NOTE_PINGS = """
 setTimeout(() => peer.on('#send', ({ type }, port, address) => {
   if (type === 1 && address.startsWith('198.51.')) note(port)
-}), 10_000)
-room.emit = () => {} // each event takes a ping of its own"""
+}), 10_000)"""
 
 
 def measure_lateness_s(run):
@@ -55,12 +54,10 @@ def test_a_lost_private_server_costs_no_more(model, server):
     assert (count([run]).lost_publishes, run.errors) == (0, [])
 
 
-@pytest.mark.parametrize(
-    "changes", [{"servers": 1}, {"servers": 2, "is_idle": True}], ids=["one server", "idle"]
-)
-def test_there_is_no_further_ping_with_one_server_or_without_messages(model, changes):
+@pytest.mark.parametrize("servers", [1, 2])
+def test_there_is_no_further_ping_without_messages(model, servers):
     now, before = (
-        play(model, NOTE_PINGS, length_s=95, module=module, **changes)
+        play(model, NOTE_PINGS, length_s=95, module=module, servers=servers, is_idle=True)
         for module in (True, "0.15.0")
     )
 

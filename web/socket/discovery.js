@@ -1,6 +1,6 @@
 // Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
 
-import { isOnline, reportError, runEachTick, waitOneTick } from './base.js'
+import { PONG, isOnline, reportError, runEachTick, waitOneTick } from './base.js'
 import { canSpare, isSilent, skipEntries } from './servers.js'
 
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
@@ -9,21 +9,36 @@ const OFFLINE_PING_TICKS = 4
 const UNREACHABLE_TICKS = 15
 const PAUSED = 'paused'
 const UNREACHABLE_CAUSES =
-  'Check that the server runs, that its firewall admits both UDP ports, that this network allows ' +
-  'UDP, and that the server has not blocked this address. It keeps trying.'
+  'Check that the server runs, that its firewall admits both UDP ports, that this network has ' +
+  'IPv4 and allows UDP, and that the server has not blocked this address. It keeps trying.'
 
 /** @type {(core: Core, entries: Entry[]) => void} */
 export function superviseDiscovery(core, entries) {
   let discoveryTicks = 0
   const check = async () => {
     skipEntries(entries, entry => isSilent(core, entry))
-    const isDiscovering = !core.natType || core.reflectionId || core.reflectionStage
-    discoveryTicks = isDiscovering ? discoveryTicks + 1 : 0
+    discoveryTicks = isDiscovering(core) ? discoveryTicks + 1 : 0
     if (discoveryTicks <= DISCOVERY_TICKS) return
     await repeatDiscovery(core, entries)
     discoveryTicks = 1 // the new attempt has begun
   }
   runEachTick(core, [check])
+}
+
+/** @type {(peer: Bus, core: Core) => void} */
+export function finishDiscoveries(peer, core) {
+  // A peer that knows its NAT type drops the second step if it has just heard from anybody.
+  const { requestReflection } = core
+  core.requestReflection = () => {
+    if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
+    return requestReflection.call(core)
+  }
+
+  // It also ignores a second reflection with another address, as a router with two lines causes.
+  peer.on('#data', ({ type, message }) => {
+    const isReflection = type === PONG && message.isReflection
+    if (isReflection && message.reflectionId === core.reflectionId) core.address = message.address
+  })
 }
 
 /**
@@ -50,7 +65,28 @@ async function repeatDiscovery(core, entries) {
     if (hasSucceeded || core.closing) return
   } while (!canSpare(entries, isDead))
   skipEntries(entries, isDead)
+  startDiscovery(core)
+}
 
+/**
+ * Discovers the NAT of a new network. The program has been ready all along, so `#ready` does not
+ * fire. A discovery that the peer has begun itself, as after a sleep, goes on unchanged.
+ * @param {Core} core
+ */
+export function discoverAgain(core) {
+  if (isDiscovering(core)) return
+  const { onReady } = core
+  core.onReady = () => (core.onReady = onReady)
+  startDiscovery(core)
+}
+
+/** @type {(core: Core) => boolean} */
+function isDiscovering(core) {
+  return Boolean(!core.natType || core.reflectionId || core.reflectionStage)
+}
+
+/** @param {Core} core */
+function startDiscovery(core) {
   // The discovery needs one entry that it has never probed.
   for (const other of core.peers) other.probed = 0
   core.reflectionId = null

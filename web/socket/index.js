@@ -15,6 +15,10 @@
 // an entry's lastUpdate  servers.js    The peer sends to a dead server for two minutes.
 // reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
 //   reflectionStage
+// requestReflection,     discovery.js  It also hangs amid other traffic, or if the NAT has several
+//   address, onReady                   addresses. It does not run again on a new network.
+// address, port, a       moves.js      Only the next heartbeat shows a new endpoint, and members
+//   member's proxy                     keep their dead paths.
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
@@ -33,9 +37,10 @@
 import { askAboutQuota, rejoinWhenAdmitted, reportRefusals } from './admission.js'
 import { runEachTick, warnOnce } from './base.js'
 import { TokenSupply } from './credential.js'
-import { reportFailedStart, superviseDiscovery } from './discovery.js'
+import { finishDiscoveries, reportFailedStart, superviseDiscovery } from './discovery.js'
 import { readEntries } from './entry.js'
 import { composeOwnEvents, keepRecentFragments, makeHeadsUnique } from './fragments.js'
+import { followMoves } from './moves.js'
 import { followNames } from './names.js'
 import { Outbox, fetchAfterOutages } from './outages.js'
 import { wrapMcast, wrapSend } from './outgoing.js'
@@ -48,6 +53,7 @@ import { makeProbe, onServerPong } from './servers.js'
 import { startPeer } from './start.js'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
+const OWN_LISTENERS = 16 // of `#data`; they must not cause the emitter's warning about a leak
 
 const credentials = new WeakMap() // by peer, and by core
 
@@ -137,6 +143,7 @@ function reuseFirstPeer(peer, options, token) {
 
 /** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
 function attachParts(peer, core, entries, credential) {
+  peer.setMaxListeners(peer.getMaxListeners() + OWN_LISTENERS)
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, entries, probe)
@@ -161,10 +168,12 @@ function attachParts(peer, core, entries, credential) {
   runEachTick(core, [
     fetchAfterOutages(core, entries),
     () => outbox.check(),
+    followMoves(peer, core, entries),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
     reportRefusals(core, entries, credential),
     reportFailedStart(core, entries)
   ])
+  finishDiscoveries(peer, core)
   superviseDiscovery(core, entries)
 }

@@ -36,6 +36,8 @@ interface Core {
     closing: boolean
     lastUpdate: number
 
+    address: string | null
+    port: number | null
     natType: number | null
     reflectionId: string | null
     reflectionStage: number
@@ -56,6 +58,7 @@ interface Core {
     onError(error: Error): void
     onJoin(packet: Decoded, partner: Partner, port: number, address: string): void
     onPacket(packet: Decoded, ...rest: unknown[]): unknown
+    onReady(...info: unknown[]): unknown
     _clearTimeout(timer: unknown): void
     _listen(): Promise<void>
     _message2packets(type: unknown, message: any, fields: any): Promise<Decoded[]>

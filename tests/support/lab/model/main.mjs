@@ -39,9 +39,9 @@ async function arrive(world, population, settings) {
 }
 
 function planDisruptions(clock, disruptions, members) {
-  for (const { kind, member, earliest_s, latest_s, length_s } of disruptions) {
+  for (const { kind, member, earliest_s, latest_s, length_s, nat } of disruptions) {
     clock.at(clock.ms + 1000 * uniform(earliest_s, latest_s), () => {
-      members[member][kind](1000 * length_s)
+      members[member][kind](1000 * length_s, nat)
       return true
     })
   }

@@ -164,6 +164,16 @@ export class Member {
     this.host.forgetFlows()
   }
 
+  /** The router loses its mappings, and picks other ports. */
+  changePorts() {
+    this.host.changePorts()
+  }
+
+  /** The device changes to another network without a gap, as from Wi-Fi to cellular. */
+  changeNetwork(_ms, nat) {
+    this.host.changeNetwork(nat ?? this.host.nat)
+  }
+
   /** The device stops for a while, and wakes without its mappings. */
   sleep() {
     this.#noteAbsence(SLEEP_MS)

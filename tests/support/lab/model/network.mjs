@@ -2,7 +2,8 @@
  * Hosts, their NATs, and the programs that run on them.
  *
  * A host has one public address. Its NAT keeps ports unless it is symmetric, has no hairpinning,
- * and forgets a flow `mappingMs` after its last datagram in either direction.
+ * and forgets a flow `mappingMs` after its last datagram in either direction. Two further kinds of
+ * symmetric NAT give each flow another address, or each datagram another port.
  */
 
 import { EventEmitter } from 'node:events'
@@ -18,6 +19,8 @@ const TIMER_JITTER_MS = 0.5
 const ONLINE_DELAY_MS = 3700 // of `navigator.onLine` in the runtime on Linux
 const NAT_PORTS = [1024, 65536]
 const LOCAL_PORTS = [32768, 61000]
+const SYMMETRIC_KINDS = ['symmetric', 'address-per-flow', 'port-per-datagram']
+const PORT_STEP = 101 // between the old and the new ports of a NAT that keeps ports
 
 const drawPort = range => Math.floor(uniform(...range))
 
@@ -40,6 +43,8 @@ export class Host {
   #flows = new Map() // when each was last used
   #outerPorts = new Map()
   #innerPorts = new Map()
+  #outerAddresses = new Map() // by flow, if each has its own
+  #portShift = 0
   #lastSentMs = 0
   #linkChangedMs = 0
 
@@ -71,12 +76,32 @@ export class Host {
 
   forgetFlows() {
     this.#flows.clear()
+    this.#outerAddresses.clear()
   }
 
   move(address) {
     this.world.hosts.delete(this.address)
     this.address = address
     this.world.hosts.set(address, this)
+  }
+
+  /** The NAT loses its mappings, and gives each socket another outer port from now on. */
+  changePorts() {
+    this.forgetFlows()
+    if (this.nat !== 'none') this.#portShift += PORT_STEP
+  }
+
+  /** Moves to another network without a gap. */
+  changeNetwork(nat) {
+    this.forgetFlows()
+    this.move(this.#allocateAddress())
+    this.nat = nat
+    this.#portShift = 0
+  }
+
+  #allocateAddress() {
+    const number = (this.world.furtherAddresses = (this.world.furtherAddresses ?? 0) + 1)
+    return `198.19.${Math.floor(number / 100) % 256}.${100 + (number % 100)}`
   }
 
   /** Cuts the host's line for a while, or for ever. Both times count from now. */
@@ -96,8 +121,9 @@ export class Host {
   send(data, innerPort, port, address) {
     this.sentDatagrams++
     if (this.#drawLoss()) return
-    const outerPort = this.nat === 'symmetric' ? this.#map(innerPort, port, address) : innerPort
-    this.#flows.set(this.#nameFlow(outerPort, port, address), this.clock.ms)
+    const outerPort = this.#map(innerPort, port, address)
+    const flow = this.#nameFlow(outerPort, port, address)
+    this.#flows.set(flow, this.clock.ms)
 
     const target = this.world.hosts.get(address)
     if (target !== this) this.sentBytes += data.length + HEADER_BYTES
@@ -106,7 +132,7 @@ export class Host {
     // Jitter does not reorder the datagrams of a host.
     const sentMs = this.clock.ms + this.delayMs * uniform(1, 1 + JITTER)
     this.#lastSentMs = Math.max(this.#lastSentMs, sentMs)
-    const source = { address: this.address, port: outerPort }
+    const source = { address: this.#outerAddresses.get(flow) ?? this.address, port: outerPort }
     this.clock.at(this.#lastSentMs + target.delayMs, () => target.#receive(data, port, source))
   }
 
@@ -119,19 +145,34 @@ export class Host {
     if (this.isAsleep || (this.nat !== 'none' && !this.#isOpen(flow))) return false
     this.#flows.set(flow, this.clock.ms)
     this.receivedBytes += data.length + HEADER_BYTES
-    const innerPort = this.nat === 'symmetric' ? this.#innerPorts.get(flow) : port
+    const innerPort = this.#isSymmetric ? this.#innerPorts.get(flow) : this.#shiftPort(port, -1)
     return this.sockets.get(innerPort)?.(Buffer.from(data), source)
   }
 
-  /** Returns the outer port of a symmetric NAT for this destination. */
+  get #isSymmetric() {
+    return SYMMETRIC_KINDS.includes(this.nat)
+  }
+
+  #shiftPort(port, direction) {
+    return (port + direction * this.#portShift) & 0xffff
+  }
+
+  /** Returns the outer port for this destination. */
   #map(innerPort, port, address) {
+    if (!this.#isSymmetric) return this.#shiftPort(innerPort, 1)
     const innerFlow = this.#nameFlow(innerPort, port, address)
     const known = this.#outerPorts.get(innerFlow)
-    if (this.#isOpen(this.#nameFlow(known, port, address))) return known
+    const isKept = this.nat !== 'port-per-datagram'
+    if (isKept && this.#isOpen(this.#nameFlow(known, port, address))) return known
 
     const outerPort = drawPort(NAT_PORTS)
     this.#outerPorts.set(innerFlow, outerPort)
-    this.#innerPorts.set(this.#nameFlow(outerPort, port, address), innerPort)
+    const flow = this.#nameFlow(outerPort, port, address)
+    this.#innerPorts.set(flow, innerPort)
+    if (this.nat === 'address-per-flow') {
+      this.#outerAddresses.set(flow, this.#allocateAddress())
+      this.world.hosts.set(this.#outerAddresses.get(flow), this)
+    }
     return outerPort
   }
 

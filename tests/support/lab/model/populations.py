@@ -6,10 +6,25 @@ from typing import Any, Literal
 
 from tests.support.lab.nat import NatKind
 
+Mishap = Literal[
+    "restart",
+    "reboot",
+    "changePorts",
+    "changeNetwork",
+    "sleep",
+    "disconnect",
+    "cut",
+    "stall",
+    "setClockBack",
+]
+# Two kinds of symmetric NAT that only the model has.
+ADDRESS_PER_FLOW = "address-per-flow"
+PORT_PER_DATAGRAM = "port-per-datagram"
+
 
 @dataclass(frozen=True)
 class Member:
-    nat: NatKind
+    nat: NatKind | str
     rooms: Sequence[str] = ("room",)
     # Wrong settings of its first start, which a restart repairs: cluster, secret, peerId, and the
     # number of the node's entries that it lists as entryCount.
@@ -27,11 +42,12 @@ class Member:
 class Disruption:
     """A method of member.mjs, which is called at a random time after the last arrival."""
 
-    kind: Literal["restart", "reboot", "sleep", "disconnect", "cut", "stall", "setClockBack"]
+    kind: Mishap
     member: int
     earliest_s: float = 30
     latest_s: float = 60
     length_s: float = 0  # of the last four kinds
+    nat: NatKind | str | None = None  # after changeNetwork, if it is of another kind
 
 
 @dataclass(frozen=True)
