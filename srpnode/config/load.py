@@ -106,6 +106,8 @@ def _fill(
     if document.files and locations.is_default(path):
         _warn_of_temporary(validator, config)
     locations.follow_state_dir(config, path)
+    if os.environ.get(locations.IMAGE_PATHS):
+        locations.use_image_paths(config, document.places)
     return Loaded(config, tuple(document.files), (*warnings, *validator.warnings), is_http_optional)
 
 

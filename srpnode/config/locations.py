@@ -1,11 +1,15 @@
-"""Keeps the files of a node that runs outside the packaged services in its own state_dir."""
+"""Places the files of a node that runs outside the packaged services: in a folder or an image."""
 
 import os
+from collections.abc import Container
 from pathlib import Path
 
 from srpnode.config import schema
+from srpnode.config.document import Document
+from srpnode.config.syntax import Where
 
 SUPERVISED = "SRPNODE_SUPERVISED"  # in the environment of `srpnode run --web` and its children
+IMAGE_PATHS = "SRPNODE_IMAGE_PATHS"  # only in the container image, where it names container.toml
 # A reboot may empty these. The units also get a new /tmp, /var/tmp and /run/NAME at each start.
 TEMPORARY = ("/tmp", "/var/tmp", "/run", "/dev/shm")
 
@@ -42,6 +46,32 @@ def follow_with_gateway(config: schema.Config) -> None:
         web.state_dir = os.path.join(config.state_dir, "web")
     if web.status_file == schema.DEFAULT_WEB_STATUS:
         web.status_file = os.path.join(config.state_dir, "web.json")
+
+
+def use_image_paths(config: schema.Config, given: Container[Where]) -> None:
+    """Replaces the default paths that the image lacks, because a mount can hide its drop-in.
+
+    A default folder that exists is the user's own mount, and may hold a certificate or history.
+    """
+    image = Document()
+    image.read(os.environ[IMAGE_PATHS])
+    for where, path in image.values.items():
+        name, key = map(str, where)
+        table = getattr(config, name)
+        default = getattr(type(table)(), key)
+        is_chosen = where in given or getattr(table, key) != default
+        follows_node = name == "web" and config.state_dir != schema.DEFAULT_STATE_DIR
+        is_mounted = os.path.isdir(default if key == "state_dir" else os.path.dirname(default))
+        if not (is_chosen or follows_node or is_mounted):
+            setattr(table, key, path)
+
+
+def advise_in_image(path: str) -> str:
+    """The remedy if the container may not use a mount, because it has no sudo; elsewhere ""."""
+    if not os.environ.get(IMAGE_PATHS):
+        return ""
+    command = f"chown -R {os.geteuid()}:{os.getegid()}"
+    return f"the container has the user ID {os.geteuid()}; run `{command}` on the source of {path}"
 
 
 def is_temporary(directory: str) -> bool:

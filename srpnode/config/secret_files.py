@@ -10,6 +10,7 @@ import errno
 import os
 import stat
 
+from srpnode.config.locations import advise_in_image
 from srpnode.errors import OperatorError
 
 SECRET_MAX = 65_536  # bytes; a NATS token may be a JWT
@@ -87,4 +88,4 @@ def _remedy(error: OSError, path: str, group: str) -> str:
         return "use a regular file, or a link to a file on a read-only mount"
     if not isinstance(error, PermissionError):
         return "use a regular file"
-    return f"use sudo; for the service, {hand_over(path, group)}"
+    return advise_in_image(path) or f"use sudo; for the service, {hand_over(path, group)}"
