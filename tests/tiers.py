@@ -12,6 +12,8 @@ on the lossy link.
 
 `make test-relay` selects by component. It runs what `make test` runs in the relay's folders, and
 also the `full` tests of RELAY_FOLDERS that need neither a prepared machine nor a running node.
+The mark `relay` adds single `full` tests: the cheapest that cover each file of the daemon. They may
+need no more than `make test` does, and neither may the imports of their files.
 """
 
 import os
@@ -25,6 +27,7 @@ from tests.support.base.waiting import IS_LONG
 MARKS = [
     "full: needs privileges, further programs or much CPU time, so `make test` leaves it out",
     "main_job: runs real processes in `make test`, although its file is marked `full`",
+    "relay: also runs in `make test-relay`, although it is marked `full`",
     "long: runs only with SRPNODE_LONG=1, as in `make test-long`",
 ]
 KINDS_BY_SELECTION = {
@@ -60,7 +63,9 @@ def is_for_relay(item: pytest.Item) -> bool:
     """The arguments of a `full` mark say what the test needs from the machine, as in needs.py."""
     has_needs = any(mark.kwargs for mark in item.iter_markers("full"))
     runs_node = "make_node" in item.fixturenames
-    return item.path.parent.name in RELAY_FOLDERS and not has_needs and not runs_node
+    is_in_folder = item.path.parent.name in RELAY_FOLDERS
+    is_chosen = item.get_closest_marker("relay") is not None
+    return not has_needs and (is_chosen or (is_in_folder and not runs_node))
 
 
 def kind_of(item: pytest.Item) -> str:
@@ -80,9 +85,10 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """`make test` imports no file that is wholly `full`: the packages it uses may be absent."""
     if not is_for_everybody(config) or not collection_path.match("test_*.py"):
         return None
-    if config.getoption("tier") == "relay" and collection_path.parent.name in RELAY_FOLDERS:
-        return None
     source = collection_path.read_text(encoding="utf-8")
+    has_relay_tests = collection_path.parent.name in RELAY_FOLDERS or "mark.relay" in source
+    if config.getoption("tier") == "relay" and has_relay_tests:
+        return None
     if FULL_FILE.search(source) and "main_job" not in source:
         return True
     return None

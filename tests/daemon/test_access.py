@@ -53,6 +53,7 @@ def test_going_private_takes_one_key_and_one_command(make_node, tmp_path):
     assert not re.search(f"{token[-64:]}|{secret_of(node)}", shown + "".join(node.lines))
 
 
+@pytest.mark.relay
 @asynchronous
 async def test_each_refusal_of_a_token_is_a_typed_error(make_node):
     node = start(make_node, *PRIVATE, "[[issuer]]", 'name = "node"', 'revoked = ["eve"]')
@@ -69,6 +70,7 @@ async def test_each_refusal_of_a_token_is_a_typed_error(make_node):
             node.wait_for("refused")
 
 
+@pytest.mark.relay
 @asynchronous
 async def test_a_client_renews_its_token_and_returns_after_a_block(make_node):
     node, lifetimes_s = start(make_node, *PRIVATE), [600, 3]
@@ -148,6 +150,7 @@ async def test_a_ticket_for_an_open_node_carries_no_token_of_another(make_node, 
         assert not sender.ticket.token
 
 
+@pytest.mark.relay
 @asynchronous
 async def test_an_unusable_secret_never_opens_the_node(make_node):
     node = start(make_node, *PRIVATE)
@@ -190,6 +193,7 @@ def test_secrets_and_tokens_may_be_saved_on_windows(tmp_path, encoding):
         token_of(Namespace(token=str(file)))
 
 
+@pytest.mark.relay
 def test_the_node_checks_the_documented_tokens_for_the_http_service(make_node, monkeypatch):
     issuer = "[[issuer]]", 'name = "node"', 'applications = ["chat"]'
     node = start(make_node, *PRIVATE, *CHAT, *issuer)

@@ -46,6 +46,7 @@ def test_the_example_serves_its_applications_and_shows_them_by_name(make_node):
         assert re.search(r"chat +a +1 of 5.* of 8(\.0+)? MB", text), text
 
 
+@pytest.mark.relay
 def test_a_reload_applies_all_of_a_change_or_nothing(node):
     visit(node, "chat")
     node.write(CHAT, 'cache_bytes = "1MB"')

@@ -16,7 +16,7 @@ from srpnode.core import codec
 from tests.support.servers.command import EXECUTABLE, srpnode
 from tests.support.servers.node import DEADLINE_S, Node
 from tests.support.wire import datagram
-from tests.support.wire.raw import RawPeer
+from tests.support.wire.raw import Arrival, RawPeer
 from tests.support.wire.reference import Entry
 
 pytestmark = pytest.mark.full
@@ -52,6 +52,7 @@ def test_prints_the_entries_that_info_prints(node: Node) -> None:
     assert {key.read_text().split()[-1] for key in keys} == {item["peerId"] for item in printed}
 
 
+@pytest.mark.relay
 def test_identities_survive_a_restart(node: Node) -> None:
     before = node.ask("info")
     assert node.end() == 0
@@ -60,6 +61,7 @@ def test_identities_survive_a_restart(node: Node) -> None:
     assert node.ask("info") == before
 
 
+@pytest.mark.relay
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_stops_cleanly(node: Node, number: signal.Signals) -> None:
     assert node.end(number) == 0
@@ -95,6 +97,7 @@ def test_a_ping_that_nobody_answers_fails(node: Node) -> None:
     assert (done.returncode, "no-such-host.invalid: " in done.stderr) == (1, True)
 
 
+@pytest.mark.relay
 def test_status_and_peers_show_what_the_node_counted(node: Node) -> None:
     node.ping()
     with socket.socket(type=socket.SOCK_DGRAM) as sock:
@@ -132,6 +135,7 @@ def test_the_commands_print_the_responses_of_the_control_socket_as_json(node: No
     assert printed["blocks"][0].keys() == node.query("blocks")[0].keys()
 
 
+@pytest.mark.relay
 def test_reload_applies_all_or_nothing(node: Node) -> None:
     node.write(
         "[limits]", "replicated_per_minute = 5", "[log]", 'level = "debug"', top="keep_alive = 20"
@@ -171,6 +175,7 @@ def test_a_changed_control_socket_is_still_found(node: Node) -> None:
     assert (node.directory / "other.sock").exists()
 
 
+@pytest.mark.relay
 def test_reloaded_rules_refuse_and_allow_again(node: Node) -> None:
     port = node.ports[0]
     node.write("[access]", 'deny_prefixes = ["127.0.0.0/8"]')
@@ -260,6 +265,7 @@ def test_impossible_addresses_and_paths_are_named(make_node: MakeNode) -> None:
     assert "/proc/none/state: cannot be created" in refused_start(node)
 
 
+@pytest.mark.relay
 def test_the_advertised_address_is_told(make_node: MakeNode) -> None:
     node = make_node()
     node.write()
@@ -271,6 +277,38 @@ def test_the_advertised_address_is_told(make_node: MakeNode) -> None:
     node.file.write_text(text)
     assert node.ask("reload") == {"applied": ["listen.a.advertise"], "restart": []}
     assert "127.0.0.1" in node.wait_for("advertised address is now")
+
+
+def find_rendezvous_address(node: Node, linked: RawPeer) -> str:
+    """The address by which the node names itself in a join that it relays to a linked server."""
+    first = node.ask("info")[0]
+    entry = Entry(first["name"], "127.0.0.1", first["port"], first["probePort"], first["peerId"])
+    linked.connect(entry)
+    with contextlib.closing(RawPeer("127.0.0.1")) as joiner:
+        joiner.connect(entry)
+        joiner.join_cluster(entry, os.urandom(32), os.urandom(32))
+
+        def is_relayed_join(arrival: Arrival) -> bool:
+            is_join = arrival.packet.type == datagram.JOIN
+            return is_join and arrival.packet.json["requesterPeerId"] == joiner.peer_id
+
+        return str(linked.wait(is_relayed_join, "the join").packet.json["rendezvousAddress"])
+
+
+@pytest.mark.relay
+def test_joins_have_the_advertised_address_after_a_start_and_a_reload(make_node: MakeNode) -> None:
+    node = make_node()
+    with contextlib.closing(RawPeer("127.0.0.1")) as linked:
+        link = "[[peer]]", f'address = "127.0.0.1:{linked.port}"', f'peer_id = "{linked.peer_id}"'
+        node.write(*link, top='advertise = "127.0.0.2"')
+        node.start()
+        assert find_rendezvous_address(node, linked) == "127.0.0.2"
+
+        node.write(*link, top='advertise = "127.0.0.3"')
+        node.ask("reload")
+        node.wait_for("a: advertised address is now")
+
+        assert find_rendezvous_address(node, linked) == "127.0.0.3"
 
 
 def test_nat_auto_finds_its_type_through_two_others(make_node: MakeNode) -> None:
@@ -312,6 +350,7 @@ def test_any_datagram_leaves_it_serving(node: Node) -> None:
     assert node.end() == 0
 
 
+@pytest.mark.relay
 def test_a_kernel_that_lacks_something_is_named_and_served(make_node: MakeNode) -> None:
     node = make_node()
     node.write()
@@ -363,12 +402,14 @@ def test_a_block_refuses(node: Node) -> None:
     assert srpnode("ping", "-n", "1", f"127.0.0.1:{node.ports[0]}").returncode == 1
 
 
+@pytest.mark.relay
 def test_a_block_expires(node: Node) -> None:
     srpnode("block", "127.0.0.1", "--for", "1", "-c", str(node.file), check=True)
     node.ping()
     assert node.ask("blocks") == []
 
 
+@pytest.mark.relay
 def test_damaged_state_files_are_put_aside(make_node: MakeNode) -> None:
     node = make_node()
     node.write()
@@ -386,6 +427,7 @@ def test_damaged_state_files_are_put_aside(make_node: MakeNode) -> None:
     assert sum("put aside" in line for line in node.lines) == 2
 
 
+@pytest.mark.relay
 @pytest.mark.parametrize("action", ["warn", "throttle", "refuse"])
 def test_an_exceeded_monthly_volume_takes_its_action(make_node: MakeNode, action: str) -> None:
     node = make_node()
@@ -445,6 +487,7 @@ def test_top_draws_frames(node: Node) -> None:
     assert figures["natTypes"]
 
 
+@pytest.mark.relay
 def test_top_on_a_terminal_ends_with_q_and_tidies_up(node: Node) -> None:
     pid, terminal = pty.fork()
     if pid == 0:

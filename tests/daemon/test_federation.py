@@ -79,6 +79,7 @@ def pins(*nodes):
     return "".join(block.format_map(entry) for node in nodes for entry in node.ask("info"))
 
 
+@pytest.mark.relay
 def test_peers_follow_dns_and_reloads(servers):
     one, two, three = servers.nodes
     servers.name(one, two)
@@ -98,6 +99,7 @@ def test_peers_follow_dns_and_reloads(servers):
     wait_federated(one)
 
 
+@pytest.mark.relay
 def test_a_new_key_is_followed_unless_the_old_one_is_pinned(servers):
     pinned, unpinned, changing = servers.nodes
     servers.start(changing)
@@ -246,6 +248,7 @@ def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):
     assert [asyncio.run(collect(node)) for node in nodes] == [sent] * 3
 
 
+@pytest.mark.relay
 @pytest.mark.parametrize(
     ("peers", "ids", "expected"),
     [

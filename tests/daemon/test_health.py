@@ -40,6 +40,7 @@ def test_an_exhausted_quota_shows_everywhere_but_in_liveness(node):
     assert (node.http("/readyz")[0], active(node)) == (200, {"quota_low"})
 
 
+@pytest.mark.relay
 def test_a_warning_fails_only_the_strict_check(node):
     assert (node.http("/readyz")[0], node.http("/readyz?strict")[0]) == (200, 503)
     node.write(top='advertise = "203.0.113.9"')
@@ -54,6 +55,7 @@ def test_what_an_upgrade_does_not_change_does_not_stop_it(name):
     assert not fails_readiness(condition, is_strict=True)
 
 
+@pytest.mark.relay
 def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
     node = make_node()
     node.write("[cache]", 'max_bytes = "70kB"', top='advertise = "203.0.113.9"')
@@ -68,6 +70,7 @@ def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
     assert max(map(int, ages_s)) > 0
 
 
+@pytest.mark.relay
 def test_a_changing_age_of_evictions_is_logged_once():
     lines = []
     health = Health(SimpleNamespace(write=lambda _, text, **__: lines.append(text)))
@@ -134,6 +137,7 @@ def test_an_edit_that_only_a_restart_can_apply_says_so(running, wanted, make_nod
     assert "fix it before any restart" in node.http("/readyz")[1]
 
 
+@pytest.mark.relay
 def test_changes_that_are_not_in_effect_are_reported(node):
     node.write(top="keep_alive = 5")
     node.ask("reload")
@@ -150,6 +154,7 @@ def test_changes_that_are_not_in_effect_are_reported(node):
     assert active(node) == {"restart_pending"}
 
 
+@pytest.mark.relay
 def test_a_single_identity_and_a_dead_gateway_are_reported(make_node):
     node = make_node()
     node.write("[web]", f'status_file = "{node.directory}/web.json"')
@@ -205,6 +210,7 @@ def test_a_dead_http_service_is_reported(node):
     assert (active(node), node.http("/readyz")[0]) == ({"http_down"}, 503)
 
 
+@pytest.mark.relay
 def test_a_taken_metrics_port_is_a_condition_until_it_becomes_free(make_node):
     node = make_node()
     node.write(top="private_network = true")

@@ -22,6 +22,7 @@ pytestmark = pytest.mark.full
 EXAMPLES = Path(__file__).parents[2] / "packaging/debian/examples"
 
 
+@pytest.mark.relay
 def test_the_page_for_people_has_the_entries_and_loads_nothing(node: Node) -> None:
     state, page = node.http("/")
     assert state == 200
@@ -47,6 +48,7 @@ def test_metrics_follow_the_conventions(node: Node) -> None:
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
+@pytest.mark.relay
 def test_every_figure_of_the_status_is_a_metric(node: Node) -> None:
     page = node.http("/metrics")[1]
     read = text_string_to_metric_families(page)  # type: ignore[no-untyped-call]
@@ -79,6 +81,7 @@ def test_the_dashboard_and_the_alerts_use_metrics_that_exist() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.relay
 def test_unknown_paths_and_methods_get_404(node: Node) -> None:
     assert node.http("/healthz?verbose") == (200, "fine\n")
     assert node.http("/", "HEAD") == (200, "")
@@ -98,6 +101,7 @@ def test_a_taken_port_is_named() -> None:
             tcp_ports.listen(f"127.0.0.1:{number}", "metrics.listen")
 
 
+@pytest.mark.relay
 def test_the_start_time_is_the_same_in_each_scrape(node):
     pages = "".join(node.http("/metrics")[1] for _ in range(20))
     assert len(set(re.findall(r"^process_start_time_seconds .*", pages, re.M))) == 1

@@ -173,6 +173,7 @@ def wait(true: Callable[[], bool], what: str) -> None:
         time.sleep(0.1)
 
 
+@pytest.mark.relay
 @pytest.mark.full
 def test_peers_are_greeted_after_a_restart_and_prove_themselves(
     make_node: MakeNode, raw: RawPeer

@@ -41,6 +41,7 @@ def block(node, what):
     return srpnode("block", what, "-c", str(node.file), check=True).stdout
 
 
+@pytest.mark.relay
 def test_a_short_id_blocks_its_cluster(node, is_served):
     block(node, CLUSTER[:8].hex().upper())
     assert (is_served(CLUSTER, SUBCLUSTER), is_served(OTHER, SUBCLUSTER)) == (False, True)

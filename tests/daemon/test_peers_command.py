@@ -130,6 +130,7 @@ def test_notes_reach_the_operator_but_change_no_verdict(scene):
         reference.close()
 
 
+@pytest.mark.relay
 @pytest.mark.full
 def test_traffic_shows_in_peers_and_nowhere_else(scene):
     scene.node.end()
@@ -169,6 +170,7 @@ def test_traffic_shows_in_peers_and_nowhere_else(scene):
     assert [text for text in outputs if leak.search(text)] == []
 
 
+@pytest.mark.relay
 @pytest.mark.full
 @pytest.mark.parametrize("scene", ["python"], indirect=True)
 def test_a_used_up_quota_is_stated_until_it_is_raised(scene):

@@ -63,6 +63,7 @@ async def test_private_servers_change_their_secret_and_introduce_each_others_cli
     eventually(lambda: conditions(a) == conditions(b) == {"peer_wrong_secret"}, "conditions")
 
 
+@pytest.mark.relay
 @asynchronous
 async def test_a_server_is_not_ready_until_it_has_the_cache(make_node):
     """A server that misses a few keep-alives is not waited for, so they must outlast a stall."""

@@ -65,6 +65,7 @@ def test_a_node_starts_while_its_name_does_not_resolve(make_node):
     assert active(node) == set()
 
 
+@pytest.mark.relay
 def test_the_advertised_address_follows_its_name_and_outlasts_dns(monkeypatch):
     records = ["203.0.113.1"]
 
@@ -140,6 +141,7 @@ def test_reload_shows_warnings_and_the_log_hides_a_blocked_address(node):
     assert "192.0.2" not in node.wait_for("is blocked")
 
 
+@pytest.mark.relay
 def test_a_proxy_in_front_of_a_public_node_is_reported(node):
     node.write(top='advertise = "203.0.113.9"')
     node.ask("reload")
@@ -161,6 +163,7 @@ def test_a_server_without_ipv4_and_a_small_container_are_reported(node, monkeypa
     assert [each["name"] for each in found] == ["no_ipv4", "memory_short"]
 
 
+@pytest.mark.relay
 def test_a_limit_is_reported_for_five_minutes_after_it_was_reached(node):
     status, config, watch = node.ask("status"), load(str(node.file)).config, Health(None)
     status["identities"][0]["counters"]["member_table_full"] = 1

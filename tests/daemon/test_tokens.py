@@ -84,6 +84,7 @@ async def test_token_revoked_and_block_take_the_same_id(make_node):
     assert [row["what"] for row in control.ask(node.config, "blocks")] == [f"node:{user}"]
 
 
+@pytest.mark.relay
 @pytest.mark.full
 @asynchronous
 async def test_a_replaced_secret_is_reported_until_a_reload_applies_it(make_node):
