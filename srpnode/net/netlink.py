@@ -1,4 +1,8 @@
-"""Asks Linux for addresses, and listens for changes of addresses and routes."""
+"""Asks Linux for addresses, and listens for changes of addresses and routes.
+
+The client runs inside other programs, and importing pyroute2 would cost each about 15 MB for the
+two kinds of message that it needs. So this file decodes them itself. Only the server uses pyroute2.
+"""
 
 import contextlib
 import fcntl

@@ -132,6 +132,9 @@ HARMLESS = (
     "peer_private",
 )
 
+# Only one of each exists, and its text has a figure that keeps changing.
+KEYED_BY_NAME = ("cache_full",)
+
 MISTAKES = {
     "unlisted": "does not accept this server as a [[peer]]",
     "wrong_secret": "does not prove the federation secret",
@@ -160,7 +163,7 @@ class Health:
 
     log: Journal
     _ceilings: Ceilings = field(default_factory=Ceilings)
-    _logged: dict[str, str] = field(default_factory=dict)  # the last text, by _identify()
+    _logged: dict[tuple[str, str], str] = field(default_factory=dict)  # the last text, by key
 
     def conditions(self, status: Facts, config: Config, signs: Signs) -> list[Condition]:
         """The active conditions, critical ones first."""
@@ -199,19 +202,20 @@ class Health:
     def log_changes(self, conditions: list[Condition]) -> None:
         """Logs each condition when it appears and when it clears."""
         for item in conditions:
-            if _identify(item) not in self._logged:
+            if _make_key(item) not in self._logged:
                 level = Level.ERROR if item["severity"] == CRITICAL else Level.WARNING
                 fields = {"reason": item["name"]}
                 self.log.write(journal.HEALTH, describe(item), level=level, fields=fields)
-        active = {_identify(item): item["text"] for item in conditions}
+        active = {_make_key(item): item["text"] for item in conditions}
         for cleared in sorted(self._logged.keys() - active.keys()):
             self.log.write(journal.HEALTH, f"cleared: {self._logged[cleared]}")
         self._logged = active
 
 
-def _identify(condition: Condition) -> str:
-    """The age in the text of cache_full keeps changing, which must not fill the log."""
-    return condition["name"] if condition["name"] == "cache_full" else condition["text"]
+def _make_key(condition: Condition) -> tuple[str, str]:
+    """A condition is logged once for each key. Conditions of one name differ by their texts."""
+    name = condition["name"]
+    return name, "" if name in KEYED_BY_NAME else condition["text"]
 
 
 def fails_readiness(condition: Condition, is_strict: bool) -> bool:
