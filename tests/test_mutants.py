@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from Cython.Compiler.TreeFragment import parse_from_strings
 
 from tools.mutants import results, search, switches, tree
 from tools.mutants.results import Result
@@ -22,6 +23,18 @@ cdef inline bint is_allowed(int a, int b) noexcept nogil:
 @pytest.mark.parametrize("pattern", tree.GUARDS)
 def test_each_listed_guard_exists(pattern):
     assert list((ROOT / tree.CORE).glob(pattern))
+
+
+@pytest.mark.parametrize("pattern", tree.GUARDS)
+def test_each_guard_can_be_compiled_with_its_switches(pattern):
+    """Cython's parser stands in for the build, which takes minutes."""
+    for path in (ROOT / tree.CORE).glob(pattern):
+        source = switches.add_switches(path.name, path.read_text(), [])
+
+        module = parse_from_strings(path.name, source, level="module_pxd")
+
+        imported = [getattr(each, "module_name", "") for each in module.body.stats]
+        assert "srpnode.core.mutation" in imported, path
 
 
 def test_each_operand_gets_a_switch_with_the_value_that_removes_it():

@@ -108,6 +108,14 @@ def find_conditions(source: str) -> Iterator[tuple[str, Tokens, bool]]:
             yield function, tokens, forced
 
 
+def add_import(source: str) -> str:
+    """Puts IMPORT before the first import. A line of a docstring may also start with "from"."""
+    first = next(each[0] for each in read_statements(source) if each[0].string == "from")
+    lines = source.splitlines(keepends=True)
+    lines.insert(first.start[0] - 1, IMPORT)
+    return "".join(lines)
+
+
 def add_switches(file: str, source: str, conditions: list[Condition]) -> str:
     """Returns the source with switches. Each has the number of its new entry in `conditions`."""
     line_starts = [0, 0, *accumulate(map(len, source.splitlines(keepends=True)))]
@@ -121,4 +129,4 @@ def add_switches(file: str, source: str, conditions: list[Condition]) -> str:
         copied = end
         conditions.append(Condition(file, tokens[0].start[0], function, " ".join(text.split())))
     result += source[copied:]
-    return result.replace("\nfrom ", f"\n{IMPORT}from ", 1)
+    return add_import(result)
