@@ -67,7 +67,7 @@ typedef struct srp_peer {
     uint32_t cookie;      /* from its last pong */
     uint8_t sync_pauses;  /* offers of our summary since both summaries were equal */
     uint8_t claim;        /* of its last own join; 0: none yet (presence.pxd) */
-    uint8_t leaves;       /* counts its leaves and restarts: the next join is no duplicate */
+    uint8_t join_epoch;   /* changes when it leaves or restarts: the next join is no duplicate */
     uint8_t retries;      /* repetitions of the unanswered ping */
 
     int64_t clock_ms;   /* its wall clock minus our monotonic clock */
@@ -89,7 +89,7 @@ typedef struct srp_peer {
     bool is_rechecked : 1;  /* we have compared caches with that node again (guesses.pxd) */
     bool is_rendezvous : 1; /* may ask for our token (token_proof.pxd) */
     bool is_dependant : 1;  /* its keep-alives say that we are its bootstrap node (parting.pxd) */
-    bool is_surplus : 1;    /* its last join exceeded its application's `peers` (join.pxd) */
+    bool is_over_limit : 1; /* its last join exceeded its application's `peers` (join.pxd) */
     uint8_t lacking : 3;    /* heartbeats for which it counts as lacking a member (renewal.pxd) */
     bool has_join_key : 1;  /* one of its joins had the field "key" (faults.pxd) */
     bool is_refused : 1;    /* the rules refused the cluster of its last join (token_check.pxd) */

@@ -264,7 +264,7 @@ cdef inline bint claim_name(State *s, srp.Peer *p, const uint8_t *peer_id,
     if p.named_us != 0 and not srp.is_same_id(p.id, peer_id):
         retention.end_memberships(s, p)
         p.is_refused = False
-        p.is_surplus = False
+        p.is_over_limit = False
         traffic.reset(s, p)
     p.named_us = since_us
     tell_gone(s, p)

@@ -17,8 +17,10 @@ from srpnode.core.state cimport Packet, State
 
 cdef enum:
     UNVALIDATED = 0             # in place of an address and an endpoint
-    USE_SHIFT = 20              # the places of a use and of a limit's number in a key
+    USE_SHIFT = 20              # the places of a use and of a limit's key in a payer's key
     LIMIT_SHIFT = 24
+    ALLOWANCE_COST = 4          # a byte counts so often, so an allowance is a quarter of the limit
+    PS_PER_NS = 1000
 
 # The accounts that an address has for each use and limit.
 cdef enum:
@@ -52,9 +54,12 @@ cdef inline uint64_t number_endpoint(State *s, const srp.Endpoint *at) noexcept 
         return UNVALIDATED
     return srp.endpoint_hash(&s.peers, at[0]) if srp.is_ipv6(at.addr) else at.port
 
-cdef inline Payer find_payer(State *s, uint64_t limit_number, const srp.Endpoint *receiver,
+cdef inline Payer find_payer(State *s, uint64_t limit_key, const srp.Endpoint *receiver,
                              bint is_control) noexcept nogil:
-    """Payload is charged to the endpoint that has caused it, and all else to the receiver."""
+    """Payload is charged to the endpoint that has caused it, and all else to the receiver.
+
+    limit_key: keeps the accounts of different limits apart. An address's limit has its hash as key.
+    """
     cdef const Packet *cause = s.out.cause
     cdef const srp.Endpoint *at = receiver
     cdef uint64_t use = rate.CONTROL_USAGE if is_control else rate.FETCH_USAGE
@@ -71,7 +76,7 @@ cdef inline Payer find_payer(State *s, uint64_t limit_number, const srp.Endpoint
             use = rate.SEND_USAGE
         if cause.frame.type == srp.PUBLISH and cause.sender.flags & srp.PEER_INDEXED:
             payer.key = cause.subcluster  # a server carries the rooms of many users
-    payer.key += use << USE_SHIFT | limit_number << LIMIT_SHIFT
+    payer.key += use << USE_SHIFT | limit_key << LIMIT_SHIFT
     payer.endpoint = number_endpoint(s, at)
     return payer
 
@@ -114,50 +119,56 @@ cdef inline void charge(const State *s, const Accounts *accounts, uint32_t size)
 # --- the limits of the node and of an application ---
 
 cdef inline bint allow_datagram(State *s, srp.Bucket *bucket, const srp.Rate *limit,
-                                uint32_t limit_number, const srp.Endpoint *receiver,
+                                uint32_t limit_key, const srp.Endpoint *receiver,
                                 const uint8_t *data, uint32_t size) noexcept nogil:
     """Takes a datagram's bytes from a limit, and charges its payer unless the limit is nearly idle.
 
-    limit_number: keeps the accounts of different limits apart
+    limit_key: 0 for the node's limit, or the slot of an application
     """
     cdef bint is_control = not is_payload(data, size)
     cdef Accounts accounts
     cdef uint32_t usage
     if rate.take(s, bucket, limit, size, rate.SIXTEENTH):
         return True
-    usage = rank(s, find_payer(s, limit_number, receiver, is_control), &accounts)
+    usage = rank(s, find_payer(s, limit_key, receiver, is_control), &accounts)
     if not srp.take_fairly(bucket, limit, s.now.ns, size, usage, is_control):
         return False
     charge(s, &accounts, size)
     return True
 
 # --- the limit of an address ---
+# The bucket holds one second of the limit. Each payer may draw a part of it, plus an overdraft
+# that is larger for a lighter payer. So a burst passes beside a flood. For a limit of 2 MB/s:
+#
+#     payer                                             part      with the largest overdraft
+#     its address has lately used 500 kB or more,
+#     and it exceeds its allowance of 500 kB/s          1 MB      1.5 MB
+#     any other                                         1.5 MB    1.75 MB
+#
+# The last 250 kB are left to heartbeats.
 
 cdef inline srp.Bucket *find_allowance(State *s, Payer payer) noexcept nogil:
     return <srp.Bucket *>find_account(s, payer, ALLOWANCE)
 
 cdef inline bint has_allowance(State *s, Payer payer, uint32_t size) noexcept nogil:
-    """Whether a payer keeps below a quarter of the limit.
+    """Whether a payer keeps within its allowance.
 
     Its usage cannot tell, because that of a steady sender is up to twice its rate. The last
-    sixteenth does not count, because a flood regains some of it between two datagrams.
+    sixteenth of the allowance does not count, because a flood regains some between two datagrams.
     """
     cdef srp.Bucket copy = find_allowance(s, payer)[0]
-    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, 4 * size,
+    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, ALLOWANCE_COST * size,
                      rate.ALL - rate.SIXTEENTH)
 
 cdef inline bint take_share(State *s, srp.Bucket *bucket, Payer payer, Accounts *accounts,
                             uint32_t size, bint is_control) noexcept nogil:
-    """A payer may empty three quarters of the bucket, or half once its address has used a quarter.
-
-    So a burst of that size passes beside a flood. Overdrafts rank the payers of each group, and
-    leave the last eighth to heartbeats.
-    """
+    """Takes a datagram's bytes from the payer's part of the bucket, as in the table above."""
     cdef srp.Rate limit = s.limits.address_out_bytes_per_second
     cdef int64_t quarter_ns = limit.burst_ns // 4
+    cdef int64_t quarter_bytes = PS_PER_NS * quarter_ns // limit.unit_ps
     cdef srp.Rate half = srp.Rate(limit.unit_ps, 2 * quarter_ns)
     cdef int64_t overdraft_ns = srp.overdraft_ns(&half, rank(s, payer, accounts), is_control)
-    if srp.usage_of(accounts.address, s.now.ns) >= 1000 * quarter_ns // limit.unit_ps \
+    if srp.usage_of(accounts.address, s.now.ns) >= quarter_bytes \
             and not has_allowance(s, payer, size):
         limit.burst_ns = 2 * quarter_ns + overdraft_ns
     else:
@@ -174,7 +185,8 @@ cdef inline bint allow_share(State *s, srp.Bucket *bucket, const srp.Peer *recei
     if not take_share(s, bucket, payer, &accounts, size, is_control):
         return False
     charge(s, &accounts, size)
-    srp.charge(find_allowance(s, payer), &s.limits.address_out_bytes_per_second, s.now.ns, 4 * size)
+    srp.charge(find_allowance(s, payer), &s.limits.address_out_bytes_per_second, s.now.ns,
+               ALLOWANCE_COST * size)
     return True
 
 cdef inline bint has_share(State *s, srp.Bucket bucket, const srp.Peer *receiver,

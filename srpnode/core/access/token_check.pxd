@@ -200,7 +200,7 @@ cdef inline srp.Peer *admit_newcomer(State *s, Packet *pong, const Grant *grant)
     if p == NULL:
         verdicts.refuse_pong(s, pong, verdicts.NODE_FULL)
         return NULL
-    p.leaves = <uint8_t>state.draw(s)  # its joins are no duplicates of those before a refusal
+    p.join_epoch = <uint8_t>state.draw(s)  # its joins do not repeat those before a refusal
     record(s, p, pong, grant)
     return p
 
@@ -264,7 +264,7 @@ cdef inline void refuse_join(State *s, Packet *join) noexcept nogil:
     if p == NULL or join.frame.hops > 1 or not validation.check_sender(s, join):
         return
     p.is_refused = True
-    p.is_surplus = False
+    p.is_over_limit = False
     events.note_refused_cluster(s, join)
 
 # --- settings ---

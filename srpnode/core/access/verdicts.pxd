@@ -64,7 +64,7 @@ ctypedef struct Verdict:
 # --- sending ---
 
 cdef inline uint8_t mark_of_last_join(const srp.Peer *p) noexcept nogil:
-    if p.is_surplus:
+    if p.is_over_limit:
         return MARK_APPLICATION_FULL
     return MARK_CLUSTER if p.is_refused else 0
 

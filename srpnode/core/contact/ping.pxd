@@ -52,7 +52,7 @@ cdef inline void note_restart(State *s, srp.Peer *p) noexcept nogil:
             or not faults.has_fault(p, faults.RESTARTS_UNNOTICED):
         return
     if dedup.remember(s, &s.dedup.joins, srp.endpoint_hash(&s.peers, p.endpoint), RESTART_MS):
-        p.leaves += 1
+        p.join_epoch += 1
 
 cdef inline void accept_connection(State *s, Packet *packet) noexcept nogil:
     """Connects a validated peer whose ping tells its NAT type.

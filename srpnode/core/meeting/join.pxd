@@ -68,7 +68,7 @@ cdef inline uint64_t direct_key(State *s, const Packet *packet) noexcept nogil:
     if is_response(packet):
         words[1] ^= srp.hash(&s.key, m.rendezvous_requester_peer_id, 32)
         joiner = srp.peer_named(&s.peers, m.rendezvous_requester_peer_id)
-    words[3] = joiner.cookie | <uint64_t>joiner.leaves << 32 if joiner != NULL else 0
+    words[3] = joiner.cookie | <uint64_t>joiner.join_epoch << 32 if joiner != NULL else 0
     return srp.hash(&s.key, words, sizeof(words))
 
 cdef inline bint drop_repeated(State *s, const Packet *packet) noexcept nogil:
@@ -202,7 +202,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
 cdef inline void connect_joiner(State *s, Packet *packet, bint is_new_room) noexcept nogil:
     """Makes the joiner a connected member, and sends it the cached packets of a new room."""
     packet.sender.is_refused = False
-    packet.sender.is_surplus = False
+    packet.sender.is_over_limit = False
     if presence.shows_membership(packet):
         membership.add_by_join(s, packet)
         lookup.note_tag(s, packet)
@@ -427,5 +427,5 @@ cdef inline void on_join(State *s, Packet *packet) noexcept nogil:
     elif applications.admit_member(s, packet):
         on_direct_join(s, packet)
     else:
-        packet.sender.is_surplus = True
+        packet.sender.is_over_limit = True
         verdicts.refuse_join(s, packet, verdicts.APPLICATION_FULL)

@@ -99,7 +99,7 @@ cdef inline void on_leave(State *s, Packet *packet) noexcept nogil:
     p.flags |= srp.PEER_SENDS_COOKIE
     selection.end_runs(s)
     membership.find_clusters(s, packet)
-    p.leaves += 1
+    p.join_epoch += 1
     if own != NULL and p.flags & srp.PEER_NAMED:
         parting.release(s, p.id, own)
     if packet.subcluster != 0:
