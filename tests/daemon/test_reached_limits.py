@@ -35,6 +35,13 @@ def numeric_keys():
                 yield f"{section.name}.{key.name}"
 
 
+def find_key(name):
+    section, key = name.split(".")
+    declared = Config.__dataclass_fields__[section].type
+    (kind,) = typing.get_args(declared) or [declared]
+    return kind.__dataclass_fields__[key].metadata["key"]
+
+
 def test_every_limit_is_named_when_it_is_reached_or_has_a_reason_why_not():
     named = set(re.findall(r"\w+\.\w+", " ".join(SETTINGS.values())))
     assert set(numeric_keys()) ^ named == set(" ".join(NOT_NAMED.values()).split())
@@ -92,3 +99,14 @@ def test_the_advice_on_bandwidth_names_the_quota_that_may_have_lowered_it():
 
 def test_the_advice_on_bandwidth_keeps_the_limit_of_a_slow_line():
     assert "keep that setting if it protects a slow line" in advise({"drop_bandwidth": 1})
+
+
+@pytest.mark.parametrize("counter", sorted(SETTINGS.keys() - {"cache_ejected"}))
+def test_the_advice_mentions_a_restart_exactly_if_the_key_needs_one(counter):
+    needs_restart = any(
+        find_key(name).restart for name in re.findall(r"\w+\.\w+", SETTINGS[counter])
+    )
+
+    found = list(Ceilings().observe(RELAY | {"identities": [{"counters": {counter: 1}}]}))
+
+    assert ("restart" in str(found)) == needs_restart

@@ -57,7 +57,7 @@ SILENT_REMEDY = (
 )
 CACHE_REMEDY = (
     "raise that setting or use history, if clients miss events; "
-    "give linked servers the same cache.max_bytes"
+    "cache.max_bytes needs a restart, and the same value on linked servers"
 )
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"

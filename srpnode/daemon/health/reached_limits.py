@@ -1,5 +1,7 @@
 """Notices when the node refuses work at a limit that an honest application can reach."""
 
+from srpnode.config.load import all_keys
+from srpnode.config.schema import Config
 from srpnode.daemon.health import conntrack
 from srpnode.daemon.health.history import Found
 from srpnode.daemon.status import Facts
@@ -43,6 +45,10 @@ SETTINGS = {
     "drop_application_peers": "application.peers",
     "drop_application_bandwidth": "application.bytes_per_second",
 }
+FIXED_AT_START = {
+    name for name, _, entry in all_keys(Config()) if entry.known and entry.known.restart
+}
+RESTART_REMEDY = "raise that setting and restart, unless the traffic is unwanted"
 MEMORY_REMEDY = "raise that setting if the machine has free memory, and restart"
 # Where merely raising the setting can miss the cause, or do harm.
 REMEDIES = {
@@ -104,6 +110,8 @@ class Ceilings:
                     yield "cache_full", text + _describe_evictions(status)
                 elif counter in REMEDIES:
                     yield "limit_reached", text, REMEDIES[counter]
+                elif FIXED_AT_START.intersection(setting.split()):
+                    yield "limit_reached", text, RESTART_REMEDY
                 else:
                     yield "limit_reached", text
         overflows = self._overflows.count(status["uptime"])
