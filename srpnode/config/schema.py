@@ -232,7 +232,7 @@ class Limits:
     """Packets from one peer other than publishes and joins, including the stream packets that the
     node relays for it. The node drops further ones (drop_rate_endpoint).
     """
-    deferred_joins: int = size(256, 16, 65_536)
+    deferred_joins: int = size(8_192, 16, 65_536)
     """Packets queued briefly: joins to relay, joins that name a member, reminders and pings."""
     deferred_joins_per_peer: int = rate(64)
     """Deferred packets that one peer may cause at a time. The node drops further ones

@@ -145,6 +145,7 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
         &at, sizeof(state.Missed) * <size_t>(capacity + n.spare_peers))
     s.deferred.capacity = <uint32_t>s.limits.deferred_joins
     s.deferred.entry = <Deferred *>take(&at, sizeof(Deferred) * <size_t>s.deferred.capacity)
+    s.deferred.order = <uint32_t *>take(&at, sizeof(uint32_t) * <size_t>s.deferred.capacity)
     s.out.capacity = <uint32_t>s.limits.queue_datagrams
     s.out.item = <srp.Datagram *>take(&at, sizeof(srp.Datagram) * <size_t>s.out.capacity)
     s.out.slab_size = n.queue_bytes

@@ -14,7 +14,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from srpnode.core cimport counters, ipv6, membership, selection, srp, state, stream
 from srpnode.core.access cimport admission, applications, permissions, rate, token_check, verdicts
 from srpnode.core.access cimport volume
-from srpnode.core.cache cimport backfill, labels, pages, publish, query, sync
+from srpnode.core.cache cimport backfill, backlog, labels, pages, publish, query, sync
 from srpnode.core.client cimport catchup, custody, paths, routes
 from srpnode.core.contact cimport keepalive, multihoming, ping, reflection, validation
 from srpnode.core.control cimport events
@@ -131,14 +131,10 @@ cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
 
 # --- handling ---
 
-cdef inline void handle_parked(State *s, srp.Peer *p) noexcept nogil:
-    """Handles the packet that waited until its source was validated.
-
-    It must name the same peerId as the pong that validated the source.
-    """
+cdef inline void handle_kept(State *s, srp.Peer *p, uint8_t *data, uint32_t size) noexcept nogil:
+    """A parked packet must name the same peerId as the pong that validated its source."""
     cdef Packet packet
-    cdef Parked *parked = validation.unpark(s, p.endpoint) if p.flags & srp.PEER_NAMED else NULL
-    if parked == NULL or not membership.read_kept(s, &packet, p, parked.data, parked.size):
+    if not membership.read_kept(s, &packet, p, data, size):
         return
     if not srp.is_named(p, packet.message.requester_peer_id):
         state.drop(s, counters.DROP_NAME_UNVALIDATED)
@@ -146,6 +142,16 @@ cdef inline void handle_parked(State *s, srp.Peer *p) noexcept nogil:
         ping.accept_connection(s, &packet)
     elif admit_cluster(s, &packet):
         join.on_join(s, &packet)
+
+cdef inline void handle_parked(State *s, srp.Peer *p) noexcept nogil:
+    """Handles the packets that waited until their source was validated."""
+    cdef Parked parked
+    cdef uint32_t i
+    if not validation.unpark(s, p, &parked):
+        return
+    for i in range(parked.count):
+        if p.flags & srp.PEER_NAMED:  # a refused join may have removed the peer
+            handle_kept(s, p, parked.data + parked.at[i], parked.at[i + 1] - parked.at[i])
 
 cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
     cdef uint8_t label = pages.label_of(packet)
@@ -176,6 +182,8 @@ cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
         multihoming.follow_server(s, packet)
     elif packet.frame.type == srp.JOIN:
         multihoming.follow(s, packet)
+        if packet.sender.is_sibling:
+            backlog.note_relayed_join(s, packet)
         join.on_join(s, packet)
     elif packet.frame.type == srp.PUBLISH:
         if custody.may_be_echo(s, packet):

@@ -117,10 +117,16 @@ ctypedef struct Dedup:
     srp.Recent joins
     srp.Recent others
 
+cdef enum:
+    PARKED_MAX = 6              # more joins do not fit into one place
+
+# One connection ping of an endpoint, or its joins.
 ctypedef struct Parked:
     srp.Endpoint source
-    uint16_t size
     int64_t expires_ms          # 0: free
+    uint64_t last_room
+    uint16_t count
+    uint16_t at[PARKED_MAX + 1]  # where each packet begins in `data`, and where the last one ends
     uint8_t data[srp.DATAGRAM_MAX]
 
 ctypedef struct Validation:
@@ -273,8 +279,10 @@ ctypedef struct Deferred:
 
 ctypedef struct DeferredQueue:
     Deferred *entry
+    uint32_t *order             # see deferred.pxd
     uint32_t capacity
     uint32_t count
+    uint32_t used               # the highest count so far; later entries are untouched
 
 # The members of all subclusters by the tags of their public keys (lookup.pxd).
 ctypedef struct Tags:
@@ -463,7 +471,10 @@ ctypedef struct SyncJob:
 # What the last pong of a reference peer has shown.
 ctypedef struct Missed:
     uint16_t packets            # in its cache
+    uint16_t awaited            # further ones that may be on their way to it
     uint8_t needs_comparison    # of whole caches, once the pause between two has passed
+    uint8_t is_checking         # it must get all awaited packets (backlog.pxd)
+    uint8_t has_left            # we have left one of its rooms to a sibling
 
 ctypedef struct Sync:
     Missed *missed              # for each slot of the table of peers

@@ -4,23 +4,12 @@ import pytest
 
 from srpnode.core import codec
 from tests.core.meetings import CURRENT_TRAITS
-from tests.core.syncing import below, got
-from tests.support.core.world import KEEP_ALIVE, SUB, Peer, World, named
-from tests.support.wire import summaries
+from tests.core.syncing import Reader, below, got
+from tests.support.core.world import KEEP_ALIVE, PROGRAM, SUB, Peer, World, named, only
 
 FULL = 6604
 SUMMARIES_MAX = 32
 ROOT = ""
-
-
-class Reader(Peer):
-    """Its pongs describe its cache, like those of a reference peer."""
-
-    ids = ()
-
-    def pong(self, ping, **message):
-        digest, _ = summaries.summarize(self.ids)
-        return super().pong(ping, cacheSize=len(self.ids), cacheSummaryHash=digest.hex(), **message)
 
 
 class Scene:
@@ -33,6 +22,14 @@ class Scene:
         self.publish(50, room=named("another room"))
         self.reader = self.world.connect(Reader("198.51.100.1", subcluster=SUB, **reader or {}))
         self.wait(1)
+        self.ping = only(self.reader.received, codec.PING)[-1]
+        self.comparisons = self.world.count("syncs_started")
+
+    def pong(self):
+        """The reader repeats its pong now. Returns the prefixes of the summaries that follow."""
+        self.reader.received.clear()
+        self.world.send(self.reader, self.reader.pong(self.ping))
+        return below(self.reader.received)
 
     def publish(self, count, room=SUB):
         texts = [b"%d" % (self.published + number) for number in range(count)]
@@ -84,15 +81,118 @@ def test_a_peer_is_asked_about_a_packet_only_once(separate_rooms):
     assert scene.wait(14) == []
 
 
-def test_a_packet_that_arrives_with_a_pong_waits_for_the_next_and_is_no_surplus():
+@pytest.mark.parametrize("is_in_flight", [False, True])
+def test_a_packet_that_arrives_with_a_pong_waits_for_the_next_and_is_no_surplus(is_in_flight):
     scene = Scene(separate_rooms=True)
-    scene.reader.received.clear()
-    while not scene.reader.received:
-        scene.world.advance(0.005)
-    scene.reader.ids = scene.publish(1)
+    ids = scene.publish(1)
+    scene.reader.ids = [] if is_in_flight else ids
 
-    assert scene.wait(0) == []
-    assert scene.wait(3) == prefixes(scene.reader.ids)
+    with_this_pong = scene.pong()
+    scene.reader.ids = ids
+
+    assert with_this_pong == []
+    assert scene.wait(3) == prefixes(ids)
+
+
+def test_a_second_pong_in_one_second_brings_no_further_summary():
+    scene = Scene(separate_rooms=True)
+    scene.reader.ids = scene.publish(2)
+    scene.world.pass_time(1)
+    first = scene.pong()
+    scene.reader.ids = [*scene.reader.ids, named("on its way to the node")]
+
+    assert sorted(first) == prefixes(scene.reader.ids[:2])
+    assert scene.pong() == []
+    assert scene.world.count("syncs_started") == scene.comparisons
+
+
+def test_a_repaired_packet_is_no_surplus():
+    scene = Scene(separate_rooms=True)
+    ids = scene.publish(3)
+    scene.wait(1)
+    scene.reader.ids = ids
+
+    assert scene.wait(3) == []
+
+
+def test_a_packet_that_never_arrives_hides_no_later_surplus():
+    scene = Scene(separate_rooms=True)
+    scene.publish(1)
+    scene.wait(3)
+    scene.reader.ids = [named("published while it was cut off")]
+
+    assert scene.wait(1) == [ROOT]
+
+
+def test_a_packet_that_a_full_cache_has_evicted_before_the_pong_is_no_surplus():
+    scene = Scene(separate_rooms=True, cache_max_bytes=20_000)
+    scene.reader.ids = scene.publish(100)
+
+    asked = scene.wait(3)
+
+    assert scene.world.cached() < 100
+    assert ROOT not in asked
+
+
+def test_a_peer_that_returns_after_its_proof_has_expired_is_counted_from_zero():
+    scene = Scene(separate_rooms=True)
+    scene.reader.ids = scene.publish(3)
+    scene.wait(1)
+    scene.world.pass_time(5 * KEEP_ALIVE)
+    scene.world.send(scene.reader, scene.reader.ping(), follow=True)
+
+    assert scene.wait(1) == [ROOT]
+
+
+def test_a_peer_that_is_not_connected_is_not_compared_with():
+    scene = Scene(separate_rooms=True)
+    scene.reader = scene.world.prove(Reader("198.51.100.2"))
+    scene.reader.ids = [named("its own")]
+
+    assert scene.wait(2) == []
+
+
+@pytest.mark.parametrize("message", [{}, {"cacheSize": -1}])
+def test_a_peer_that_tells_no_size_is_not_asked(message):
+    scene = Scene()
+    scene.reader.pong = lambda ping: Peer.pong(scene.reader, ping, **message)
+    scene.publish(5)
+
+    assert scene.wait(2) == []
+
+
+def test_a_configured_reference_peer_is_not_asked():
+    server = Reader("198.51.100.9", subcluster=SUB)
+    scene = Scene(siblings=[server])
+    scene.reader = scene.world.connect(server)
+    ids = scene.publish(5)
+
+    assert not set(scene.wait(2)) & set(prefixes(ids))
+
+
+def test_a_client_asks_no_reference_peer():
+    scene = Scene(**PROGRAM)
+    ids = scene.publish(5)
+
+    assert not set(scene.wait(2)) & set(prefixes(ids))
+
+
+def test_a_peer_with_our_outdated_hash_is_asked():
+    scene = Scene()
+    scene.reader.ids = [codec.sha256(b"%d" % number) for number in range(scene.published)]
+    ids = scene.publish(1)
+    scene.world.pass_time(1)
+
+    assert scene.pong() == prefixes(ids)
+
+
+def test_a_summary_that_the_rate_limit_refuses_is_a_gap():
+    scene = Scene(sync_summaries_per_minute=4)
+    scene.publish(8)
+
+    scene.wait(1)
+
+    assert scene.world.count("syncs_started") == scene.comparisons + 1
 
 
 def test_the_summaries_wait_until_the_peer_responds_again():

@@ -371,7 +371,31 @@ def test_a_connection_ping_waits_likewise(world: World) -> None:
     assert world.known(peer)["connected"]
 
 
-def test_one_packet_waits_for_each_endpoint(world: World) -> None:
+def join_rooms(world: World, joiner: Peer, rooms: list[bytes]) -> set[bytes]:
+    """Joins before the validation. Returns the rooms in which the joiner then meets a member."""
+    for host, room in enumerate(dict.fromkeys(rooms)):
+        world.connect(Peer(f"192.0.2.{host + 1}", subcluster=room))
+    for joiner.subcluster in rooms:
+        (ping,) = world.send(joiner, joiner.join())
+    sent = only(world.send(joiner, joiner.pong(ping)), codec.INTRO)
+    return {item.frame["subcluster_id"] for item in sent if item.to == joiner.endpoint}
+
+
+@pytest.mark.parametrize("copies", [1, 2])
+def test_the_joins_of_three_rooms_wait_together(world: World, copies: int) -> None:
+    rooms = [named(name) for name in "abc" for _ in range(copies)]
+
+    assert join_rooms(world, Peer("198.51.100.7", join_key="k" * 44), rooms) == set(rooms)
+    assert world.count("unparked") == 3
+
+
+def test_of_too_many_joins_the_first_ones_and_the_last_one_wait(world: World) -> None:
+    rooms = [named(name) for name in "abcdefghij"]
+
+    assert join_rooms(world, Peer("198.51.100.7"), rooms) == {*rooms[:4], rooms[-1]}
+
+
+def test_one_join_waits_for_each_room_of_an_endpoint(world: World) -> None:
     """A join is not replaced by a ping."""
     world.connect(Peer("198.51.100.8"))
     joiner = Peer("198.51.100.7")

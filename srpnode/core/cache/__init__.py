@@ -26,7 +26,8 @@ A cached packet goes to
     another new member    unasked when it joins: first the current packets of the room, then the
                           retained ones. These are reference peers, and our clients before 0.3.0
                           (sync.send_room). A repeated join brings nothing. If no sync job is free,
-                          the room waits for the peer's next synchronisation.
+                          the room waits for the peer's next synchronisation. A reference peer that
+                          keeps to its rooms gets them from one identity (backlog.pxd).
     a peer that lacks it  when the two compare summaries, as linked servers and reference peers do.
                           Its own rooms come first. It gets packets of other rooms too, unless it is
                           metered, `separate_rooms` is set, or the access rules do not admit it

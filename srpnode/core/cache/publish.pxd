@@ -21,6 +21,7 @@ cdef enum:
     EXPIRE_LOOKS = 1024         # least number of entries looked at in one tick
     RESEND_AT_ONCE = 16
     RECENT_EVICTION_S = 300
+    EARLY_KEEP_ALIVES = 2       # missed.pxd may not have counted a packet within this time
     QUIET_PER_MINUTE = 32       # a network with more publishes is not quiet
     WALK = 64                   # packets of a room looked at in one step
     ANSWER_US = 10000000        # longest time between two packets of a backfill
@@ -108,10 +109,19 @@ cdef inline void describe_arrival(State *s, const Packet *packet, uint32_t payer
     arrival.address = payer
     s.cache.other_nodes = s.bootstrap.configured
 
+cdef inline uint32_t count_early_evictions(State *s, uint64_t room) noexcept nogil:
+    """The packets of a room that were lately evicted before each member had sent a pong."""
+    cdef const srp.RecentCell *known = srp.recent_find(&s.dedup.publishes, room, s.now.ms)
+    return known.value if known != NULL else 0
+
 cdef inline void note_eviction(State *s, uint32_t victim) noexcept nogil:
+    cdef uint64_t room = srp.store_room_of(&s.cache, victim)
+    cdef uint32_t early_ms = state.keep_alives_ms(s, EARLY_KEEP_ALIVES)
     s.counter[counters.CACHE_EJECTED] += 1
     s.publish.evicted_s = s.now.s
     s.publish.evicted_age_s = max(s.now.s - s.cache.entry[victim].arrived_s, <uint32_t>1)
+    if s.publish.evicted_age_s <= early_ms // 1000 and srp.find_cluster(&s.peers, room) != srp.NONE:
+        dedup.renew(s, &s.dedup.publishes, room, early_ms, count_early_evictions(s, room) + 1)
 
 cdef inline uint32_t eviction_age_s(const State *s) noexcept nogil:
     """The age of the packet that was evicted last, or 0 if none was evicted recently."""

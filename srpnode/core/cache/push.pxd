@@ -6,7 +6,7 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, output, selection, srp, state
 from srpnode.core.access cimport permissions, rate
-from srpnode.core.cache cimport id_sets, jobs, publish, retention
+from srpnode.core.cache cimport backlog, id_sets, jobs, publish, retention
 from srpnode.core.cache.id_sets cimport CELL_DIGITS, CELLS
 from srpnode.core.control cimport traffic
 from srpnode.core.state cimport Cells, State, SyncJob
@@ -23,6 +23,7 @@ cdef enum:
 cdef enum:
     LACKING = 1
     WHOLE = 2
+    BACKLOG = 3                 # all, unless a sibling sends them
 
 # --- choosing packets ---
 
@@ -53,7 +54,7 @@ cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept 
         s.peers.member[m].owed = max(s.peers.member[m].owed, <uint16_t>LACKING)
         m = s.peers.member[m].peer_next
 
-cdef inline void begin_room(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
+cdef inline void begin_room(State *s, SyncJob *job, srp.Peer *p) noexcept nogil:
     """Turns to the peer's oldest room that is owed packets, or ends the pass."""
     cdef uint32_t m = p.members
     cdef srp.Member *oldest = NULL
@@ -65,6 +66,9 @@ cdef inline void begin_room(State *s, SyncJob *job, const srp.Peer *p) noexcept 
         job.in_pass = False
         srp.memset(&job.lacks, 0, sizeof(Cells))
         return
+    if oldest.owed == BACKLOG:
+        backlog.begin_check(s, p, oldest)
+        oldest.owed = 0 if oldest.is_left else WHOLE
     job.room = s.peers.cluster[oldest.cluster].key
     job.owed = oldest.owed
     job.cursor = 0
@@ -89,7 +93,8 @@ cdef inline bint allow_repair(State *s, const srp.Peer *p) noexcept nogil:
 cdef inline bint is_of_member(State *s, const srp.Peer *p, uint32_t entry) noexcept nogil:
     return membership.is_member(s, p, srp.store_room_of(&s.cache, entry))
 
-cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogil:
+cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry,
+                            bint is_last_hop=False) noexcept nogil:
     """Sends one packet. Returns False if there is no room or a limit is used up."""
     cdef uint32_t share = output.STORED, size
     cdef uint8_t *at
@@ -106,6 +111,8 @@ cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogi
     if at == NULL:
         return False
     size = publish.copy_entry(s, entry, at)
+    if is_last_hop:
+        srp.put32(at + srp.HOPS_OFFSET, srp.HOPS_MAX)
     if not output.send_replicated(s, p, at, size, share):
         return False
     s.counter[counters.SYNC_PACKETS] += 1
@@ -121,7 +128,7 @@ cdef inline bint send_history(State *s, srp.Peer *p, uint32_t entry) noexcept no
     cdef uint8_t *at
     cdef uint32_t size = s.cache.entry[entry].size
     if s.is_client or not p.flags & srp.PEER_SENDS_COOKIE:
-        return send_entry(s, p, entry)
+        return send_entry(s, p, entry, backlog.is_counted(s, p))
     at = output.reserve(s)
     if at == NULL or not output.has_bandwidth(s, p, size):
         return False

@@ -11,7 +11,7 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, output, srp, state
 from srpnode.core.access cimport permissions
-from srpnode.core.cache cimport id_sets, jobs, labels, pages, push, retention, summary
+from srpnode.core.cache cimport backlog, id_sets, jobs, labels, pages, push, retention, summary
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.servers cimport links
 from srpnode.core.state cimport Packet, Range, State, SyncJob
@@ -59,6 +59,13 @@ cdef inline bint offer(State *s, srp.Peer *p) noexcept nogil:
     s.counter[counters.SYNCS_STARTED] += 1
     return True
 
+cdef inline void offer_to_newcomer(State *s, const Packet *ping) noexcept nogil:
+    """Starts a comparison after a connection ping, unless the peer's joins bring all it needs."""
+    cdef srp.Peer *p = ping.sender
+    cdef bint is_empty = srp.has(&ping.message, srp.CACHE_SIZE) and ping.message.cache_size == 0
+    if not (is_empty and p.members == srp.NONE and backlog.is_counted(s, p)):
+        offer(s, p)
+
 cdef inline void begin_resupply(State *s) noexcept nogil:
     """We were cut off, or a node has restarted, so the nodes may lack packets that we hold."""
     cdef uint32_t i
@@ -81,13 +88,19 @@ cdef inline void offer_retained(State *s, srp.Peer *p) noexcept nogil:
     if retention.review_members(s, p) != NULL and 2 * s.sync.active < s.sync.capacity:
         jobs.job_of(s, p)
 
+cdef inline void owe_room(State *s, srp.Peer *p, srp.Member *m, uint32_t owed) noexcept nogil:
+    cdef SyncJob *job = jobs.job_of(s, p)
+    m.owed = owed  # without a job now, the peer's next one sends it
+    if job != NULL:
+        job.in_pass = True
+        job.next_us = min(job.next_us, s.now.us + jobs.GATHER_US)
+
 cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     """Sends a room's packets to a new member that does not request them itself.
 
     Its older rooms keep their turn, because the join may be forged.
     """
     cdef srp.Member *m
-    cdef SyncJob *job
     if retention.has_packets(s, room):
         offer_retained(s, p)
     if p.traits & traits.FETCHES_ROOMS or srp.store_room(&s.cache, room) == NULL:
@@ -95,11 +108,11 @@ cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     m = srp.membership(&s.peers, p, srp.find_cluster(&s.peers, room))
     if m == NULL:
         return
-    m.owed = push.WHOLE  # without a job now, the peer's next one sends it
-    job = jobs.job_of(s, p)
-    if job != NULL:
-        job.in_pass = True
-        job.next_us = min(job.next_us, s.now.us + jobs.GATHER_US)
+    if backlog.is_counted(s, p):
+        backlog.await_room(s, p, room)
+        owe_room(s, p, m, push.BACKLOG)
+    else:
+        owe_room(s, p, m, push.WHOLE)
 
 # --- working on jobs ---
 

@@ -1,7 +1,7 @@
 """Validates endpoints: a source must answer a ping with the pingId that only it could read.
 
 A pingId is a keyed hash of the endpoint and an epoch, so nothing is stored for an unvalidated
-source. One join or connection ping may be parked for an endpoint until its answer arrives.
+source. Its connection ping, or a few of its joins, may be parked until its answer arrives.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
@@ -281,6 +281,20 @@ cdef inline bint waits(State *s, const Parked *p) noexcept nogil:
 cdef inline bint is_from(const Parked *p, srp.Endpoint at) noexcept nogil:
     return srp.is_same_endpoint(p.source, at)
 
+cdef inline void append(Parked *p, const Packet *packet) noexcept nogil:
+    """A packet replaces the last one if that is a ping or for the same room, or if it lacks space.
+
+    So a peer that joins several rooms at once is a member of them all after its first pong.
+    """
+    if p.count != 0 and (p.data[srp.TYPE_OFFSET] != srp.JOIN or p.last_room == packet.subcluster):
+        p.count -= 1
+    while p.count == state.PARKED_MAX or p.at[p.count] + packet.size > sizeof(p.data):
+        p.count -= 1
+    srp.memcpy(p.data + p.at[p.count], packet.data, packet.size)
+    p.at[p.count + 1] = <uint16_t>(p.at[p.count] + packet.size)
+    p.count += 1
+    p.last_room = packet.subcluster
+
 cdef inline void park(State *s, Packet *packet) noexcept nogil:
     """Keeps a packet until its source is validated and has its name.
 
@@ -303,31 +317,34 @@ cdef inline void park(State *s, Packet *packet) noexcept nogil:
             break
         if not waits(s, p) or (waits(s, chosen) and p.expires_ms < chosen.expires_ms):
             chosen = p
-    if waits(s, chosen) and not is_from(chosen, packet.source):
+    if not waits(s, chosen):
+        chosen.count = 0
+    elif not is_from(chosen, packet.source):
         state.drop(s, counters.DROP_PARKING_REPLACED)
+        chosen.count = 0
     chosen.source = packet.source
     chosen.expires_ms = s.now.ms + PARKED_MS
-    chosen.size = <uint16_t>packet.size
-    srp.memcpy(chosen.data, packet.data, packet.size)
+    append(chosen, packet)
     s.counter[counters.PARKED] += 1
 
 cdef inline void park_and_ask(State *s, Packet *packet) noexcept nogil:
     park(s, packet)
     ask_source(s, packet)
 
-cdef inline Parked *unpark(State *s, srp.Endpoint at) noexcept nogil:
-    """Takes out the packet parked for an endpoint. NULL if there is none.
+cdef inline bint unpark(State *s, const srp.Peer *peer, Parked *out) noexcept nogil:
+    """Takes out the packets of a peer that has its name. Returns False if there are none.
 
-    It stays readable until the next packet is parked.
+    They are copied, because their handlers may park them again.
     """
     cdef Parked *p
     cdef int i
-    if s.validation.sets == 0:
-        return NULL
+    if s.validation.sets == 0 or not peer.flags & srp.PEER_NAMED:
+        return False
     for i in range(2):
-        p = parked_at(s, at) + i
-        if waits(s, p) and is_from(p, at):
+        p = parked_at(s, peer.endpoint) + i
+        if waits(s, p) and is_from(p, peer.endpoint):
             p.expires_ms = 0
-            s.counter[counters.UNPARKED] += 1
-            return p
-    return NULL
+            s.counter[counters.UNPARKED] += p.count
+            out[0] = p[0]
+            return True
+    return False

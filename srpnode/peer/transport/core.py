@@ -334,6 +334,7 @@ def _make_node(
             parked=64,
             return_routes=4096,
             sync_jobs=64,
+            deferred_joins=256,
             queue_datagrams=8192,
             cache_max_bytes=int(options["cache_bytes"]),
             cache_ids=CACHE_IDS,

@@ -1,0 +1,54 @@
+"""The node's default limits serve many Socket users in three rooms each."""
+
+import pytest
+
+from srpnode.daemon.health.reached_limits import SETTINGS
+from tests.support.core.socket_users import Users
+
+
+def list_reached(users):
+    return sorted(users.count().keys() & SETTINGS.keys())
+
+
+@pytest.mark.full
+def test_users_who_arrive_as_fast_as_10_000_after_a_reboot_reach_no_limit():
+    users = Users(1000, separate_rooms=True)
+
+    users.arrive(users.users, within_s=3)
+    users.run(10)
+
+    assert users.count()["deferred"] > 20_000
+    assert list_reached(users) == []
+
+
+def test_30_seconds_after_a_reboot_the_node_relays_the_events_of_all_rooms_at_once():
+    users = Users(40, separate_rooms=True)
+    users.arrive(users.users, within_s=30)
+    users.run(31)
+
+    users.restart_node()
+    users.run(30.2)
+    users.emitted.clear()
+    lost = 0
+    for _ in range(25):
+        users.run(0.9)
+        emitted, users.emitted = users.emitted, []
+        users.run(0.1)
+        lost += users.count_lost(emitted)
+
+    assert lost == 0
+    assert list_reached(users) == []
+
+
+def test_a_full_cache_starts_no_comparison_with_a_user():
+    users = Users(60, separate_rooms=True, cache_max_bytes=65_536)
+    users.arrive(users.users[:40], within_s=10)
+    users.run(150)
+    before = users.count()
+
+    users.arrive(users.users[40:], within_s=10)
+    users.run(90)
+
+    during = users.count() - before
+    assert during["cache_ejected"] > 100
+    assert during["syncs_started"] <= 4  # the identities compare with each other

@@ -1,0 +1,268 @@
+"""Thousands of scripted Socket users around the two identities of a node, in virtual time.
+
+Only the traffic with the node is scripted. A user pings both identities and joins three rooms at
+each keep-alive. Once a minute it emits an event, and sends the members of one room a direct
+message, which the node relays if their NATs need that. It caches events, passes them on to the
+node, and responds to summaries as the reference peer does.
+"""
+
+import random
+import time
+from bisect import bisect_left, insort
+from collections import Counter, defaultdict
+from hashlib import sha1
+from typing import Any
+
+from srpnode.core import codec
+from srpnode.core.node import Node
+from srpnode.net.stepper import Stepper
+from tests.support.core.world import (
+    MAIN,
+    NODE_ADDRESS,
+    START_MS,
+    START_US,
+    Peer,
+    named,
+    number,
+)
+from tests.support.wire import summaries
+
+STEPS_PER_S = 100
+DELAY_STEPS = 2  # between a user and the node
+KEEP_ALIVE_STEPS = 30 * STEPS_PER_S
+MINUTE_STEPS = 60 * STEPS_PER_S
+HEADER_BYTES = 28
+HOPS_MAX = 16
+EVENT_BYTES = 380  # with its frame, an event has 560 bytes
+ROOMS = 3
+PORTS = 3511, 3512
+ADDRESS, PORT, SYMMETRIC = 15, 7, 5
+MIXED_NATS = PORT, SYMMETRIC, PORT, SYMMETRIC, ADDRESS, PORT
+
+
+class User:
+    """Each second user has 0.6.0-rc.8, and the others have 0.5.4."""
+
+    def __init__(self, index: int, nat_type: int) -> None:
+        address = f"11.{index >> 8}.{index & 255}.1"
+        key = "k" * 44 if index % 2 else None
+        self.peer = Peer(address, nat_type=nat_type, join_key=key)
+        self.heartbeat = self.peer.ping(natType=nat_type)
+        self.rooms: list[bytes] = []
+        self.joins: list[bytes] = []
+        self.cache: list[str] = []  # sorted packet IDs
+        self.is_present = False
+
+    def add_room(self, room: bytes) -> None:
+        self.peer.subcluster = room
+        self.rooms.append(room)
+        self.joins.append(self.peer.join())
+
+    def list_cached(self, prefix: str) -> list[str]:
+        return self.cache[bisect_left(self.cache, prefix) : bisect_left(self.cache, prefix + "g")]
+
+    def summarize(self, prefix: str) -> tuple[bytes, list[bytes | None]]:
+        if ids := self.list_cached(prefix):
+            return summaries.summarize(map(bytes.fromhex, ids), prefix)
+        return sha1().digest(), [None] * 16
+
+
+class Users:
+    """`totals` counts the node's datagrams and their bytes, and `cpu_s` is the cores' time."""
+
+    def __init__(self, count: int, seed: int = 1, loss: float = 0, **limits: Any) -> None:
+        self.random = random.Random(seed)
+        self.users = [User(index, self.random.choice(MIXED_NATS)) for index in range(count)]
+        self.members: dict[bytes, list[User]] = {}
+        self.events: dict[str, bytes] = {}
+        self.emitted: list[tuple[str, list[User]]] = []  # with the members that were present
+        self.totals: Counter[str] = Counter()
+        self.cpu_s = 0.0
+        self._loss = loss
+        self._limits = limits
+        self._step = 0
+        self._by_address = {user.peer.address: user for user in self.users}
+        self._actions: defaultdict[int, list[Any]] = defaultdict(list)
+        self._inputs: defaultdict[tuple[int, int], list[Any]] = defaultdict(list)
+        self._fill_rooms()
+        self.restart_node()
+        self.run(3)
+
+    def _fill_rooms(self) -> None:
+        for _ in range(ROOMS):
+            waiting = self.random.sample(self.users, len(self.users))
+            while waiting:
+                room = named(f"room {len(self.members)}")
+                size = min(self.random.randint(2, 8), len(waiting))
+                self.members[room] = [waiting.pop() for _ in range(size)]
+                for user in self.members[room]:
+                    user.add_room(room)
+
+    def restart_node(self) -> None:
+        """The node has neither saved peers nor its cache."""
+        identities = [(number(NODE_ADDRESS), port, named(str(port))) for port in PORTS]
+        self.nodes = [
+            Node(
+                peer_id=peer_id,
+                seed=self.random.randbytes(32),
+                address=address,
+                port=port,
+                probe_port=port + 2,
+                mono_us=self._now_us(),
+                wall_ms=self._wall_ms(),
+                indexed_peers=identities,
+                **self._limits,
+            )
+            for address, port, peer_id in identities
+        ]
+        self._steppers = [Stepper(node) for node in self.nodes]
+
+    def arrive(self, users: list[User], within_s: float) -> None:
+        for user in users:
+            self._plan(self.random.randint(1, round(within_s * STEPS_PER_S)), self._start, user)
+
+    def count(self) -> Counter[str]:
+        """The sums of both identities' counters."""
+        return sum((Counter(node.counters()) for node in self.nodes), Counter())
+
+    def count_lost(self, emitted: list[tuple[str, list[User]]]) -> int:
+        return sum(not user.list_cached(event) for event, users in emitted for user in users)
+
+    # --- time and the network
+
+    def run(self, seconds: float) -> None:
+        for _ in range(round(seconds * STEPS_PER_S)):
+            self._step += 1
+            for action, user in self._actions.pop(self._step, ()):
+                action(user)
+            # The identities reach each other within a step.
+            for identity in (0, 1, 0):
+                self._step_node(identity)
+
+    def _now_us(self) -> int:
+        return START_US + self._step * 1_000_000 // STEPS_PER_S
+
+    def _wall_ms(self) -> int:
+        return START_MS + self._step * 1000 // STEPS_PER_S
+
+    def _plan(self, steps: int, action: Any, user: User) -> None:
+        self._actions[self._step + steps].append((action, user))
+
+    def _is_lost(self) -> bool:
+        return self._loss > 0 and self.random.random() < self._loss
+
+    def _send(self, user: User, identity: int, data: bytes) -> None:
+        """The delay is a round trip, because users get their datagrams at once."""
+        if not self._is_lost():
+            datagram = data, user.peer.address, user.peer.port, MAIN, NODE_ADDRESS
+            self._inputs[self._step + 2 * DELAY_STEPS, identity].append(datagram)
+            self.totals["datagrams"] += 1
+            self.totals["bytes in"] += len(data) + HEADER_BYTES
+
+    def _step_node(self, identity: int) -> None:
+        stepper, now_us = self._steppers[identity], self._now_us()
+        inputs = self._inputs.pop((self._step, identity), ())
+        if not inputs and stepper.due_us() > now_us:
+            return
+        started_s = time.thread_time()
+        stepper.set_time(now_us, self._wall_ms())
+        for datagram in inputs:
+            stepper.receive(*datagram)
+        stepper.tick()
+        self.cpu_s += time.thread_time() - started_s
+        for _, address, port, data in stepper.take_output():
+            if address != NODE_ADDRESS:
+                self._receive(self._by_address[address], identity, data)
+            elif port in PORTS:
+                sibling = PORTS.index(port)
+                datagram = data, NODE_ADDRESS, PORTS[identity], MAIN, NODE_ADDRESS
+                self._inputs[self._step + (sibling > identity), sibling].append(datagram)
+
+    # --- what a user does by itself
+
+    def _start(self, user: User) -> None:
+        for identity in range(len(PORTS)):
+            self._send(user, identity, user.peer.ping(isReflection=True))
+        self._plan(STEPS_PER_S // 2, self._connect, user)
+
+    def _connect(self, user: User) -> None:
+        ping = user.peer.ping(isConnection=True, natType=user.peer.nat_type, cacheSize=0)
+        self._send_to_both(user, [ping, *user.joins])
+        self._plan(KEEP_ALIVE_STEPS, self._keep_alive, user)
+        self._plan(self.random.randint(STEPS_PER_S, MINUTE_STEPS), self._talk, user)
+        user.is_present = True
+
+    def _send_to_both(self, user: User, packets: list[bytes]) -> None:
+        for data in packets:
+            for identity in range(len(PORTS)):
+                self._send(user, identity, data)
+
+    def _keep_alive(self, user: User) -> None:
+        self._send_to_both(user, [user.heartbeat, *user.joins])
+        self._plan(KEEP_ALIVE_STEPS, self._keep_alive, user)
+
+    def _talk(self, user: User) -> None:
+        user.peer.subcluster = room = self.random.choice(user.rooms)
+        others = [each for each in self.members[room] if each.is_present and each is not user]
+        identity = self.random.randrange(len(PORTS))
+        text = self.random.randbytes(EVENT_BYTES)
+        event = codec.sha256(text).hex()
+        self.events[event] = user.peer.publish(text)
+        self.emitted.append((event, others))
+        insort(user.cache, event)
+        self._send(user, identity, self.events[event])
+        for other in others:
+            nats = {user.peer.nat_type, other.peer.nat_type}
+            if SYMMETRIC in nats and ADDRESS not in nats:
+                self._send(user, identity, user.peer.stream(other.peer.peer_id, text))
+        self._plan(MINUTE_STEPS, self._talk, user)
+
+    # --- how a user responds
+
+    def _receive(self, user: User, identity: int, data: bytes) -> None:
+        kind = data[4]
+        self.totals["datagrams"] += 1
+        self.totals["bytes out"] += len(data) + HEADER_BYTES
+        self.totals[f"bytes of type {kind}"] += len(data) + HEADER_BYTES
+        if self._is_lost():
+            return
+        if kind == codec.PING:
+            self._respond_to_ping(user, identity, dict(codec.read_message(data)))
+        elif kind == codec.PUBLISH:
+            self._cache_event(user, identity, data)
+        elif kind == codec.SYNC:
+            self._respond_to_summary(user, identity, codec.decode(data)["message"])
+
+    def _respond_to_ping(self, user: User, identity: int, ping: dict[str, Any]) -> None:
+        pong = {
+            "requesterPeerId": ping["requesterPeerId"],
+            "responderPeerId": user.peer.peer_id.hex(),
+            "pingId": ping["pingId"],
+            "isReflection": True,
+            "address": NODE_ADDRESS,
+            "port": PORTS[identity],
+            "cacheSize": len(user.cache),
+            "cacheSummaryHash": "0" * 40,  # it would differ from the node's in any case
+        }
+        self._send(user, identity, codec.encode(codec.PONG, message=codec.write_message(pong)))
+
+    def _cache_event(self, user: User, identity: int, data: bytes) -> None:
+        frame = codec.decode(data)
+        event = frame["packet_id"].hex()
+        if not user.list_cached(event):
+            insort(user.cache, event)
+            if frame["hops"] < HOPS_MAX:
+                self._send(user, 1 - identity, data)
+
+    def _respond_to_summary(self, user: User, identity: int, message: bytes) -> None:
+        prefix, digest, buckets = summaries.decode(message)
+        if user.summarize(prefix)[0] == digest:
+            return
+        for digit, bucket in enumerate(buckets):
+            below = f"{prefix}{digit:x}"
+            if bucket:
+                summary = summaries.encode(below, *user.summarize(below))
+                self._send(user, identity, user.peer.sync(summary))
+            else:
+                for event in user.list_cached(below):
+                    self._send(user, identity, self.events[event])
