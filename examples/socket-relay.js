@@ -18,7 +18,8 @@
 // reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
 //   reflectionStage
 // requestReflection,     discovery.js  It also hangs amid other traffic, or if the NAT has several
-//   address, onReady                   addresses. It does not run again on a new network.
+//   address, onReady                   addresses. It asks relayed members, and does not run again on
+//                                      a new network.
 // address, port, a       moves.js      Only the next heartbeat shows a new endpoint, and members
 //   member's proxy                     keep their dead paths.
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
@@ -30,6 +31,7 @@
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
 // send                   punches.js    All messages wait behind 1024 datagrams for each punch.
+// _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
@@ -39,7 +41,7 @@
 import { Buffer } from 'socket:buffer'
 import { randomBytes } from 'socket:crypto'
 import { lookup } from 'socket:dns/promises'
-import { Packet, network, sha256 } from 'socket:network'
+import { NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 const OWN_LISTENERS = 16 // of `#data`; they must not cause the emitter's warning about a leak
@@ -144,6 +146,7 @@ function attachParts(peer, core, entries, credential) {
   keepRecentFragments(core)
   listenOnPool(core)
   queuePunchesApart(core)
+  pauseFailingPunches(core)
 
   // One pong may move an entry, then admit us there, and then release the outbox, in this order.
   followNames(peer, core, entries)
@@ -163,7 +166,7 @@ function attachParts(peer, core, entries, credential) {
     reportRefusals(core, entries, credential),
     reportFailedStart(core, entries)
   ])
-  finishDiscoveries(peer, core)
+  correctDiscovery(peer, core, entries)
   superviseDiscovery(core, entries)
 }
 
@@ -457,16 +460,23 @@ function superviseDiscovery(core, entries) {
   runEachTick(core, [check])
 }
 
-/** @type {(peer: Bus, core: Core) => void} */
-function finishDiscoveries(peer, core) {
-  // A peer that knows its NAT type drops the second step if it has just heard from anybody.
+/** @type {(peer: Bus, core: Core, entries: Entry[]) => void} */
+function correctDiscovery(peer, core, entries) {
+  // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
+  // endpoint would hide a symmetric NAT.
+  const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
   const { requestReflection } = core
   core.requestReflection = () => {
+    // A peer that knows its NAT type drops the second step if it has just heard from anybody.
     if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
-    return requestReflection.call(core)
+    const { peers } = core
+    core.peers = peers.filter(canReflect)
+    const request = requestReflection.call(core) // it chooses before it first waits
+    core.peers = peers
+    return request
   }
 
-  // It also ignores a second reflection with another address, as a router with two lines causes.
+  // A router with two lines shows each entry another address. The peer would wait for a match.
   peer.on('#data', ({ type, message }) => {
     const isReflection = type === PONG && message.isReflection
     if (isReflection && message.reflectionId === core.reflectionId) core.address = message.address
@@ -1413,6 +1423,35 @@ function queuePunchesApart(core) {
     if (waiting.length > 0) core._setTimeout(sendNext, 0)
     // A punch that fails is no error, because the two members then use a relay.
     if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
+  }
+}
+
+// --- retries.js ---
+// Keeps a pair whose punches fail from repeating them every minute.
+
+const PUNCHING = [NAT.STRATEGY_TRAVERSAL_OPEN, NAT.STRATEGY_TRAVERSAL_CONNECT]
+const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
+const PAUSE_HEARTBEATS = 60
+
+/**
+ * 0.5.4 removes an idle relayed partner, and punches again at the next introduction. The two ends
+ * do so at different times, so a NAT that forgets quickly makes each attempt fail. After two
+ * failures, a pair gets one attempt in PAUSE_HEARTBEATS, until either end has another address.
+ * @param {Core} core
+ */
+function pauseFailingPunches(core) {
+  const introduce = core._onIntro.bind(core)
+  core._onIntro = (packet, port, address, data, progress) => {
+    const { requesterPeerId, natType, address: itsAddress } = packet.message
+    const mayPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
+    if (mayPunch && !core.getPeer(requesterPeerId)) {
+      const key = `punch ${core.address} ${itsAddress} ${requesterPeerId}`
+      const heartbeats = core.gate.get(key) ?? 0
+      const hasFailed = progress?.attempts >= FALLBACK_ATTEMPTS
+      if (hasFailed) core.gate.set(key, heartbeats + PAUSE_HEARTBEATS)
+      else if (heartbeats > PAUSE_HEARTBEATS) progress = { attempts: FALLBACK_ATTEMPTS }
+    }
+    return introduce(packet, port, address, data, progress)
   }
 }
 

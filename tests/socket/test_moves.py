@@ -5,7 +5,17 @@ import itertools
 import pytest
 
 from srpnode.core.access_settings import AccessSettings
-from tests.socket.scenes import ANN, BOB, PHONE, PRIVATE, RESTART, Servers, list_notes, play
+from tests.socket.scenes import (
+    ANN,
+    BOB,
+    PHONE,
+    PRIVATE,
+    RESTART,
+    Servers,
+    assert_no_loss,
+    list_notes,
+    play,
+)
 from tests.support.lab.model.outcome import count, describe, list_copies
 from tests.support.lab.model.populations import (
     ADDRESS,
@@ -202,3 +212,27 @@ def test_pongs_without_our_challenge_move_nothing(model):
         assert set(list_notes(member)) == {"ping"}
         assert len(member.notes) <= 35  # one a second
         assert list(member.proxies.values()) == [""]
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_relayed_members_do_not_hide_a_symmetric_nat(model, seed):
+    start = "return connect(options, entries.toReversed())"  # it first asks the members' relay
+    members = [Member(PORT, start=start), *[Member(NatKind.FULL_CONE)] * 3]
+    moves = [*(move(None, 5, member) for member in (1, 2, 3)), move(SYMMETRIC)]
+
+    run = play(model, members=members, disruptions=moves, seed=seed, length_s=15)
+
+    assert run.journals[0].nat_type == NAT_TYPE[SYMMETRIC]
+
+
+def test_a_pair_whose_punches_fail_repeats_them_seldom_and_stays_connected(model):
+    habit = """
+    const send = device.send.bind(device)
+    device.send = (data, ownPort, port, address) => {
+      send(data, ownPort, port, address.startsWith('198.18.') ? '203.0.113.9' : address)
+    }"""
+
+    run = play(model, habit, members=[HOME, PHONE], every_s=200, length_s=1200)
+
+    assert_no_loss(run)
+    assert max(member.sent_datagrams for member in run.journals) < 4000  # a punch takes 1024

@@ -1,6 +1,6 @@
 // Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
 
-import { PONG, isOnline, reportError, runEachTick, waitOneTick } from './base.js'
+import { PONG, findAt, isOnline, reportError, runEachTick, waitOneTick } from './base.js'
 import { canSpare, isSilent, skipEntries } from './servers.js'
 
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
@@ -25,16 +25,23 @@ export function superviseDiscovery(core, entries) {
   runEachTick(core, [check])
 }
 
-/** @type {(peer: Bus, core: Core) => void} */
-export function finishDiscoveries(peer, core) {
-  // A peer that knows its NAT type drops the second step if it has just heard from anybody.
+/** @type {(peer: Bus, core: Core, entries: Entry[]) => void} */
+export function correctDiscovery(peer, core, entries) {
+  // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
+  // endpoint would hide a symmetric NAT.
+  const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
   const { requestReflection } = core
   core.requestReflection = () => {
+    // A peer that knows its NAT type drops the second step if it has just heard from anybody.
     if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
-    return requestReflection.call(core)
+    const { peers } = core
+    core.peers = peers.filter(canReflect)
+    const request = requestReflection.call(core) // it chooses before it first waits
+    core.peers = peers
+    return request
   }
 
-  // It also ignores a second reflection with another address, as a router with two lines causes.
+  // A router with two lines shows each entry another address. The peer would wait for a match.
   peer.on('#data', ({ type, message }) => {
     const isReflection = type === PONG && message.isReflection
     if (isReflection && message.reflectionId === core.reflectionId) core.address = message.address

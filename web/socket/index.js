@@ -16,7 +16,8 @@
 // reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
 //   reflectionStage
 // requestReflection,     discovery.js  It also hangs amid other traffic, or if the NAT has several
-//   address, onReady                   addresses. It does not run again on a new network.
+//   address, onReady                   addresses. It asks relayed members, and does not run again on
+//                                      a new network.
 // address, port, a       moves.js      Only the next heartbeat shows a new endpoint, and members
 //   member's proxy                     keep their dead paths.
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
@@ -28,6 +29,7 @@
 // socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
 //   _onMessage                         Once it does, they outlive close().
 // send                   punches.js    All messages wait behind 1024 datagrams for each punch.
+// _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
@@ -37,7 +39,7 @@
 import { askAboutQuota, rejoinWhenAdmitted, reportRefusals } from './admission.js'
 import { runEachTick, warnOnce } from './base.js'
 import { TokenSupply } from './credential.js'
-import { finishDiscoveries, reportFailedStart, superviseDiscovery } from './discovery.js'
+import { correctDiscovery, reportFailedStart, superviseDiscovery } from './discovery.js'
 import { readEntries } from './entry.js'
 import { composeOwnEvents, keepRecentFragments, makeHeadsUnique } from './fragments.js'
 import { followMoves } from './moves.js'
@@ -48,6 +50,7 @@ import { expireDeadPaths, keepPartners } from './partners.js'
 import { listenOnPool } from './pool.js'
 import { Prover } from './proof.js'
 import { queuePunchesApart } from './punches.js'
+import { pauseFailingPunches } from './retries.js'
 import { meetInEveryRoom, watchedRooms } from './rooms.js'
 import { makeProbe, onServerPong } from './servers.js'
 import { startPeer } from './start.js'
@@ -155,6 +158,7 @@ function attachParts(peer, core, entries, credential) {
   keepRecentFragments(core)
   listenOnPool(core)
   queuePunchesApart(core)
+  pauseFailingPunches(core)
 
   // One pong may move an entry, then admit us there, and then release the outbox, in this order.
   followNames(peer, core, entries)
@@ -174,6 +178,6 @@ function attachParts(peer, core, entries, credential) {
     reportRefusals(core, entries, credential),
     reportFailedStart(core, entries)
   ])
-  finishDiscoveries(peer, core)
+  correctDiscovery(peer, core, entries)
   superviseDiscovery(core, entries)
 }

@@ -31,6 +31,8 @@ interface Core {
     /** Its keys are the IDs of the packets that were published offline. */
     unpublished: Record<string, number>
     streamBuffer?: Map<string, Decoded>
+    /** Each heartbeat lowers each count by one, and deletes it at zero. */
+    gate: Map<string, number>
     metrics: object
     isReady?: boolean
     closing: boolean
@@ -62,6 +64,7 @@ interface Core {
     _clearTimeout(timer: unknown): void
     _listen(): Promise<void>
     _message2packets(type: unknown, message: any, fields: any): Promise<Decoded[]>
+    _onIntro(packet: Decoded, port: number, address: string, data: unknown, progress?: any): unknown
     _onMessage(data: Uint8Array, from: Endpoint): unknown
     _setTimeout(action: () => void, ms: number): unknown
 }
