@@ -92,6 +92,13 @@ async function talk(clock, turns, members) {
   await clock.pass(LAST_MESSAGE_MS)
 }
 
+/** Only the second half counts, because paths change after the last message. */
+async function rest(clock, seconds, members) {
+  await clock.pass(500 * seconds)
+  for (const { host } of members) host.sentDatagrams = 0
+  await clock.pass(500 * seconds)
+}
+
 async function run({ population, server, habit, module, seed: number }) {
   seed(String(number))
   errors.clear()
@@ -113,6 +120,7 @@ async function run({ population, server, habit, module, seed: number }) {
   planDisruptions(clock, population.disruptions, members)
   for (const { host } of members) host.sentDatagrams = 0
   await (population.is_idle ? clock.pass(1000 * population.length_s) : talk(clock, turns, members))
+  if (population.rest_s) await rest(clock, population.rest_s, members)
   await new Promise(setImmediate) // Node.js now reports the unhandled rejections
 
   return {

@@ -158,6 +158,12 @@ export class Member {
     this.start()
   }
 
+  /** Another user logs in. */
+  logIn() {
+    this.#program.enter()
+    this.#evaluate("setToken(peer, () => mint('guest', 3600))", { peer: this.#peer })
+  }
+
   /** The router loses its mappings. */
   reboot() {
     this.#noteAbsence(0)

@@ -8,6 +8,7 @@ from tests.support.lab.nat import NatKind
 
 Mishap = Literal[
     "restart",
+    "logIn",
     "reboot",
     "changePorts",
     "changeNetwork",
@@ -89,6 +90,7 @@ class Population:
     loss: float = 0  # on each member's line, in each direction
     delay_ms: float = 10  # of each member's line, in each direction
     is_idle: bool = False  # the members send nothing
+    rest_s: float = 0  # they are idle for so long at the end; only its second half counts datagrams
     offline_s: float = 0  # each member's network comes up this long after its start
     servers: int = 1  # they are linked, and the members have the entries of all
     outages: Sequence[Outage] = ()
