@@ -1272,23 +1272,27 @@ function isMemberOfRoom(other) {
 }
 
 // --- pool.js ---
-// Lets the sockets for hole punching receive.
+// Lets the sockets for hole punching receive, and closes those that nobody uses any more.
+
+const SILENT_TICKS = 300 // ticks, because the clock also advances in a sleep, and can jump
+const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
 
 /**
  * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
  * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
- * attempt, and replaces each socket that it keeps for a partner.
+ * attempt, and replaces each socket that it keeps for a partner. It never closes one.
  *
  * @param {Core} core
  */
 function listenOnPool(core) {
-  const prepared = new WeakSet()
+  /** @type {Map<UdpSocket, PunchSocket>} */
+  const open = new Map()
   let pool = core.socketPool
+  const isInPool = socket => pool.includes(socket)
   Object.defineProperty(core, 'socketPool', {
     get() {
       for (const socket of pool ?? []) {
-        if (!prepared.has(socket)) listenToTarget(socket, () => pool.includes(socket))
-        prepared.add(socket)
+        if (!open.has(socket)) open.set(socket, new PunchSocket(core, socket, isInPool))
       }
       return pool
     },
@@ -1297,32 +1301,60 @@ function listenOnPool(core) {
     }
   })
 
-  // close() leaves these sockets open, so a partner would go on talking to a closed peer.
-  const receive = core._onMessage.bind(core)
-  core._onMessage = (/** @type {unknown[]} */ ...datagram) => {
-    if (!core.closing) return receive(...datagram)
+  const closeSilent = () => {
+    const kept = [...open.values()].filter(each => !isInPool(each.socket))
+    for (const each of kept) each.silentTicks += 1
+    const silent = kept.filter(each => each.silentTicks > SILENT_TICKS)
+    silent.sort((a, b) => a.silentTicks - b.silentTicks)
+    for (const each of silent.slice(SPARE_SOCKETS)) {
+      open.delete(each.socket)
+      each.close()
+    }
   }
+  runEachTick(core, [closeSilent]).then(() => open.forEach(each => each.close()))
 }
 
 /**
  * Each bound socket checks every datagram of the page, so each is bound only at its first use.
  * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
  * ignores late replies of earlier targets until a partner keeps it.
- *
- * @type {(socket: any, isInPool: () => boolean) => void}
  */
-function listenToTarget(socket, isInPool) {
-  const { send, emit } = socket
-  let target
-  socket.legacy = true // rc.8 would open a WebSocket for each
-  socket.send = (data, port, address, ...rest) => {
-    if (!target) socket.bind(0)
-    target = { address, port }
-    return send.call(socket, data, port, address, ...rest)
+class PunchSocket {
+  silentTicks = 0
+  #target
+  #isClosed = false
+
+  /**
+   * @param {Core} core
+   * @param {UdpSocket} socket
+   * @param {(socket: UdpSocket) => boolean} isInPool
+   */
+  constructor(core, socket, isInPool) {
+    const { send, emit } = socket
+    this.socket = socket
+    socket.legacy = true // rc.8 would open a WebSocket for each
+    socket.send = (data, port, address, ...rest) => {
+      // A send would bind a closed socket again.
+      if (core.closing) return
+      if (this.#isClosed) return core.socket.send(data, port, address, ...rest)
+      if (!this.#target) socket.bind(0)
+      this.#target = { address, port }
+      return send.call(socket, data, port, address, ...rest)
+    }
+    socket.emit = (event, ...values) => {
+      // The peer does not listen for errors here, so a failed punch would throw.
+      if (event === 'error' && socket.listenerCount(event) === 0) return false
+      if (event !== 'message') return emit.call(socket, event, ...values)
+      const isStray = !findAt([this.#target], values[1]) && isInPool(socket)
+      if (isStray || core.closing) return false
+      this.silentTicks = 0
+      return emit.call(socket, event, ...values)
+    }
   }
-  socket.emit = (event, ...values) => {
-    const isStray = event === 'message' && !findAt([target], values[1]) && isInPool()
-    return !isStray && emit.call(socket, event, ...values)
+
+  close() {
+    this.#isClosed = true
+    if (this.#target) this.socket.close(() => {}) // a socket whose bind has failed would throw
   }
 }
 

@@ -1,9 +1,10 @@
-"""Hole punching disturbs nothing else, in virtual time."""
+"""Hole punching disturbs nothing else, and leaves few sockets open, in virtual time."""
 
 import pytest
 
-from tests.socket.scenes import play
+from tests.socket.scenes import PHONE, disrupt, list_notes, measure_gap_s, play
 from tests.support.lab.model.populations import PORT, Member
+from tests.support.lab.model.runner import Model
 
 pytestmark = pytest.mark.full
 
@@ -33,3 +34,67 @@ def test_a_message_arrives_within_200_ms_while_its_sender_punches_towards_30_pho
     assert max(arrivals_ms[text] - at_ms for at_ms, text in sent) < 200
     # It punches for as long as a phone tries, which is ten seconds.
     assert 5000 < sender.sent_datagrams < 15_000
+
+
+def test_a_link_that_drops_during_a_punch_causes_no_unhandled_rejection(model):
+    habit = """
+    if (device.nat === 'symmetric') core.onIntro = () => {
+      core.onIntro = null
+      device.changeLink(false)
+      setTimeout(() => device.changeLink(true), 5000)
+      note('dropped')
+    }"""
+
+    run = play(model, habit, members=[PHONE, HOME], length_s=90)
+
+    assert (list_notes(run.journals[0]), run.errors) == (["dropped"], [])
+    assert measure_gap_s(run, from_s=70) == 0
+
+
+def test_only_eight_sockets_of_partners_that_have_left_stay_open(model):
+    habit = """
+    if (device.nat === 'symmetric') {
+      const punched = new Set()
+      const countOpen = () => [...punched].filter(each => device.sockets.has(each.address().port))
+      peer.on('#join', (_, { socket }) => socket && punched.add(socket))
+      setTimeout(() => note(countOpen().length), 200_000)
+      setTimeout(() => note(countOpen().length), 480_000)
+    } else {
+      setTimeout(() => core.close(), 20_000)
+    }"""
+
+    run = play(
+        model, habit, members=[PHONE] + [HOME] * 12, arrival_s=10, is_idle=True, length_s=450
+    )
+
+    early, late = list_notes(run.journals[0])
+    assert early > late == 8
+
+
+@pytest.mark.parametrize("jump_s", [0, 3600])
+def test_a_partner_that_has_slept_for_ten_minutes_returns_on_its_old_path(jump_s):
+    """The phone's clock jumps ahead and back meanwhile. rc.8 gives up all paths when it wakes."""
+    habit = """
+    peer.on('#data', ({ type }, _port, address) => {
+      if (type === 6 && address.startsWith('198.18.')) note('direct')
+    })
+    if (device.nat !== 'symmetric') {
+      setTimeout(() => (device.wakesMs = device.clock.ms + 600_000), 20_000)
+    }"""
+    jumps = [disrupt("setClockBack", 100, -jump_s), disrupt("setClockBack", 110, jump_s)]
+
+    with Model("0.5.4") as model:
+        run = play(
+            model, habit, members=[PHONE, HOME], disruptions=jumps, mapping_s=900, length_s=630
+        )
+
+    assert any(600_000 < at_ms - run.start_ms < 625_000 for at_ms, _ in run.journals[0].notes)
+
+
+def test_a_closed_peer_leaves_no_socket_of_a_punch_open(model):
+    habit = "if (device.nat === 'symmetric') setTimeout(() => core.close(), 10_000)"
+
+    run = play(model, habit, members=[PHONE, HOME], length_s=15)
+
+    assert run.journals[0].open_sockets <= 1  # 0.5.4 does not close its probe socket
+    assert run.errors == []
