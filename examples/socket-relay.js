@@ -1603,6 +1603,8 @@ function onServerPong(peer, entries, listener) {
 // --- start.js ---
 // Creates the peer, also from stored options or a saved state.
 
+let lastStart = Promise.resolve()
+
 /**
  * Returns the peer, and the `Peer` object behind it as `core` if this call has created one.
  * @param {any} options
@@ -1610,7 +1612,21 @@ function onServerPong(peer, entries, listener) {
  * @param {(core: Core) => void} onCore is called before the peer binds its ports
  * @returns {Promise<{peer: Bus, core?: Core}>}
  */
-async function startPeer(options, entries, onCore) {
+function startPeer(options, entries, onCore) {
+  // 0.5.4 means to have one peer in a page, but creates two if the calls overlap. rc.8 may have
+  // several, so its next start waits only until this one has read its options.
+  const earlier = lastStart
+  let release
+  lastStart = new Promise(resolve => (release = resolve))
+  const onCreated = (/** @type {Core} */ core) => {
+    if (core.dgram) release()
+    onCore(core)
+  }
+  return earlier.then(() => createPeer(options, entries, onCreated)).finally(release)
+}
+
+/** @type {typeof startPeer} */
+async function createPeer(options, entries, onCore) {
   // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
   const config = options.config ?? options
   config.peers = entries.filter(entry => entry.address)

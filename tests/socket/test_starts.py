@@ -107,3 +107,30 @@ def test_two_calls_at_once_with_the_same_options_list_no_public_server(model):
     run = play(model, habit, members=[replace(PHONE, start=start)], is_idle=True, length_s=1)
 
     assert list_notes(run.journals[0]) == [["198.51.100.1"]]
+
+
+@pytest.mark.parametrize("calls", [2, 3])
+def test_calls_in_one_tick_share_one_peer_in_0_5_4(calls):
+    start = f"""
+    const starts = Array.from({{ length: {calls} }}, () => connect({{ ...options }}, entries))
+    const peers = await Promise.all(starts)
+    note([new Set(peers).size, device.sockets.size])
+    return peers[0]"""
+
+    with Model("0.5.4") as model:
+        run = play(model, members=[replace(PHONE, start=start)] * 2)
+
+    assert [list_notes(member) for member in run.journals] == [[[1, 2]]] * 2
+    assert_no_loss(run)
+    assert run.errors == []
+
+
+def test_a_call_that_fails_does_not_hold_up_the_next(model):
+    start = """
+    connect(undefined, entries).catch(error => note(error.name))
+    return connect(options, entries)"""
+
+    run = play(model, members=[replace(PHONE, start=start), PHONE])
+
+    assert list_notes(run.journals[0]) == ["TypeError"]
+    assert_no_loss(run)

@@ -45,6 +45,8 @@ interface Core {
     reflectionStage: number
     reflectionFirstReponderTimeout: unknown
 
+    /** Only rc.8 has it. */
+    dgram?: object
     socket: UdpSocket
     probeSocket: UdpSocket
     socketPool?: UdpSocket[]
@@ -64,7 +66,7 @@ interface Core {
     _clearTimeout(timer: unknown): void
     _listen(): Promise<void>
     _message2packets(type: unknown, message: any, fields: any): Promise<Decoded[]>
+    _onConnection(packet: Decoded, peerId: string, port: number, address: string, ...rest): unknown
     _onIntro(packet: Decoded, port: number, address: string, data: unknown, progress?: any): unknown
-    _onMessage(data: Uint8Array, from: Endpoint): unknown
     _setTimeout(action: () => void, ms: number): unknown
 }

@@ -4,6 +4,8 @@ import { Buffer } from 'socket:buffer'
 import { network } from 'socket:network'
 import { warnOnce } from './base.js'
 
+let lastStart = Promise.resolve()
+
 /**
  * Returns the peer, and the `Peer` object behind it as `core` if this call has created one.
  * @param {any} options
@@ -11,7 +13,21 @@ import { warnOnce } from './base.js'
  * @param {(core: Core) => void} onCore is called before the peer binds its ports
  * @returns {Promise<{peer: Bus, core?: Core}>}
  */
-export async function startPeer(options, entries, onCore) {
+export function startPeer(options, entries, onCore) {
+  // 0.5.4 means to have one peer in a page, but creates two if the calls overlap. rc.8 may have
+  // several, so its next start waits only until this one has read its options.
+  const earlier = lastStart
+  let release
+  lastStart = new Promise(resolve => (release = resolve))
+  const onCreated = (/** @type {Core} */ core) => {
+    if (core.dgram) release()
+    onCore(core)
+  }
+  return earlier.then(() => createPeer(options, entries, onCreated)).finally(release)
+}
+
+/** @type {typeof startPeer} */
+async function createPeer(options, entries, onCore) {
   // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
   const config = options.config ?? options
   config.peers = entries.filter(entry => entry.address)
