@@ -8,13 +8,15 @@
 // ---------------------  ------------  ------------------------------------------------------------
 // peers                  start.js      The peer contacts Socket's public servers.
 // _listen, a socket's    start.js      rc.8 hides its core. The start hangs if a port is taken.
-//   bind
+//   bind                               Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js      Stored buffers lose their type, and `#join` never fires.
 // an entry's address,    entry.js      Any packet with the entry's ID changes them, and its sender
 //   port, natType,                     would get our proofs.
 //   proxy and socket
 // an entry's peerId      entry.js      The peer does not use a server that has new keys.
 // an entry's lastUpdate  servers.js    The peer sends to a dead server for two minutes.
+// _onConnection          servers.js    A server's ping from a new address keeps its old one alive.
+// each lastUpdate        servers.js    After the clock is set back, nobody seems to be silent.
 // reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
 //   reflectionStage
 // requestReflection,     discovery.js  It also hangs amid other traffic, or if the NAT has several
@@ -28,8 +30,8 @@
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
-// socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
-//   _onMessage                         Once it does, they outlive close().
+// socketPool             pool.js       The runtime does not read from the sockets that punch holes.
+//                                      The peer never closes them, and ignores their errors.
 // send                   punches.js    All messages wait behind 1024 datagrams for each punch.
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
@@ -144,6 +146,7 @@ function attachParts(peer, core, entries, credential) {
   composeOwnEvents(core)
   makeHeadsUnique(core)
   keepRecentFragments(core)
+  creditEntriesByAddress(core, entries)
   listenOnPool(core)
   queuePunchesApart(core)
   pauseFailingPunches(core)
@@ -158,6 +161,7 @@ function attachParts(peer, core, entries, credential) {
   meetInEveryRoom(peer, core, entries)
 
   runEachTick(core, [
+    () => correctFutureTimes(core),
     fetchAfterOutages(core, entries),
     () => outbox.check(),
     followMoves(peer, core, entries),
@@ -191,7 +195,7 @@ function rejoinWhenAdmitted(core, entries) {
     roomCount = rooms.length
     for (const entry of entries) {
       const { isInDoubt, doubtedMs } = entry.verdict
-      const mayRespond = !isSilent(core, entry) || Date.now() - doubtedMs < GRACE_MS
+      const mayRespond = !isSilent(core, entry) || steadyMs() - doubtedMs < GRACE_MS
       if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
     }
 
@@ -215,9 +219,9 @@ function askAboutQuota(core, entries) {
   let askedMs = 0
   return () => {
     const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
-    const isOverdue = Date.now() - sinceMs > core.config.keepalive + GRACE_MS
+    const isOverdue = steadyMs() - sinceMs > core.config.keepalive + GRACE_MS
     if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
-    askedMs = Date.now()
+    askedMs = steadyMs()
     for (const entry of entries) entry.ping(core)
   }
 }
@@ -261,6 +265,20 @@ const PUBLISH = 5
 const STREAM = 6
 
 const warnings = new Set()
+let latestMs = 0
+let setBackMs = 0
+
+/**
+ * Returns a time for our own pauses, which never goes back. Unlike `performance.now()`, it advances
+ * during a sleep on every system. The peer's times, such as `lastUpdate`, follow `Date.now()`.
+ * @returns {number}
+ */
+function steadyMs() {
+  const wallMs = Date.now()
+  setBackMs += Math.max(0, latestMs - wallMs)
+  latestMs = wallMs
+  return wallMs + setBackMs
+}
 
 /** @returns {boolean} */
 function isOnline() {
@@ -328,6 +346,8 @@ class TokenSource {
   dueMs = 0
   earliestMs = 0
   pauseMs = TICK_MS
+  awaitedUntilMs = 0
+  wasRefused = false
 
   /**
    * @param {Function | undefined} fetch
@@ -336,8 +356,14 @@ class TokenSource {
   constructor(fetch, handover) {
     this.fetch = fetch
     this.handover = handover
-    /** A refusal is no error during the first call of a function. */
-    this.awaitedUntilMs = fetch ? Date.now() + RETRY_MAX_MS : 0
+    this.startAfresh()
+  }
+
+  /** The next call is due at once, and a refusal is no error until that call has ended. */
+  startAfresh() {
+    this.earliestMs = 0
+    this.pauseMs = TICK_MS
+    if (this.fetch) this.awaitedUntilMs = steadyMs() + RETRY_MAX_MS
   }
 }
 
@@ -356,7 +382,7 @@ class TokenSupply {
   }
 
   get isAwaited() {
-    return Date.now() < this.#source.awaitedUntilMs
+    return steadyMs() < this.#source.awaitedUntilMs
   }
 
   /**
@@ -384,9 +410,12 @@ class TokenSupply {
   /** @param {boolean} isRefused */
   async renewIfDue(isRefused) {
     const source = this.#source
-    const isDue = isRefused || Date.now() >= source.dueMs
-    if (!source.fetch || !isDue || Date.now() < source.earliestMs) return
-    source.earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
+    const isDue = steadyMs() >= source.dueMs
+    // A new refusal proves that the network works. Earlier calls may have failed in an outage.
+    if (isDue && isRefused && !source.wasRefused && !this.isAwaited) source.startAfresh()
+    source.wasRefused = isRefused
+    if (!source.fetch || !(isDue || isRefused) || steadyMs() < source.earliestMs) return
+    source.earliestMs = steadyMs() + RETRY_MAX_MS // in case the call hangs
     const token = await fetchToken(source.fetch)
     if (source !== this.#source) return // another user has logged in meanwhile
     source.awaitedUntilMs = 0
@@ -401,10 +430,10 @@ class TokenSupply {
     }
     if (token) {
       const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
-      source.dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      source.dueMs = steadyMs() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
       if (!isRefused) source.pauseMs = TICK_MS
     }
-    source.earliestMs = Date.now() + source.pauseMs
+    source.earliestMs = steadyMs() + source.pauseMs
     source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
   }
 
@@ -494,10 +523,11 @@ async function repeatDiscovery(core, entries) {
   core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
 
   // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
-  const askedMs = Date.now()
+  let askedMs = Date.now()
   const isDead = entry => entry.lastUpdate < askedMs
   let ticks = 0
   do {
+    askedMs = Math.min(askedMs, Date.now()) // the clock may be set back meanwhile
     if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
       for (const entry of entries) entry.ping(core)
     }
@@ -967,8 +997,8 @@ function rejoinAfterRestarts(peer, entries) {
   const echoedMs = new Map() // by entry
   onServerPong(peer, entries, (entry, pong) => {
     if (!entry.isEchoedIn(pong)) return
-    if (pong.message.uptime < Date.now() - echoedMs.get(entry)) entry.verdict.needsJoin = true
-    echoedMs.set(entry, Date.now())
+    if (pong.message.uptime < steadyMs() - echoedMs.get(entry)) entry.verdict.needsJoin = true
+    echoedMs.set(entry, steadyMs())
   })
 }
 
@@ -1013,23 +1043,23 @@ function searchName(core, entries, name) {
   const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
   const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
   let pauseMs = firstPauseMs
-  let sinceMs = Date.now()
+  let sinceMs = steadyMs()
 
   return async () => {
     const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
     if (sought.length === 0 || !isOnline()) {
       pauseMs = firstPauseMs
-      sinceMs = Date.now()
+      sinceMs = steadyMs()
       return
     }
     pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
-    if (Date.now() < sinceMs + pauseMs) return
+    if (steadyMs() < sinceMs + pauseMs) return
     if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
     for (const entry of sought) {
       for (const address of entry.candidates) entry.ping(core, address)
     }
     pauseMs = Math.max(2 * pauseMs, TICK_MS)
-    sinceMs = Date.now()
+    sinceMs = steadyMs()
   }
 }
 
@@ -1088,7 +1118,7 @@ class Outbox {
   add(packet) {
     // mcast() reports a packet that cannot be encoded. It must not fail its whole batch.
     this.#waiting.push(Packet.encode({ ...packet, hops: 1 }).catch(() => null))
-    this.#addedMs = Date.now()
+    this.#addedMs = steadyMs()
     if (this.#waiting.length > WAITING_PACKETS) {
       this.#waiting.shift()
       warnOnce('too many events wait for a server, so the oldest may be lost.')
@@ -1105,7 +1135,7 @@ class Outbox {
       if (packet?.hops === 0) core.mcast(packet)
     }
     const entry = findLive(core, this.#entries)
-    const hasNewEvents = this.#waiting.length > 0 && Date.now() - this.#addedMs < PROBE_WITHIN_MS
+    const hasNewEvents = this.#waiting.length > 0 && steadyMs() - this.#addedMs < PROBE_WITHIN_MS
     if (entry && hasNewEvents) this.#probe(entry)
   }
 
@@ -1148,9 +1178,9 @@ function fetchAfterOutages(core, entries) {
 
     const entry = entries.find(each => !isSilent(core, each) && each.verdict.isAdmitted)
     servedTicks = isDue && entry && isOnline() ? servedTicks + 1 : 0
-    if (servedTicks < FETCH_TICKS || Date.now() < earliestMs) return
+    if (servedTicks < FETCH_TICKS || steadyMs() < earliestMs) return
     isDue = false
-    earliestMs = Date.now() + FETCH_PAUSE_MS
+    earliestMs = steadyMs() + FETCH_PAUSE_MS
     core.sync(entry)
   }
 }
@@ -1547,6 +1577,14 @@ function isLost(core, other) {
 }
 
 /**
+ * After the clock is set back, a time in the future would hide a silence.
+ * @param {Core} core
+ */
+function correctFutureTimes(core) {
+  for (const each of [core, ...core.peers]) each.lastUpdate = Math.min(each.lastUpdate, Date.now())
+}
+
+/**
  * All members prefer the same entry, so that it knows both ends of a relayed pair.
  * @type {(core: Core, entries: Entry[]) => Entry | undefined}
  */
@@ -1588,6 +1626,20 @@ function skipEntries(entries, isDead) {
 /** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
 function canSpare(entries, isDead) {
   return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+/**
+ * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
+ * server pings us from a new address, and we would never look that address up.
+ * @type {(core: Core, entries: Entry[]) => void}
+ */
+function creditEntriesByAddress(core, entries) {
+  const accept = core._onConnection.bind(core)
+  core._onConnection = async (packet, peerId, port, address, ...rest) => {
+    const named = core.getPeer(peerId)
+    const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
+    if (!isElsewhere) await accept(packet, peerId, port, address, ...rest)
+  }
 }
 
 /** @type {(peer: Bus, entries: Entry[], on: (entry: Entry, pong: Decoded) => void) => void} */
@@ -1757,7 +1809,7 @@ class Verdict {
 
   doubt() {
     this.isInDoubt = true
-    this.doubtedMs = Date.now()
+    this.doubtedMs = steadyMs()
   }
 
   /** Earlier refusals say nothing about a new token or a new address. */
@@ -1768,7 +1820,7 @@ class Verdict {
 
   /** @type {(pong: Decoded, isEchoed: boolean) => void} */
   readPong(pong, isEchoed) {
-    this.lastPongMs = Date.now()
+    this.lastPongMs = steadyMs()
     const shown = readRefusal(pong)
     const isNews = shown !== this.#believed
     if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]

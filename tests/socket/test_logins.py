@@ -1,4 +1,4 @@
-"""A running program presents another user's token, in virtual time."""
+"""A running program presents another token, in virtual time."""
 
 from dataclasses import replace
 
@@ -10,8 +10,10 @@ from tests.socket.scenes import (
     PHONE,
     Servers,
     assert_no_loss,
+    disrupt,
     list_codes,
     list_notes,
+    measure_gap_s,
     play,
 )
 from tests.support.core import inside
@@ -145,3 +147,31 @@ def test_a_login_whose_function_fails_ends_the_access_of_the_earlier_user(model)
     run, _ = log_in(model, f"setToken(peer, {FAILING})", after_s=70)
 
     assert list_codes(run) == [["token_missing"]]
+
+
+@pytest.mark.parametrize("failure", ["throw new Error('offline')", "await sleep(1e6)"])
+@pytest.mark.parametrize(("kind", "within_s"), [("disconnect", 12), ("cut", 30)])
+@pytest.mark.parametrize("length_s", [64, 130])
+def test_a_token_that_expires_in_an_outage_is_renewed_without_an_error(
+    model, failure, kind, within_s, length_s
+):
+    token = f"""
+    if (device.isOffline || !device.isLinkUp) {failure}
+    return mint('ann', seconds < 1 ? 60 : 3600)"""
+    members = [replace(PHONE, token=token), replace(PHONE, token=BOB)]
+    outage = {"disruptions": [disrupt(kind, 20, length_s)], "length_s": length_s + 70}
+
+    run = play(model, members=members, cores=Servers(), **outage)
+
+    assert [code for code in list_codes(run)[0] if code] == []
+    assert measure_gap_s(run, from_s=20 + length_s + within_s) == 0
+
+
+@pytest.mark.parametrize("offline_s", [40, 70])
+def test_a_start_without_a_network_gets_its_token_without_an_error(model, offline_s):
+    member = replace(PHONE, token=f"if (seconds < {offline_s}) throw new Error('offline'); {ANN}")
+
+    run = play(model, members=[member] * 2, cores=Servers(), offline_s=offline_s, length_s=100)
+
+    assert ["token_missing" in codes for codes in list_codes(run)] == [False, False]
+    assert measure_gap_s(run, from_s=offline_s + 15) == 0

@@ -110,6 +110,49 @@ def test_a_false_host_cannot_draw_an_entry_away_from_an_address_that_responds(mo
     assert list_notes(run.journals[0]) == [[FALSE] * 2, [FIRST] * 2]
 
 
+def test_a_pong_without_the_challenge_moves_no_entry_to_the_resolved_address(model):
+    before = f"""
+    const {{ Packet }} = await import('socket:network')
+    const other = new device.constructor(device.world, dns.records['{NAME}'], 'none', 1)
+    for (const {{ port, peerId: responderPeerId }} of entries) {{
+      other.sockets.set(port, async (data, client) => {{
+        const {{ requesterPeerId }} = Packet.decode(data).message
+        const message = {{ requesterPeerId, responderPeerId, reflectionId: '0123456789ab' }}
+        const pong = await Packet.encode(new Packet({{ type: 2, message }}))
+        other.send(pong, port, client.port, client.address)
+      }})
+    }}"""
+    habit = f"""
+    peer.on('#data', (_packet, _port, address) => {{
+      if (address === '{FALSE}') note(core.peers.map(each => each.address).join())
+    }})"""
+    changes = {"outages": [Outage(0, 0)], "length_s": 12}
+
+    run = connect_to(model, AS_HOST, habit, before=before, records={NAME: FALSE}, **ALONE | changes)
+
+    assert set(list_notes(run.journals[0])) == {f"{FIRST},{FIRST}"}
+
+
+def test_a_member_that_was_met_at_the_relay_follows_it_to_its_new_address(model):
+    """A relay pong lists its member at the server's endpoint, and the program keeps that object."""
+    habit = """
+    if (device.address === '198.18.100.100') {
+      core.firewall = ({ type }) => type !== 3
+      let first
+      room.on('#join', member => (first ??= { ...member }))
+      setTimeout(() => first.emit('said', 'after the move'), 100_000)
+    } else {
+      let member
+      room.on('#join', other => (member = other))
+      setTimeout(() => member.emit('said', 'before the move'), 8000)
+    }"""
+    moves = [Move(0, 20, "203.0.113.1", NAME)]
+
+    run = connect_to(model, BY_NAME, habit, moves=moves, is_idle=True, length_s=102)
+
+    assert "after the move" in run.journals[1].received
+
+
 def test_a_host_is_not_looked_up_while_its_address_responds(model):
     assert connect_to(model, AS_HOST, length_s=130, **ALONE).lookups == []
 
@@ -229,3 +272,23 @@ def test_an_entry_that_can_never_work_causes_a_warning_and_stops_nothing(model, 
     assert len(run.warnings) == len(run.journals)
     assert len(run.errors) == 1
     assert_no_loss(run)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_each_entry_follows_a_server_that_pings_from_its_new_address(model, form):
+    """A node that has moved with its state pings the peers that it has saved."""
+    habit = """
+    const { Packet } = await import('socket:network')
+    const listEntries = () => core.peers.filter(each => each.indexed)
+    const ping = async ({ peerId: requesterPeerId, port }) => {
+      const message = { requesterPeerId, natType: 31, isConnection: true }
+      const data = await Packet.encode(new Packet({ type: 1, message }))
+      core._onMessage(data, { address: dns.records['relay.test'], port })
+    }
+    setInterval(() => listEntries().forEach(ping), 20_000)
+    setTimeout(() => note(listEntries().map(each => each.address)), 80_000)"""
+    moves = [Move(0, 30, "203.0.113.1", NAME)]
+
+    run = connect_to(model, FORMS[form], habit, moves=moves, length_s=85, **ALONE)
+
+    assert list_notes(run.journals[0]) == [["203.0.113.1"] * 2]

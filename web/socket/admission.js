@@ -1,6 +1,6 @@
 // Acts on the verdicts of the servers: joins again, renews the token, and tells the program.
 
-import { isOnline, reportError, warnOnce } from './base.js'
+import { isOnline, reportError, steadyMs, warnOnce } from './base.js'
 import { GRACE_MS, isSilent } from './servers.js'
 
 const TOKEN_REMEDY = "Give connect() a valid `token`, or ask the server's operator."
@@ -21,7 +21,7 @@ export function rejoinWhenAdmitted(core, entries) {
     roomCount = rooms.length
     for (const entry of entries) {
       const { isInDoubt, doubtedMs } = entry.verdict
-      const mayRespond = !isSilent(core, entry) || Date.now() - doubtedMs < GRACE_MS
+      const mayRespond = !isSilent(core, entry) || steadyMs() - doubtedMs < GRACE_MS
       if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
     }
 
@@ -45,9 +45,9 @@ export function askAboutQuota(core, entries) {
   let askedMs = 0
   return () => {
     const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
-    const isOverdue = Date.now() - sinceMs > core.config.keepalive + GRACE_MS
+    const isOverdue = steadyMs() - sinceMs > core.config.keepalive + GRACE_MS
     if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
-    askedMs = Date.now()
+    askedMs = steadyMs()
     for (const entry of entries) entry.ping(core)
   }
 }

@@ -8,6 +8,20 @@ export const PUBLISH = 5
 export const STREAM = 6
 
 const warnings = new Set()
+let latestMs = 0
+let setBackMs = 0
+
+/**
+ * Returns a time for our own pauses, which never goes back. Unlike `performance.now()`, it advances
+ * during a sleep on every system. The peer's times, such as `lastUpdate`, follow `Date.now()`.
+ * @returns {number}
+ */
+export function steadyMs() {
+  const wallMs = Date.now()
+  setBackMs += Math.max(0, latestMs - wallMs)
+  latestMs = wallMs
+  return wallMs + setBackMs
+}
 
 /** @returns {boolean} */
 export function isOnline() {

@@ -1,7 +1,7 @@
 // Keeps the access token fresh.
 
 import { Buffer } from 'socket:buffer'
-import { TICK_MS, warnOnce } from './base.js'
+import { TICK_MS, steadyMs, warnOnce } from './base.js'
 
 const RETRY_MAX_MS = 30_000
 const RENEW_AT = 0.8 // of the time that a token has left
@@ -20,6 +20,8 @@ class TokenSource {
   dueMs = 0
   earliestMs = 0
   pauseMs = TICK_MS
+  awaitedUntilMs = 0
+  wasRefused = false
 
   /**
    * @param {Function | undefined} fetch
@@ -28,8 +30,14 @@ class TokenSource {
   constructor(fetch, handover) {
     this.fetch = fetch
     this.handover = handover
-    /** A refusal is no error during the first call of a function. */
-    this.awaitedUntilMs = fetch ? Date.now() + RETRY_MAX_MS : 0
+    this.startAfresh()
+  }
+
+  /** The next call is due at once, and a refusal is no error until that call has ended. */
+  startAfresh() {
+    this.earliestMs = 0
+    this.pauseMs = TICK_MS
+    if (this.fetch) this.awaitedUntilMs = steadyMs() + RETRY_MAX_MS
   }
 }
 
@@ -48,7 +56,7 @@ export class TokenSupply {
   }
 
   get isAwaited() {
-    return Date.now() < this.#source.awaitedUntilMs
+    return steadyMs() < this.#source.awaitedUntilMs
   }
 
   /**
@@ -76,9 +84,12 @@ export class TokenSupply {
   /** @param {boolean} isRefused */
   async renewIfDue(isRefused) {
     const source = this.#source
-    const isDue = isRefused || Date.now() >= source.dueMs
-    if (!source.fetch || !isDue || Date.now() < source.earliestMs) return
-    source.earliestMs = Date.now() + RETRY_MAX_MS // in case the call hangs
+    const isDue = steadyMs() >= source.dueMs
+    // A new refusal proves that the network works. Earlier calls may have failed in an outage.
+    if (isDue && isRefused && !source.wasRefused && !this.isAwaited) source.startAfresh()
+    source.wasRefused = isRefused
+    if (!source.fetch || !(isDue || isRefused) || steadyMs() < source.earliestMs) return
+    source.earliestMs = steadyMs() + RETRY_MAX_MS // in case the call hangs
     const token = await fetchToken(source.fetch)
     if (source !== this.#source) return // another user has logged in meanwhile
     source.awaitedUntilMs = 0
@@ -93,10 +104,10 @@ export class TokenSupply {
     }
     if (token) {
       const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
-      source.dueMs = Date.now() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      source.dueMs = steadyMs() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
       if (!isRefused) source.pauseMs = TICK_MS
     }
-    source.earliestMs = Date.now() + source.pauseMs
+    source.earliestMs = steadyMs() + source.pauseMs
     source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
   }
 

@@ -59,10 +59,11 @@ async function repeatDiscovery(core, entries) {
   core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
 
   // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
-  const askedMs = Date.now()
+  let askedMs = Date.now()
   const isDead = entry => entry.lastUpdate < askedMs
   let ticks = 0
   do {
+    askedMs = Math.min(askedMs, Date.now()) // the clock may be set back meanwhile
     if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
       for (const entry of entries) entry.ping(core)
     }

@@ -6,13 +6,15 @@
 // ---------------------  ------------  ------------------------------------------------------------
 // peers                  start.js      The peer contacts Socket's public servers.
 // _listen, a socket's    start.js      rc.8 hides its core. The start hangs if a port is taken.
-//   bind
+//   bind                               Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js      Stored buffers lose their type, and `#join` never fires.
 // an entry's address,    entry.js      Any packet with the entry's ID changes them, and its sender
 //   port, natType,                     would get our proofs.
 //   proxy and socket
 // an entry's peerId      entry.js      The peer does not use a server that has new keys.
 // an entry's lastUpdate  servers.js    The peer sends to a dead server for two minutes.
+// _onConnection          servers.js    A server's ping from a new address keeps its old one alive.
+// each lastUpdate        servers.js    After the clock is set back, nobody seems to be silent.
 // reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
 //   reflectionStage
 // requestReflection,     discovery.js  It also hangs amid other traffic, or if the NAT has several
@@ -26,8 +28,8 @@
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
-// socketPool,            pool.js       The runtime does not read from the sockets that punch holes.
-//   _onMessage                         Once it does, they outlive close().
+// socketPool             pool.js       The runtime does not read from the sockets that punch holes.
+//                                      The peer never closes them, and ignores their errors.
 // send                   punches.js    All messages wait behind 1024 datagrams for each punch.
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
@@ -52,7 +54,7 @@ import { Prover } from './proof.js'
 import { queuePunchesApart } from './punches.js'
 import { pauseFailingPunches } from './retries.js'
 import { meetInEveryRoom, watchedRooms } from './rooms.js'
-import { makeProbe, onServerPong } from './servers.js'
+import { correctFutureTimes, creditEntriesByAddress, makeProbe, onServerPong } from './servers.js'
 import { startPeer } from './start.js'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
@@ -156,6 +158,7 @@ function attachParts(peer, core, entries, credential) {
   composeOwnEvents(core)
   makeHeadsUnique(core)
   keepRecentFragments(core)
+  creditEntriesByAddress(core, entries)
   listenOnPool(core)
   queuePunchesApart(core)
   pauseFailingPunches(core)
@@ -170,6 +173,7 @@ function attachParts(peer, core, entries, credential) {
   meetInEveryRoom(peer, core, entries)
 
   runEachTick(core, [
+    () => correctFutureTimes(core),
     fetchAfterOutages(core, entries),
     () => outbox.check(),
     followMoves(peer, core, entries),

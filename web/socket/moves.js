@@ -9,7 +9,7 @@
 // most a ping a tick, and a NAT with a new port for each datagram causes no move at all.
 
 import { Packet } from 'socket:network'
-import { PUBLISH, STREAM, isOnline, waitOneTick } from './base.js'
+import { PUBLISH, STREAM, isOnline, steadyMs, waitOneTick } from './base.js'
 import { discoverAgain } from './discovery.js'
 import { makeChallenge } from './entry.js'
 import { findLive, onServerPong } from './servers.js'
@@ -190,7 +190,7 @@ function rejoinAfterRestarts(peer, entries) {
   const echoedMs = new Map() // by entry
   onServerPong(peer, entries, (entry, pong) => {
     if (!entry.isEchoedIn(pong)) return
-    if (pong.message.uptime < Date.now() - echoedMs.get(entry)) entry.verdict.needsJoin = true
-    echoedMs.set(entry, Date.now())
+    if (pong.message.uptime < steadyMs() - echoedMs.get(entry)) entry.verdict.needsJoin = true
+    echoedMs.set(entry, steadyMs())
   })
 }

@@ -1,7 +1,7 @@
 // Follows the servers that have a name to their current addresses.
 
 import { lookup } from 'socket:dns/promises'
-import { PONG, TICK_MS, findAt, isOnline, runEachTick } from './base.js'
+import { PONG, TICK_MS, findAt, isOnline, runEachTick, steadyMs } from './base.js'
 import { findLive, isLost, isSilent } from './servers.js'
 
 const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
@@ -42,23 +42,23 @@ function searchName(core, entries, name) {
   const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
   const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
   let pauseMs = firstPauseMs
-  let sinceMs = Date.now()
+  let sinceMs = steadyMs()
 
   return async () => {
     const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
     if (sought.length === 0 || !isOnline()) {
       pauseMs = firstPauseMs
-      sinceMs = Date.now()
+      sinceMs = steadyMs()
       return
     }
     pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
-    if (Date.now() < sinceMs + pauseMs) return
+    if (steadyMs() < sinceMs + pauseMs) return
     if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
     for (const entry of sought) {
       for (const address of entry.candidates) entry.ping(core, address)
     }
     pauseMs = Math.max(2 * pauseMs, TICK_MS)
-    sinceMs = Date.now()
+    sinceMs = steadyMs()
   }
 }
 

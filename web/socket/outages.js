@@ -1,7 +1,7 @@
 // Brings the program's events to a server, and fetches those that it has missed in an outage.
 
 import { Packet } from 'socket:network'
-import { TICK_MS, isOnline, warnOnce } from './base.js'
+import { TICK_MS, isOnline, steadyMs, warnOnce } from './base.js'
 import { makeChallenge } from './entry.js'
 import { findLive, isSilent } from './servers.js'
 
@@ -39,7 +39,7 @@ export class Outbox {
   add(packet) {
     // mcast() reports a packet that cannot be encoded. It must not fail its whole batch.
     this.#waiting.push(Packet.encode({ ...packet, hops: 1 }).catch(() => null))
-    this.#addedMs = Date.now()
+    this.#addedMs = steadyMs()
     if (this.#waiting.length > WAITING_PACKETS) {
       this.#waiting.shift()
       warnOnce('too many events wait for a server, so the oldest may be lost.')
@@ -56,7 +56,7 @@ export class Outbox {
       if (packet?.hops === 0) core.mcast(packet)
     }
     const entry = findLive(core, this.#entries)
-    const hasNewEvents = this.#waiting.length > 0 && Date.now() - this.#addedMs < PROBE_WITHIN_MS
+    const hasNewEvents = this.#waiting.length > 0 && steadyMs() - this.#addedMs < PROBE_WITHIN_MS
     if (entry && hasNewEvents) this.#probe(entry)
   }
 
@@ -99,9 +99,9 @@ export function fetchAfterOutages(core, entries) {
 
     const entry = entries.find(each => !isSilent(core, each) && each.verdict.isAdmitted)
     servedTicks = isDue && entry && isOnline() ? servedTicks + 1 : 0
-    if (servedTicks < FETCH_TICKS || Date.now() < earliestMs) return
+    if (servedTicks < FETCH_TICKS || steadyMs() < earliestMs) return
     isDue = false
-    earliestMs = Date.now() + FETCH_PAUSE_MS
+    earliestMs = steadyMs() + FETCH_PAUSE_MS
     core.sync(entry)
   }
 }

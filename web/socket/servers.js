@@ -17,6 +17,14 @@ export function isLost(core, other) {
 }
 
 /**
+ * After the clock is set back, a time in the future would hide a silence.
+ * @param {Core} core
+ */
+export function correctFutureTimes(core) {
+  for (const each of [core, ...core.peers]) each.lastUpdate = Math.min(each.lastUpdate, Date.now())
+}
+
+/**
  * All members prefer the same entry, so that it knows both ends of a relayed pair.
  * @type {(core: Core, entries: Entry[]) => Entry | undefined}
  */
@@ -58,6 +66,20 @@ export function skipEntries(entries, isDead) {
 /** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
 export function canSpare(entries, isDead) {
   return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+/**
+ * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
+ * server pings us from a new address, and we would never look that address up.
+ * @type {(core: Core, entries: Entry[]) => void}
+ */
+export function creditEntriesByAddress(core, entries) {
+  const accept = core._onConnection.bind(core)
+  core._onConnection = async (packet, peerId, port, address, ...rest) => {
+    const named = core.getPeer(peerId)
+    const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
+    if (!isElsewhere) await accept(packet, peerId, port, address, ...rest)
+  }
 }
 
 /** @type {(peer: Bus, entries: Entry[], on: (entry: Entry, pong: Decoded) => void) => void} */

@@ -1,5 +1,7 @@
 // Whether one entry admits the program.
 
+import { steadyMs } from './base.js'
+
 const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
 const DENIED = 'denied' // a refusal of the token, for any reason
 const QUOTA_CODE = 8
@@ -60,7 +62,7 @@ export class Verdict {
 
   doubt() {
     this.isInDoubt = true
-    this.doubtedMs = Date.now()
+    this.doubtedMs = steadyMs()
   }
 
   /** Earlier refusals say nothing about a new token or a new address. */
@@ -71,7 +73,7 @@ export class Verdict {
 
   /** @type {(pong: Decoded, isEchoed: boolean) => void} */
   readPong(pong, isEchoed) {
-    this.lastPongMs = Date.now()
+    this.lastPongMs = steadyMs()
     const shown = readRefusal(pong)
     const isNews = shown !== this.#believed
     if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]
