@@ -69,12 +69,41 @@ def test_events_cross_a_reported_outage_within_ten_seconds_of_its_end(model, out
     assert run.errors == []
 
 
+def test_a_silent_program_that_returns_with_new_ports_fetches_within_ten_seconds(model):
+    """Only the other member emits. The outage ends before a heartbeat is missed."""
+    habit = """
+    if (device.address === '198.18.100.100') setTimeout(() => device.forgetFlows(), 40_000)
+    else setTimeout(() => room.emit('said', `0 ${core.peerId}`), 38_000)"""
+
+    run = play(model, habit, disruptions=[disrupt("disconnect", 33, 8)], is_idle=True, length_s=90)
+
+    ((_, arrived_s),) = list_arrivals(run, 1, 0)
+    assert arrived_s < 33 + 8 + 10
+
+
 def test_events_cross_an_outage_after_which_a_private_server_asks_for_the_token(model):
     members = [Member(SYMMETRIC, token=token) for token in (ANN, BOB)]
 
     run, seconds = emit_during(model, "disconnect", [(200, 150)], members=members, cores=Servers())
 
     assert len(list_arrivals(run, 0, 1)) == len(list_arrivals(run, 1, 0)) == len(seconds)
+
+
+def test_an_event_from_a_moment_offline_arrives_within_two_seconds(model):
+    """The outage falls between two ticks, so that the module does not notice it."""
+    habit = """
+    if (device.address === '198.18.100.100') setTimeout(async () => {
+      device.isLinkUp = false
+      await room.emit('said', `0 ${core.peerId}`)
+      note('emitted')
+      setTimeout(() => (device.isLinkUp = true), 300)
+    }, 10_300)"""
+
+    sender, receiver = play(model, habit, is_idle=True, length_s=40).journals
+
+    ((emitted_ms, _),) = sender.notes
+    (arrived_ms,) = receiver.received_ms
+    assert arrived_ms - emitted_ms < 2000
 
 
 def test_each_unpublished_event_is_multicast_once(model):

@@ -106,6 +106,13 @@ def test_each_refusal_of_a_running_program_is_reported_and_ends(model, code):
     assert_messages_arrive_from(run, 430)
 
 
+def test_a_running_program_learns_of_the_quota_within_45_seconds(model):
+    run = talk(model, Refusing({20: "quota"}), length_s=70)
+
+    assert list_codes(run) == [["quota"]] * 2
+    assert all(each.errors[0][0] - run.start_ms < 20_000 + 45_000 for each in run.journals)
+
+
 @pytest.mark.parametrize("code", CODES)
 def test_a_refusal_by_one_of_two_servers_fires_no_error(model, code):
     run = talk(model, Refusing({0: code}, identities=2), servers=2, length_s=100)
