@@ -20,8 +20,8 @@
 // reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
 //   reflectionStage
 // requestReflection,     discovery.js  It also hangs amid other traffic, or if the NAT has several
-//   address, onReady                   addresses. It asks relayed members, and does not run again on
-//                                      a new network.
+//   address, onReady                   addresses. It asks relayed members, and does not run again
+//                                      on a new network.
 // address, port, a       moves.js      Only the next heartbeat shows a new endpoint, and members
 //   member's proxy                     keep their dead paths.
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket

@@ -86,11 +86,12 @@ def test_a_direct_path_that_dies_gives_way_to_the_relay(model):
     setTimeout(() => {
       device.send = (...datagram) => datagram[3].startsWith('198.18.') || send(...datagram)
     }, 15_000)"""
+    scene = {"members": [PHONE, HOME], "every_s": 3, "length_s": 240}
 
-    run = play(model, habit, members=[PHONE, HOME], every_s=3, length_s=240)
+    runs = [play(model, habit, seed=seed, **scene) for seed in range(3)]
 
-    assert measure_gap_s(run) > 0
-    assert measure_gap_s(run, from_s=190) == 0
+    assert max(map(measure_gap_s, runs)) > 0  # one pair in eight is relayed from the start
+    assert [measure_gap_s(run, from_s=190) for run in runs] == [0] * 3
 
 
 @pytest.mark.parametrize("nat", NAT_TYPES)
