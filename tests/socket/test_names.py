@@ -17,7 +17,7 @@ from tests.socket.scenes import (
     play,
 )
 from tests.support.lab.model.outcome import count
-from tests.support.lab.model.populations import Move, Outage
+from tests.support.lab.model.populations import PORT, Member, Move, Outage
 
 pytestmark = pytest.mark.full
 
@@ -133,24 +133,20 @@ def test_a_pong_without_the_challenge_moves_no_entry_to_the_resolved_address(mod
     assert set(list_notes(run.journals[0])) == {f"{FIRST},{FIRST}"}
 
 
-def test_a_member_that_was_met_at_the_relay_follows_it_to_its_new_address(model):
-    """A relay pong lists its member at the server's endpoint, and the program keeps that object."""
-    habit = """
-    if (device.address === '198.18.100.100') {
-      core.firewall = ({ type }) => type !== 3
-      let first
-      room.on('#join', member => (first ??= { ...member }))
-      setTimeout(() => first.emit('said', 'after the move'), 100_000)
-    } else {
-      let member
-      room.on('#join', other => (member = other))
-      setTimeout(() => member.emit('said', 'before the move'), 8000)
-    }"""
-    moves = [Move(0, 20, "203.0.113.1", NAME)]
+def test_no_message_goes_to_the_address_that_a_relay_has_left(model):
+    """A relay pong lists its member at the server's endpoint, as after a change of ports."""
+    habit = f"""
+    peer.on('#send', ({{ type }}, _port, address) => {{
+      const hasMoved = core.peers.every(each => !each.indexed || each.address !== '{FIRST}')
+      if (type === 6 && hasMoved) note(address)
+    }})"""
+    members = [Member(PORT, start=f"return connect(options, '{NAME}')")] * 2
+    changes = {"disruptions": [disrupt("changePorts", 10)], "records": {NAME: FIRST}}
+    moves = [Move(0, 70, "203.0.113.1", NAME)]
 
-    run = connect_to(model, BY_NAME, habit, moves=moves, is_idle=True, length_s=102)
+    run = play(model, habit, members=members, moves=moves, every_s=1, length_s=130, **changes)
 
-    assert "after the move" in run.journals[1].received
+    assert [set(list_notes(each)) for each in run.journals] == [{"203.0.113.1"}] * 2
 
 
 def test_a_host_is_not_looked_up_while_its_address_responds(model):

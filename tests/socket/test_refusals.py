@@ -106,8 +106,8 @@ def test_each_refusal_of_a_running_program_is_reported_and_ends(model, code):
     assert_messages_arrive_from(run, 430)
 
 
-def test_a_running_program_learns_of_the_quota_within_45_seconds(model):
-    run = talk(model, Refusing({20: "quota"}), length_s=70)
+def test_an_idle_program_learns_of_the_quota_within_45_seconds(model):
+    run = talk(model, Refusing({20: "quota"}), is_idle=True, length_s=70)
 
     assert list_codes(run) == [["quota"]] * 2
     assert all(each.errors[0][0] - run.start_ms < 20_000 + 45_000 for each in run.journals)
