@@ -8,7 +8,7 @@ import stat
 from collections.abc import Callable, Iterator
 
 from srpnode import disk
-from srpnode.config import secret_files
+from srpnode.config import locations, secret_files
 from srpnode.errors import OperatorError
 
 READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
@@ -28,6 +28,8 @@ def remedy_for(error: OSError, directory: str) -> str:
         return "use a regular file"
     if not isinstance(error, PermissionError):
         return f"check that {directory} is a directory of regular files"
+    if advice := locations.advise_in_image(directory):
+        return advice
     if os.access(directory, os.W_OK):
         return f"sudo chown -R --reference={directory} {directory}"
     return f"use sudo; the service itself needs {directory} to belong to its user"

@@ -10,6 +10,7 @@ import pytest
 
 from srpnode.config import load, locations, schema, secret_files
 from srpnode.errors import OperatorError
+from srpnode.process import state_dir
 from tests.support.base.needs import ROOT
 from tests.support.servers.command import EXECUTABLE
 
@@ -66,6 +67,12 @@ def test_a_config_map_keeps_the_paths_of_the_image(etc):
     assert loaded.config.advertise == "203.0.113.9"
 
 
+def test_an_empty_folder_keeps_the_paths_of_the_image(etc):
+    shutil.copy(ROOT / "conf/initial.toml", etc / "srpnode.toml")
+
+    assert paths_of(load.load(None)) == IMAGE
+
+
 @pytest.mark.parametrize("file", ["srpnode.toml", "srpnode.toml.d/10-own.toml"])
 def test_any_file_overrides_the_paths_beside_a_mounted_folder(etc, file):
     (etc / file).write_text(OWN_SOCKET)
@@ -112,14 +119,19 @@ def test_a_restore_uses_the_paths_of_the_image(etc):
     assert paths_of(load.preview(path, {path: b""}, [])) == IMAGE
 
 
-def test_an_unreadable_secret_names_the_user_id_and_chown(etc, monkeypatch):
+@pytest.mark.parametrize(
+    "use",
+    [secret_files.read, lambda path: state_dir.lock(path, "").__enter__()],
+    ids=["a secret", "the volume"],
+)
+def test_a_mount_of_another_user_names_the_user_id_and_chown(etc, monkeypatch, use):
     def refuse(*_):
         raise PermissionError(13, "Permission denied")
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "open", refuse)
         with pytest.raises(OperatorError) as caught:
-            secret_files.read(str(etc / "srpnode.toml"))
+            use(str(etc / "srpnode.toml"))
 
     assert f"user ID {os.geteuid()}; run `chown -R {os.geteuid()}:" in str(caught.value)
 
