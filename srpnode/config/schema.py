@@ -204,7 +204,7 @@ class Limits:
     gate_entries: int = size(262_144, 1_024, 100_000_000)
     """Packet IDs remembered for duplicate detection."""
     parked: int = size(1_024, 16, 1_000_000)
-    """Joins and connection pings queued until their source address is validated."""
+    """Endpoints whose joins or connection ping are queued until they are validated."""
     return_routes: int = size(16_384, 16, 10_000_000)
     """Return routes for responses to relayed queries."""
     sync_jobs: int = size(256, 1, 65_535)

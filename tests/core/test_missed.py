@@ -115,6 +115,17 @@ def test_a_repaired_packet_is_no_surplus():
     assert scene.wait(3) == []
 
 
+def test_packets_that_are_repaired_over_two_pongs_are_no_surplus():
+    scene = Scene(separate_rooms=True)
+    ids = scene.publish(3)
+    scene.wait(1)
+    scene.reader.ids = ids[:1]
+    scene.wait(1)
+    scene.reader.ids = ids
+
+    assert scene.wait(3) == []
+
+
 def test_a_packet_that_never_arrives_hides_no_later_surplus():
     scene = Scene(separate_rooms=True)
     scene.publish(1)

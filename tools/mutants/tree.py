@@ -12,6 +12,7 @@ from tools.mutants.switches import Condition
 CORE = Path("srpnode/core")
 GUARDS = [
     "access/*.pxd",
+    "cache/backlog.pxd",
     "cache/missed.pxd",
     "cache/query.pxd",
     "contact/validation.pxd",

@@ -49,6 +49,10 @@ cdef inline void await_room(State *s, const srp.Peer *p, uint64_t room) noexcept
         missed.awaited += not is_recent(p, &s.cache.entry[at])
         at = s.cache.entry[at].room_older
 
+cdef inline bint is_under_way(State *s, const srp.Peer *p) noexcept nogil:
+    cdef const Missed *missed = missed_of(s, p)
+    return is_counted(s, p) and missed.awaited != 0 and (missed.is_checking or p.sync_job != 0)
+
 cdef inline bint ask_later(State *s, srp.Peer *p, bint has_left) noexcept nogil:
     """Pings the peer a moment later. Returns False if the queue is full."""
     return deferred.add(s, deferred.ASK, p, p, LEFT_CHECK_US if has_left else SENT_CHECK_US) != NULL

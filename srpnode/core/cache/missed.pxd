@@ -14,7 +14,7 @@ A comparison of whole caches costs megabytes. It starts only if the size of the 
 """
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport selection, srp, state
+from srpnode.core cimport srp, state
 from srpnode.core.cache cimport backlog, publish, push, summary, sync
 from srpnode.core.cache.backlog cimport FULL_PACKETS
 from srpnode.core.contact cimport validation
@@ -81,10 +81,14 @@ cdef inline void check_backlog(State *s, srp.Peer *p, Missed *missed, int gained
     elif gained <= 0 or not backlog.ask_later(s, p, missed.has_left):
         end_check(s, p, missed, False)
 
-cdef inline bint may_have_surplus(State *s, const srp.Peer *p) noexcept nogil:
-    """Strangers send a peer packets too, and so does a sibling whose full cache differs."""
-    return selection.keeps_to_its_rooms(s, p) \
-        and not (backlog.missed_of(s, p).is_checking and backlog.is_cache_full(s))
+cdef inline bint may_have_surplus(State *s, const srp.Peer *p, const Missed *missed) noexcept nogil:
+    """Strangers send a peer packets too, and so does a sibling whose full cache differs.
+
+    The partners of a metered peer may keep passing on other rooms, so only its first count matters.
+    """
+    if missed.is_checking:
+        return not backlog.is_cache_full(s)
+    return s.limits.separate_rooms or (p.flags & srp.PEER_METERED and missed.packets == 0)
 
 cdef inline void check_rooms(State *s, srp.Peer *p, Missed *missed, int packets) noexcept nogil:
     """packets: the size of the peer's cache"""
@@ -97,7 +101,8 @@ cdef inline void check_rooms(State *s, srp.Peer *p, Missed *missed, int packets)
     expected = missed.packets + seen.due
     gained = packets - expected - seen.early
     missed.needs_comparison |= packets < expected and seen.checked < seen.due
-    missed.needs_comparison |= gained > missed.awaited + seen.evicted and may_have_surplus(s, p)
+    if gained > missed.awaited + seen.evicted and may_have_surplus(s, p, missed):
+        missed.needs_comparison = True
     if missed.is_checking:
         check_backlog(s, p, missed, gained)
     elif gained <= 0 and p.sync_job == 0:

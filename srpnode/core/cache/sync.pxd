@@ -94,6 +94,8 @@ cdef inline void owe_room(State *s, srp.Peer *p, srp.Member *m, uint32_t owed) n
     if job != NULL:
         job.in_pass = True
         job.next_us = min(job.next_us, s.now.us + jobs.GATHER_US)
+    elif backlog.is_counted(s, p):
+        backlog.missed_of(s, p).needs_comparison = True  # each pong then tries to get a job
 
 cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     """Sends a room's packets to a new member that does not request them itself.
@@ -272,6 +274,8 @@ cdef inline void on_sync(State *s, Packet *packet) noexcept nogil:
             or not summary.is_exchanged_with(s, packet.sender) \
             or not read_summary(s, packet, &theirs):
         return
+    if theirs.prefix.len == 0 and theirs.mask == 0 and backlog.is_under_way(s, packet.sender):
+        return  # 0.6.0-rc.8 offers its empty cache after its joins, which bring all it needs
     job = jobs.job_of(s, packet.sender) if is_node and not s.is_client else NULL
     if job != NULL:
         job.compared_us = s.now.us
