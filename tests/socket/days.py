@@ -7,7 +7,7 @@ import itertools
 import random
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.scenes import MODULE, PRIVATE, RESTART, Servers, disrupt
@@ -103,9 +103,14 @@ def draw_day(seed: int) -> Day:
             moves = [Move(server, at_s, "203.0.113.1", f"relay{server}.test")]
         case "restart":
             restarts_s = [at_s, draw_time_s()][: dice.randint(1, 2)]
+    mishaps = [mishap for number in range(len(members)) for mishap in draw_mishaps(dice, number)]
+    # A clock that stays behind overrates each later token, and a short one then truly expires.
+    for number in {each.member for each in mishaps if each.kind == "setClockBack"}:
+        token = TOKEN.format(number=number, valid_s=3600)
+        members[number] = replace(members[number], token=token * is_private)
     population = Population(
         members,
-        [mishap for number in range(len(members)) for mishap in draw_mishaps(dice, number)],
+        mishaps,
         every_s=dice.choice([3, 10, 20]),
         length_s=MISHAPS_S + CALM_S,
         rest_s=REST_S,
