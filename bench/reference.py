@@ -3,6 +3,8 @@
 Populations of unmodified reference peers talk on both kinds of server, in virtual time. A seed
 repeats a run exactly. tests/support/lab/model describes the model and defines the populations.
 
+--users N runs an application with N users instead, and its table shows what they pay in traffic.
+
 --kernel checks the model: it runs one population in real time behind the kernel's NATs. That needs
 root and a quiet machine, because a reference peer that lacks CPU time falls minutes behind.
 """
@@ -22,13 +24,16 @@ from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import Run, count, describe
 from tests.support.lab.model.populations import POPULATIONS, Disruption, Population
 from tests.support.lab.model.runner import RELEASES, SERVERS, Model
+from tests.support.lab.model.users import USERS, add_absences
 from tests.support.lab.population import Homes
 from tests.support.lab.world import World
 from tests.support.wire.reference import VERSIONS
 
 KERNEL_POPULATION = "pairs"
 LATE_S = 10
+MINUTE_S = 60
 STALL_EVERY_S = 45
+USER_OPTIONS = "users", "absences", "separate_rooms"
 HEADS = (
     "version",
     "population",
@@ -40,8 +45,12 @@ HEADS = (
     "repeats",
     "median seconds to meet",
     f"met after {LATE_S} s, or never",
+    f"met within {MINUTE_S} s, %",
     "kB sent by the server",
     "datagrams a minute from a member",
+    "MB a day of the median device",
+    "of the busiest",
+    "of the server",
 )
 
 
@@ -71,6 +80,7 @@ def count_datagrams(run: Run) -> float:
 def summarize(runs: Sequence[Run]) -> tuple[object, ...]:
     outcome = count(runs)
     late = sum(seconds > LATE_S for seconds in outcome.meetings_s)
+    devices_mb = [journal.bytes_per_day / 1e6 for run in runs for journal in run.journals]
     return (
         outcome.messages,
         f"{outcome.lost_percent:.2f}" if outcome.messages else "-",
@@ -79,12 +89,20 @@ def summarize(runs: Sequence[Run]) -> tuple[object, ...]:
         outcome.repeats,
         f"{median(outcome.meetings_s):.1f}".replace(str(math.inf), "never"),
         f"{late} of {len(outcome.meetings_s)}",
+        f"{100 * mean(seconds <= MINUTE_S for seconds in outcome.meetings_s):.1f}",
         round(mean(run.server_bytes for run in runs) / 1000),
         round(mean(map(count_datagrams, runs))) or "-",
+        round(median(devices_mb)) or "-",
+        round(max(devices_mb)) or "-",
+        round(mean(run.server_bytes_per_day for run in runs) / 1e6) or "-",
     )
 
 
 def vary(population: Population, options: argparse.Namespace) -> Population:
+    if options.length:
+        population = replace(population, length_s=options.length, metered_s=options.length / 2)
+    if options.absences:
+        population = add_absences(population)
     stalls = [
         Disruption("stall", member, from_s, from_s + STALL_EVERY_S - options.stall, options.stall)
         for member in range(len(population.members))
@@ -101,19 +119,29 @@ def vary(population: Population, options: argparse.Namespace) -> Population:
     )
 
 
+def list_populations(options: argparse.Namespace) -> dict[str, Population]:
+    if options.users:
+        cases = itertools.product(options.rooms, options.users)
+        return {f"{users} users, {rooms}": USERS[rooms](users) for rooms, users in cases}
+    names = [KERNEL_POPULATION] if options.kernel else options.populations
+    return {name: POPULATIONS[name] for name in names}
+
+
 def compare(version: str, options: argparse.Namespace) -> None:
     os.environ["SRPNODE_REFERENCE"] = version  # for the programs behind the kernel's NATs
     habit = options.habit.read_text() if options.habit else ""
     if options.watch:
         habit += WATCH_MEMBERS
-    names = [KERNEL_POPULATION] if options.kernel else options.populations
+    populations = list_populations(options)
+    limits = {"separate_rooms": options.separate_rooms}
+    settings = {"habit": habit, "module": options.module, "limits": limits}
     with Model(version) as model:
-        for name, server in itertools.product(names, options.servers):
-            population = vary(POPULATIONS[name], options)
+        for name, server in itertools.product(populations, options.servers):
+            population = vary(populations[name], options)
             runs = [
                 asyncio.run(run_behind_kernel_nats(population, seed, server))
                 if options.kernel
-                else model.run(population, seed, server, habit=habit, module=options.module)
+                else model.run(population, seed, server, **settings)
                 for seed in options.seeds
             ]
             print_row(version, name, server, *summarize(runs))
@@ -126,6 +154,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--versions", nargs="+", choices=VERSIONS, default=VERSIONS)
     parser.add_argument("--populations", nargs="+", choices=POPULATIONS, default=list(POPULATIONS))
+    parser.add_argument("--users", nargs="+", type=int, metavar="N", help="in place of populations")
+    parser.add_argument(
+        "--rooms", nargs="+", choices=USERS, default=["one-room"], help="of --users"
+    )
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=SERVERS)
     parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3, 4, 5])
     parser.add_argument("--details", action="store_true", help="list the losses of each member")
@@ -140,6 +172,9 @@ def main() -> None:
     parser.add_argument("--watch", action="store_true", help="use watchMembers() in each room")
     parser.add_argument("--linked", type=int, metavar="N", help="use N linked servers")
     parser.add_argument("--every", type=float, metavar="S", help="seconds between direct messages")
+    parser.add_argument("--length", type=float, metavar="S", help="traffic counts in the last half")
+    parser.add_argument("--absences", action="store_true", help="the members come and go")
+    parser.add_argument("--separate-rooms", action="store_true", help="set that limit of the node")
     parser.add_argument("--idle", action="store_true", help="the members send nothing")
     parser.add_argument("--loss", type=float, default=0, metavar="PERCENT", help="on each line")
     parser.add_argument(
@@ -153,9 +188,11 @@ def main() -> None:
     either.add_argument("--habit", type=Path, help="JavaScript that members run in each room")
     either.add_argument("--kernel", action="store_true", help=f"only {KERNEL_POPULATION}")
     options = parser.parse_args()
-    for name in "module", "watch", "linked", "idle", "loss", "stall":
+    for name in "module", "watch", "linked", "idle", "loss", "stall", *USER_OPTIONS:
         if options.kernel and getattr(options, name):
-            parser.error(f"--{name} works only in the model, so leave out --kernel")
+            parser.error(
+                f"--{name.replace('_', '-')} works only in the model, so leave out --kernel"
+            )
 
     print_row(*HEADS)
     print("|---" * len(HEADS) + "|")

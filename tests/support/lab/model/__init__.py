@@ -4,6 +4,7 @@ The peers run in Node.js, where their clock, random numbers, sockets and ciphers
 NATs are modelled, and no socket is opened. A seed repeats a run exactly, also on a busy machine.
 
 populations   who takes part, behind which NAT, and what happens to them
+users         populations of any size: the users of one application
 habits        what applications add, on the advice of the manual
 runner        runs a population, and steps the node's core on request of main.mjs
 outcome       counts what a run has lost

@@ -11,26 +11,29 @@ import { seed, uniform } from './standins.mjs'
 const SERVER_START_MS = 3000
 const ARRIVAL_MIN_MS = 500
 const LAST_MESSAGE_MS = 10_000
-const TURNS_PER_PUBLISH = 4
+const DAY_S = 86_400
+const MEMBERS_PER_BLOCK = 150 // of addresses, each in a network of its own
 
 const errors = new Set()
 const warnings = []
 
 async function arrive(world, population, settings) {
   const members = []
-  for (const { nat, rooms, mistakes, token, start } of population.members) {
+  for (const { nat, rooms, mistakes, token, start, module } of population.members) {
     const shared = population.shares_address ? members[0]?.host : null
     // A long address makes the largest pongs, which the node's reply budget must allow.
-    const address = `198.18.${100 + members.length}.100`
+    const block = Math.floor(members.length / MEMBERS_PER_BLOCK)
+    const address = `198.18.${100 + (members.length % MEMBERS_PER_BLOCK)}.${100 + block}`
     const host = shared ?? new Host(world, address, nat, population.delay_ms)
     host.loss = population.loss
     if (population.offline_s) host.planOutage(0, 1000 * population.offline_s)
     // An import takes real time, so it cannot wait for the restart that needs it.
     const isRestart = ({ kind, member }) => kind === 'restart' && member === members.length
     const starts = 1 + population.disruptions.filter(isRestart).length
+    const own = { ...settings, token, start, module: module ?? settings.module }
     const modules = []
-    while (modules.length < starts) modules.push(await importModule(settings.module))
-    const member = new Member(host, rooms, { ...settings, token, start }, mistakes, modules)
+    while (modules.length < starts) modules.push(await importModule(own.module))
+    const member = new Member(host, rooms, own, mistakes, modules)
     members.push(member)
     await member.start()
     await world.clock.pass(uniform(ARRIVAL_MIN_MS, 1000 * population.arrival_s))
@@ -69,6 +72,18 @@ function planMoves({ clock, dns }, moves, hosts, entries) {
   }
 }
 
+/** Extrapolates the traffic of each host from the end of the talk. */
+function planMeter(clock, { length_s, metered_s }, hosts) {
+  const seconds = metered_s ?? length_s
+  const count = host => host.sentBytes + host.receivedBytes
+  clock.at(clock.ms + 1000 * (length_s - seconds), () => {
+    const before = hosts.map(count)
+    clock.at(clock.ms + 1000 * seconds - 1, () => {
+      hosts.forEach((host, at) => (host.bytesPerDay = ((count(host) - before[at]) * DAY_S) / seconds))
+    })
+  })
+}
+
 /** Returns the length of each turn in seconds. Regular turns draw no random numbers. */
 function planTurns({ length_s, every_s, longest_turn_s }) {
   const turns = []
@@ -78,10 +93,10 @@ function planTurns({ length_s, every_s, longest_turn_s }) {
   return turns
 }
 
-async function talk(clock, turns, members) {
+async function talk(clock, turns, members, turnsPerPublish) {
   for (const [turn, seconds] of turns.entries()) {
     for (const [index, member] of members.entries()) {
-      const publishes = (turn - index) % TURNS_PER_PUBLISH === 0
+      const publishes = (turn - index) % turnsPerPublish === 0
       for (const room of member.journal.rooms) {
         await member.say('send', room)
         if (publishes) await member.say('publish', room)
@@ -119,7 +134,9 @@ async function run({ population, server, habit, module, seed: number }) {
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)
   for (const { host } of members) host.sentDatagrams = 0
-  await (population.is_idle ? clock.pass(1000 * population.length_s) : talk(clock, turns, members))
+  planMeter(clock, population, [...hosts, ...members.map(member => member.host)])
+  if (population.is_idle) await clock.pass(1000 * population.length_s)
+  else await talk(clock, turns, members, population.turns_per_publish)
   if (population.rest_s) await rest(clock, population.rest_s, members)
   await new Promise(setImmediate) // Node.js now reports the unhandled rejections
 
@@ -129,6 +146,7 @@ async function run({ population, server, habit, module, seed: number }) {
     counts_from_ms: countsFromMs,
     journals: members.map(member => member.report()),
     server_bytes: hosts.reduce((sum, host) => sum + host.sentBytes, 0),
+    server_bytes_per_day: hosts.reduce((sum, host) => sum + host.bytesPerDay, 0),
     warnings,
     lookups: dns.lookups,
     errors: [...errors]

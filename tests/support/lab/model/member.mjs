@@ -142,7 +142,7 @@ export class Member {
 
   /** `way` is 'send', for a direct message to each member of the room, or 'publish'. */
   async say(way, name) {
-    if (this.host.isAsleep) return
+    if (this.host.isAsleep || !this.#program.isAlive) return
     this.#program.enter()
     const { sent, peer_id: peerId } = this.journal
     const text = `${peerId.slice(0, 8)} ${sent.length}`
@@ -150,12 +150,13 @@ export class Member {
     await this.#rooms.get(name)[way](EVENT, text)
   }
 
-  /** The application starts again with the same peer ID, and with new ports. */
-  restart() {
-    this.#noteAbsence(RESTART_MS)
+  /** The application starts again after `ms`, with the same peer ID and with new ports. */
+  restart(ms) {
+    this.#noteAbsence(ms + RESTART_MS)
     this.#program.isAlive = false
     this.#mistakes = {}
-    this.start()
+    if (ms) this.clock.at(this.clock.ms + ms, () => this.start())
+    else this.start()
   }
 
   /** Another user logs in. */
@@ -219,6 +220,7 @@ export class Member {
       nat: this.host.nat,
       nat_type: this.#program.peer.natType,
       received_bytes: this.host.receivedBytes,
+      bytes_per_day: this.host.bytesPerDay,
       sent_datagrams: this.host.sentDatagrams,
       open_sockets: this.#program.openSockets.size,
       running_timers: this.#program.runningTimers.size,

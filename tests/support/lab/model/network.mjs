@@ -34,6 +34,7 @@ export class Host {
   sentBytes = 0
   sentDatagrams = 0
   receivedBytes = 0
+  bytesPerDay = 0 // in both directions; main.mjs measures it
   wakesMs = 0
   clockErrorMs = 0 // of its wall clock; its timers are not affected
   stallsUntilMs = 0 // its downlink holds all datagrams back until then

@@ -27,6 +27,7 @@ class Journal:
     joins: list[tuple[float, str, str]] = field(default_factory=list)  # room, peer ID
     forgotten: list[tuple[float, str]] = field(default_factory=list)  # peer ID
     received_bytes: int = 0  # by its address, with IP headers
+    bytes_per_day: float = 0  # to and from its address, with IP headers, during `metered_s`
     sent_datagrams: int = 0  # by its address, since the members began to talk
     proxies: dict[str, str] = field(default_factory=dict)  # of its partners at the end, by ID
     errors: list[tuple[float, str]] = field(default_factory=list)  # the code of each `#error`
@@ -53,6 +54,7 @@ class Run:
     counters: list[dict[str, int]] = field(default_factory=list)  # of the node's identities
     counts_from_ms: float = 0  # earlier direct messages do not count
     end_ms: float = math.inf
+    server_bytes_per_day: float = 0  # like that of a journal
     warnings: list[str] = field(default_factory=list)  # unlike `errors`, with each repeat
     lookups: list[tuple[float, str]] = field(default_factory=list)  # of names, by all members
 

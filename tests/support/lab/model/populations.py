@@ -37,6 +37,7 @@ class Member:
     # use `options`, `entries`, `token`, the module's exports, `dns`, `device`, and the peer of its
     # `earlier` start.
     start: str = ""
+    module: bool | str | None = None  # as for Model.run(), if it differs from that of the others
 
 
 @dataclass(frozen=True)
@@ -74,15 +75,17 @@ class Move:
 class Population:
     """The members arrive one after the other, and then talk for `length_s`.
 
-    In each turn, a member sends a direct message to all others of its rooms. In every fourth turn,
-    it also publishes an event.
+    In each turn, a member sends a direct message to all others of its rooms. In some turns, it also
+    publishes an event.
     """
 
     members: Sequence[Member]
     disruptions: Sequence[Disruption] = ()
     every_s: float = 5
     longest_turn_s: float | None = None  # each turn takes a random time from `every_s` to this
+    turns_per_publish: int = 4
     length_s: float = 300
+    metered_s: float | None = None  # traffic is measured for this long at the end; None: all along
     arrival_s: float = 12  # the longest pause between two arrivals
     mapping_s: float = 120  # how long a NAT keeps an idle flow
     shares_address: bool = False
