@@ -105,6 +105,7 @@ typedef struct srp_member {
     uint32_t renewed_s;            /* last join */
     unsigned owed : 2;             /* which cached packets the peer still gets (push.pxd) */
     bool is_left : 1;              /* a sibling identity sends it those packets (backlog.pxd) */
+    bool has_met : 1;              /* it has had its first introductions (introduce.pxd) */
     bool is_new : 1;               /* it has yet to get the retained packets (retention.pxd) */
     bool is_early : 1;             /* it has had them before the end of a refill … */
     unsigned fetched : 24;         /* … when this many retained packets had been fetched */

@@ -242,8 +242,9 @@ def _follow_set_limits(document: Document, config: Config) -> None:
     """Keeps the defaults for large rooms from overriding the limits that an operator has set."""
     given = document.places
     limits = config.limits
-    if ("limits", "introductions") in given and ("limits", "room_members") not in given:
-        limits.room_members = 2 * limits.introductions + 1
+    for name in "room_members", "reference_members":
+        if ("limits", "introductions") in given and ("limits", name) not in given:
+            setattr(limits, name, 2 * limits.introductions + 1)
     web = config.web
     needed = ADDRESSES_MIN * web.sessions_per_address
     is_small = (

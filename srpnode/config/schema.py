@@ -244,8 +244,12 @@ class Limits:
     """
     introductions: int = key(16, low=1, high=64)
     """Members introduced to the sender of one join. A room with more members gets a third of this
-    number. If the room has at most twice this number, a new reference peer or an srpnode client
-    from 0.2.0 on meets every member.
+    number. If the room has at most twice this number, an srpnode client from 0.2.0 on meets every
+    member.
+    """
+    reference_members: int = key(129, low=1, high=129)
+    """Size up to which a new reference peer meets every member of a room. A larger room follows
+    introductions. If you set only introductions, this is twice that value plus one.
     """
     room_members: int = key(128, low=1, high=129)
     """Size up to which a room of join() has a complete list of members. A larger room follows

@@ -101,9 +101,20 @@ cdef inline void end_stale(State *s, srp.Peer *p) noexcept nogil:
     srp.leave_stale(&s.peers, p,
                     s.now.s - <uint32_t>(STALE_KEEP_ALIVES * s.keep_alive_us // 1000000))
 
-cdef inline bint is_member(State *s, const srp.Peer *p, uint64_t key) noexcept nogil:
+cdef inline srp.Member *find(State *s, const srp.Peer *p, uint64_t key) noexcept nogil:
+    """A peer's membership of a cluster or subcluster, or NULL."""
     cdef uint32_t cluster = srp.find_cluster(&s.peers, key)
-    return cluster != srp.NONE and srp.is_member(&s.peers, p, cluster)
+    return srp.membership(&s.peers, p, cluster) if cluster != srp.NONE else NULL
+
+cdef inline bint is_member(State *s, const srp.Peer *p, uint64_t key) noexcept nogil:
+    return find(s, p, key) != NULL
+
+cdef inline void forget_meetings(State *s, const srp.Peer *p) noexcept nogil:
+    """The peer has lost its partners, so its next join of each room counts as its first."""
+    cdef uint32_t at = p.members
+    while at != srp.NONE:
+        s.peers.member[at].has_met = False
+        at = s.peers.member[at].peer_next
 
 cdef inline bint is_in_a_room(const State *s, const srp.Peer *p) noexcept nogil:
     cdef uint32_t at = p.members

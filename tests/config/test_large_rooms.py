@@ -23,3 +23,17 @@ def test_a_set_limit_keeps_its_effect(tmp_path, text, members, sessions):
     (tmp_path / "srpnode.toml").write_text(text)
     config = load(str(tmp_path / "srpnode.toml")).config
     assert (config.limits.room_members, config.web.sessions_per_address) == (members, sessions)
+
+
+@pytest.mark.parametrize(
+    ("limits", "members"),
+    [
+        ("", 129),
+        ("introductions = 16", 33),
+        ("introductions = 4\nroom_members = 70", 9),
+        ("introductions = 4\nreference_members = 70", 70),
+    ],
+)
+def test_a_set_number_of_introductions_also_limits_reference_peers(tmp_path, limits, members):
+    (tmp_path / "srpnode.toml").write_text(f"[limits]\n{limits}")
+    assert load(str(tmp_path / "srpnode.toml")).config.limits.reference_members == members

@@ -86,7 +86,7 @@ def test_the_expected_path_follows_from_the_nat_types(a_nat, b_nat, path):
     assert ask(world, a, b)["pair"]["path"] == path
 
 
-@pytest.mark.parametrize(("members", "expected"), [(33, ["meet"]), (34, ["meet", "sampled"])])
+@pytest.mark.parametrize(("members", "expected"), [(129, ["meet"]), (130, ["meet", "sampled"])])
 def test_in_a_large_room_only_some_members_meet(members, expected):
     world = World()
     a, b, *_ = world.connect_many(members, subcluster=SUB)

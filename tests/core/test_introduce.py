@@ -127,18 +127,6 @@ def test_repeated_joins_go_round_a_large_cluster() -> None:
     assert met == {peer.endpoint for peer in others}
 
 
-@pytest.mark.parametrize(("others", "first", "later"), [(16, 16, 16), (32, 32, 5), (33, 5, 5)])
-def test_a_new_reference_peer_meets_all_members_of_a_room_of_up_to_33(world, others, first, later):
-    world.connect_many(others, nat_type=5, subcluster=SUB)
-    joiner = world.prove(Peer("198.51.101.7", nat_type=5, subcluster=SUB))
-
-    counts = [len(join(world, joiner))]
-    world.advance(2 * KEEP_ALIVE + 1)
-    counts.append(len(join(world, joiner)))
-
-    assert counts == [first, later]
-
-
 def test_introductions_that_start_port_guessing_come_last(world):
     """A reference peer queues its pings behind the 1024 datagrams of each such attempt."""
     for i in range(6):

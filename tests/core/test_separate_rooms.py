@@ -9,13 +9,15 @@ from tests.core.syncing import got
 from tests.support.core.world import KEEP_ALIVE, SUB, Peer, World, named, only
 
 OTHER = named("another room")
+KEEPS_TO_ROOMS = b"\2"
 UNASKED = codec.INTRO, codec.JOIN, codec.PUBLISH, codec.QUERY
 
 
-def add_strangers(world):
+def add_strangers(world, **values):
     """Peers of the same cluster, and of another one."""
-    near = world.connect_many(3, subcluster=OTHER)
-    return near + world.connect_many(3, network="198.51.101", cluster=OTHER, subcluster=OTHER)
+    near = world.connect_many(3, subcluster=OTHER, **values)
+    far = world.connect_many(3, network="198.51.101", cluster=OTHER, subcluster=OTHER, **values)
+    return near + far
 
 
 def enter(world, address="192.0.2.1"):
@@ -97,6 +99,24 @@ def test_strangers_hear_of_a_room_only_without_the_setting(cause, separate_rooms
 
     assert bool(heard(strangers)) != separate_rooms
     assert world.count("crossings_refused") == 0 or not separate_rooms
+
+
+@pytest.mark.parametrize("cause", CAUSES)
+def test_peers_with_the_module_hear_of_no_other_room_without_the_setting(cause):
+    world = World()
+    strangers = add_strangers(world, wish=KEEPS_TO_ROOMS)
+
+    cause(world, strangers)
+
+    assert heard(strangers) == []
+
+
+@pytest.mark.parametrize(("wish", "met"), [(KEEPS_TO_ROOMS, 0), (b"\1", 3), (b"\2\2", 3)])
+def test_a_joiner_with_the_module_meets_no_stranger(wish, met):
+    world = World()
+    add_strangers(world)
+
+    assert len(join(world, world.connect(Peer("192.0.2.1", subcluster=SUB, wish=wish)))) == met
 
 
 def test_members_meet_and_get_live_and_cached_packets():

@@ -6,7 +6,7 @@ from tests.support.core.world import CLUSTER, SUB, World, only, with_cookie
 
 
 def test_only_a_join_with_the_cookie_gets_the_whole_room_and_only_once():
-    world = World()
+    world = World(reference_members=33)  # the joiner counts as a reference peer until its cookie
     *_, joiner = world.connect_many(128, subcluster=SUB)
     message = codec.decode(joiner.join())["message"]
     join = codec.encode(

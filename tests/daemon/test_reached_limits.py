@@ -17,7 +17,8 @@ NOT_NAMED = {
     "The writer gets an error.": "application.history_source_bytes",
     "A healthy node reaches it, and refuses nobody.": (
         "cache.ttl limits.gate_entries limits.saved_peers limits.introductions "
-        "limits.room_members limits.publish_fan_out limits.cross_cluster_per_minute"
+        "limits.room_members limits.reference_members limits.publish_fan_out "
+        "limits.cross_cluster_per_minute"
     ),
     "It paces synchronisation.": "limits.sync_per_minute limits.sync_summaries_per_minute",
     "It bounds what forged packets cause, and honest peers ask again.": (

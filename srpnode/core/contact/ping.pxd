@@ -53,6 +53,7 @@ cdef inline void note_restart(State *s, srp.Peer *p) noexcept nogil:
         return
     if dedup.remember(s, &s.dedup.joins, srp.endpoint_hash(&s.peers, p.endpoint), RESTART_MS):
         p.join_epoch += 1
+        membership.forget_meetings(s, p)
 
 cdef inline void accept_connection(State *s, Packet *packet) noexcept nogil:
     """Connects a validated peer whose ping tells its NAT type.

@@ -24,6 +24,7 @@ cdef enum:
     BEHIND_GATEWAY = 64         # a gateway forwards all that is neither local nor IPv6
     EARLY_RELEASE = 128         # never sent: we infer it from a pong without a trailer
     NAMED_AT = 8                # from here on, the packetIds of such a release repeat its peerId
+    KEEPS_TO_ROOMS = 2          # in usr4: socket-relay.js is metered, but must show no traits
     AGREE_MS = 1000             # clocks that differ by less count as equal
 
 cdef inline uint8_t own(const State *s) noexcept nogil:
@@ -71,12 +72,15 @@ cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
     """Takes the trailer of a pong that has validated its sender."""
     cdef srp.Span id = pong.frame.field[srp.PACKET_ID]
     cdef const uint8_t *at = pong.data + id.at + TRAILER_AT
+    cdef srp.Span wish = pong.frame.field[srp.USR4]
     cdef srp.Peer *p = pong.sender
     p.has_traits = id.len == 32 and srp.get32(at) == MARK
     if p.has_traits:
         take(s, p, at[4], at + 6)
         return
     p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
+    if wish.len == 1 and pong.data[wish.at] == KEEPS_TO_ROOMS:
+        p.flags |= srp.PEER_METERED
     p.traits = 0
     if id.len == 32 and srp.memcmp(pong.data + id.at + NAMED_AT,
                                    <const uint8_t *>pong.message.responder_peer_id + NAMED_AT,

@@ -128,7 +128,8 @@ cdef inline int32_t list_memberships(State *s, MembershipsQuestion *q) noexcept 
 
 cdef inline bint meets_all(State *s, const srp.Peer *p, uint32_t room) noexcept nogil:
     cdef const srp.Cluster *cluster = &s.peers.cluster[room]
-    return introduce.enough_introductions(s, p, cluster.key, True) >= cluster.members - 1
+    return introduce.meets_all_once(s, p, cluster.key) \
+        or introduce.enough_introductions(s, p, cluster.key) >= cluster.members - 1
 
 cdef inline int32_t judge_pair(State *s, PairQuestion *q) noexcept nogil:
     """Asks the policy about two members of a room. Returns 0 if a peer or the room is gone."""

@@ -24,6 +24,7 @@ ctypedef struct Introduction:
     bint hides_private          # one of the two peers is outside our private network
     bint is_whole               # the joiner meets all members that it asks for
     bint is_further_room        # the joiner may have met the members in another room
+    bint is_postponed           # a rate limit has refused one of them
     uint8_t time[20]
     uint32_t time_size
     uint8_t *about[2]           # describe the joiner, without and with the time; NULL: not written
@@ -36,6 +37,7 @@ cdef inline void start(State *s, Introduction *x, Packet *join, bint is_rendezvo
     x.hides_private = False
     x.is_whole = False
     x.is_further_room = False
+    x.is_postponed = False
     x.time_size = srp.write_decimal(s.now.wall_ms, x.time)
     x.about[0] = NULL
     x.about[1] = NULL
@@ -182,25 +184,33 @@ cdef enum:
     FIRST_PASS
     SECOND_PASS
 
-cdef inline uint32_t enough_introductions(State *s, const srp.Peer *joiner, uint64_t room,
-                                          bint is_newcomer) noexcept nogil:
-    """The number of members that a joiner is introduced to.
+cdef inline uint32_t count_members(State *s, uint64_t room) noexcept nogil:
+    cdef uint32_t at = srp.find_cluster(&s.peers, room)
+    return s.peers.cluster[at].members if at != srp.NONE else 0
+
+cdef inline bint meets_all_once(State *s, const srp.Peer *joiner, uint64_t room) noexcept nogil:
+    """Whether the first join of a reference peer meets all members, and its later joins only some.
+
+    Each of its joins meets all members of a smaller room.
+    """
+    return s.subscriptions.count == 0 and has_fault(joiner, faults.NEEDS_ALL_MEMBERS) \
+        and s.limits.introductions + 1 < count_members(s, room) <= s.limits.reference_members
+
+cdef inline uint32_t enough_introductions(State *s, const srp.Peer *joiner,
+                                          uint64_t room) noexcept nogil:
+    """The number of members that each join is introduced to.
 
     These are all members of a small subcluster, and a third of the limit in a large one, where
     further connections bring little. Ordinary peers introduce few, because indexed peers do it.
-    A small subcluster is twice as large for peers with sessions, which list who is present, and
-    for a new reference peer.
+    A small subcluster is twice as large for peers with sessions, which list who is present.
     """
-    cdef uint32_t at = srp.find_cluster(&s.peers, room)
-    cdef uint32_t members = s.peers.cluster[at].members if at != srp.NONE else 0
+    cdef uint32_t members = count_members(s, room)
     cdef uint32_t most = <uint32_t>s.limits.introductions
-    cdef bint needs_all = joiner.claim == presence.SESSIONS \
-        or (is_newcomer and has_fault(joiner, faults.NEEDS_ALL_MEMBERS))
     if s.subscriptions.count != 0:
         return BY_PEERS
     if members <= most + 1:
         return most
-    if needs_all and members <= 2 * most + 1:
+    if joiner.claim == presence.SESSIONS and members <= 2 * most + 1:
         return members - 1
     return max(most // 3, <uint32_t>1)
 
@@ -229,7 +239,10 @@ cdef inline void meet(State *s, Introduction *x, srp.Peer *other, bint shares_cl
             return
         renewal.note_lack(joiner)
     outcome = policy.judge(s, joiner, other, membership.room_of(join))
-    if policy.count_refusal(s, outcome) or not allow_introduction(s, joiner, other, join):
+    if policy.count_refusal(s, outcome):
+        return
+    if not allow_introduction(s, joiner, other, join):
+        x.is_postponed = True
         return
     if outcome == policy.BRIDGE:
         bridge(s, join, other, x.is_whole)
@@ -254,30 +267,35 @@ cdef inline void meet_all(State *s, Introduction *x, const Choice *choice,
             if pass_of[i] == current:
                 meet(s, x, choice.peer[i], i < choice.members, met)
 
-cdef inline void introduce_to_members(State *s, Packet *join, bint is_newcomer,
-                                      bint is_further_room, Choice *met) noexcept nogil:
+cdef inline bint introduce_to_members(State *s, Packet *join, bint is_further_room,
+                                      Choice *met) noexcept nogil:
     """Introduces a joiner to members of its subcluster and cluster, and to others if these are few.
 
     A lookup, or a request for the whole room, is introduced only to the members that it asks for.
-    is_newcomer: the joiner has had no introductions in this subcluster yet
+    Returns True if the joiner has met all members, although `met` may list only some.
     is_further_room: the subcluster is new to the joiner, which has joined another one before
     """
     cdef Choice choice
     cdef Introduction x
-    cdef uint32_t wanted
     cdef srp.Peer *joiner = join.sender
+    cdef srp.Member *member = membership.find(s, joiner, join.subcluster)
+    cdef bint meets_all = member != NULL and meets_all_once(s, joiner, join.subcluster)
+    cdef bint is_first = member != NULL and not member.has_met
     start(s, &x, join, False)
     x.is_whole = whole_room.is_offered(s, join)
     x.is_further_room = is_further_room
     choice.count = 0
     if lookup.is_lookup(join):
         lookup.take_wanted(s, &choice, join)
-    elif x.is_whole and whole_room.is_requested(join) \
-            and whole_room.check_rate(s, join, joiner.introductions):
+    elif (meets_all and is_first) or (x.is_whole and whole_room.is_requested(join)
+                                      and whole_room.check_rate(s, join, joiner.introductions)):
         whole_room.take_members(s, &choice, join)
     else:
-        wanted = enough_introductions(s, joiner, join.subcluster, is_newcomer)
-        selection.take_members(s, &choice, join, wanted, met)
+        selection.take_members(s, &choice, join, enough_introductions(s, joiner, join.subcluster),
+                               met)
         if not selection.keeps_to_its_rooms(s, joiner):
             selection.take_others(s, &choice, OTHERS, met, True)
     meet_all(s, &x, &choice, met)
+    if is_first:
+        member.has_met = True
+    return meets_all and not (is_first and x.is_postponed)

@@ -140,10 +140,14 @@ cdef inline void stamp(State *s, output.Writer *w, const Packet *packet) noexcep
     srp.copy_id(w.message.rendezvous_peer_id, s.me.peer_id)
     w.message.rendezvous_deadline = <double>(s.now.wall_ms + state.keep_alives_ms(s, 1))
 
-cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
-                               const Choice *met) noexcept nogil:
-    """Chooses the receivers of a direct join. A lookup goes only to other nodes."""
+cdef inline void choose_relays(State *s, Choice *choice, Packet *packet, const Choice *met,
+                               bint has_met_all) noexcept nogil:
+    """Chooses the receivers of a direct join. A lookup goes only to other nodes.
+
+    A reference peer that gets the join spreads it through the room, which costs every member.
+    """
     cdef uint32_t _, nodes = JOIN_RELAYS
+    cdef uint32_t members = 0 if has_met_all else 1
     cdef bint quiet
     choice.count = 0
     choice.members = 0
@@ -153,9 +157,9 @@ cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
         return
     quiet = publish.count_packet(s, packet.source)
     if selection.keeps_to_its_rooms(s, packet.sender):
-        selection.take_of_room(s, choice, packet, 1, met)
+        selection.take_of_room(s, choice, packet, members, met)
     else:
-        selection.take_members(s, choice, packet, 1, met)
+        selection.take_members(s, choice, packet, members, met)
         if selection.allow_crossing(s, &s.selection.relayed_joins, quiet):
             selection.take_others(s, choice, 1, met)
     if not renewal.is_renewal(packet):
@@ -163,7 +167,8 @@ cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
     for _ in range(nodes):
         relaying.take_indexed(s, choice, met)
 
-cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexcept nogil:
+cdef inline void relay_direct(State *s, Packet *packet, const Choice *met,
+                              bint has_met_all) noexcept nogil:
     """Stamps a direct join and relays it, if everybody can reach us.
 
     met: peers that were just introduced to the joiner. They get no copy, because they would then
@@ -177,7 +182,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     if packet.frame.hops >= srp.HOPS_MAX or s.me.address == 0 or srp.is_ipv6(s.me.address) \
             or s.me.nat_type != srp.NAT_UNRESTRICTED:
         return
-    choose_relays(s, &choice, packet, met)
+    choose_relays(s, &choice, packet, met, has_met_all)
     for i in range(choice.count):
         output.prefetch_receiver(s, choice.peer[i])
     output.copy_packet(&w, packet)
@@ -228,15 +233,16 @@ cdef inline void introduce_joiner(State *s, Packet *packet, bint is_newcomer,
                                   bint is_further_room) noexcept nogil:
     """Introduces the joiner to our own peers, and relays its join to reach further members."""
     cdef Choice met
+    cdef bint has_met_all
     cdef Subscription *own = membership.subscription_of(s, packet)
     if own != NULL:
         # The introduction may come later. The application hears of no responses: there may be many.
         membership.tell(s, packet.sender, own)
     met.count = 0
     choices.add(&met, packet.sender)
-    introduce.introduce_to_members(s, packet, is_newcomer, is_further_room, &met)
+    has_met_all = introduce.introduce_to_members(s, packet, is_further_room, &met)
     reminders.announce_move(s, packet, is_newcomer, &met)
-    relay_direct(s, packet, &met)
+    relay_direct(s, packet, &met, has_met_all)
 
 cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     """A validated peer wants to meet the members of a subcluster.

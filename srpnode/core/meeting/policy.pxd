@@ -24,7 +24,7 @@ cdef enum:
     SCOPE = counters.APART_SCOPE        # one cannot use the other's loopback or private address
     # These refuse only strangers.
     ROOMLESS = counters.APART_ROOMLESS  # one is our client and in no room, so it hides its address
-    METERED = counters.APART_METERED    # the joiner is metered or confined, or rooms are separate
+    SEPARATE = counters.APART_METERED   # one keeps to its rooms (selection.keeps_to_its_rooms)
     COSTLY = counters.APART_COSTLY      # they would have to guess ports, or use the relay
     EARLY = counters.APART_EARLY        # they could no longer meet as members of a later room
 
@@ -61,7 +61,7 @@ cdef inline int judge(State *s, const srp.Peer *joiner, const srp.Peer *other,
     if not other.flags & srp.PEER_NAMED:
         return UNNAMED
     if would_expose(other, room):
-        return METERED
+        return SEPARATE
     if not pairs.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr):
         return BRIDGE if is_member and pairs.may_be_bridged(s, joiner, other) else SCOPE
     if is_member:
@@ -69,7 +69,7 @@ cdef inline int judge(State *s, const srp.Peer *joiner, const srp.Peer *other,
     if not selection.may_be_introduced(s, other):
         return ROOMLESS
     if selection.keeps_to_its_rooms(s, joiner):
-        return METERED
+        return SEPARATE
     return judge_strangers(joiner, other)
 
 # --- between linked servers ---
@@ -94,14 +94,16 @@ cdef inline int judge_rendezvous(State *s, const srp.Peer *joiner, const srp.Pee
     """Whether a peer that has responded to a relayed join is introduced to the joiner."""
     cdef bint has_inner_peer
     if would_expose(joiner, room):
-        return METERED
+        return SEPARATE
     if not pairs.are_in_one_scope(s, joiner.endpoint.addr, responder.endpoint.addr):
         has_inner_peer = pairs.is_in_inner_subnet(s, joiner) \
             or pairs.is_in_inner_subnet(s, responder)
         return BRIDGE if has_inner_peer and pairs.may_be_bridged(s, joiner, responder) else SCOPE
     if membership.is_member(s, responder, room):
         return MEET
-    return METERED if s.limits.separate_rooms else judge_strangers(joiner, responder)
+    if selection.keeps_to_its_rooms(s, joiner) or selection.keeps_to_its_rooms(s, responder):
+        return SEPARATE
+    return judge_strangers(joiner, responder)
 
 # --- counting ---
 

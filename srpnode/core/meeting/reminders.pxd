@@ -84,7 +84,7 @@ cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept
     cdef Choice members
     partners.count = 0
     members.count = 0
-    if room == srp.NONE or s.peers.cluster[room].members > choices.CHOICE_MAX:
+    if room == srp.NONE or s.peers.cluster[room].members - 1 > choices.CHOICE_MAX:
         return
     whole_room.take_ring(s, &members, s.peers.cluster[room].ring, join.sender)
     whole_room.take_ring(s, &members, s.peers.cluster[room].crowd, join.sender)

@@ -268,7 +268,8 @@ def _put_into_words(verdict: Verdict, relayed_s: float | None) -> Iterator[Findi
     if verdict.is_sampled:
         text = (
             "The room is large, so the node introduces each peer to only some members. "
-            "Only members of join() meet all others, up to limits.room_members."
+            "Only members of join() meet all others, up to limits.room_members, and Socket peers "
+            "up to limits.reference_members."
         )
         yield _finding("sampled", text)
 

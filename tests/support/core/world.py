@@ -111,6 +111,7 @@ class Peer:
     cookie: int = 1  # in its pongs. 1: none
     traits: int | None = None  # in its pongs
     mark: int = 0  # follows the traits in its pongs
+    wish: bytes | None = None  # usr4 of its pongs, if they have no traits
     join_key: str | None = None  # in its joins. The reference peer 0.5.4 has none
     received: list[Sent] = field(default_factory=list)
 
@@ -154,7 +155,7 @@ class Peer:
         answer.update(message)
         text = codec.write_message(answer)
         if self.traits is None:
-            return codec.encode(codec.PONG, clock=self.cookie, message=text)
+            return codec.encode(codec.PONG, clock=self.cookie, usr4=self.wish, message=text)
         packet_id = bytes(20) + b"srp1" + bytes([self.traits, self.mark]) + START_MS.to_bytes(6)
         return codec.encode(codec.PONG, clock=self.cookie, packet_id=packet_id, message=text)
 
