@@ -26,7 +26,9 @@
 //   member's proxy                     keep their dead paths.
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
-// mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// mcast                  outgoing.js   Events go to random peers, which may all be dead.
+// getPeers, ping, sync,  gossip.js     The peer meets the users of all rooms, and carries their
+//   _onSync                            joins and events.
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
@@ -141,8 +143,11 @@ function attachParts(peer, core, entries, credential) {
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, entries, probe)
   const prover = new Prover(core, entries, credential)
+  const gossip = new Gossip(core, entries)
   wrapSend(core, prover)
-  wrapMcast(core, entries, outbox)
+  wrapMcast(core, gossip, outbox)
+  limitGossip(peer, core, entries, gossip)
+  compareCommonRooms(core, entries, gossip)
   composeOwnEvents(core)
   makeHeadsUnique(core)
   keepRecentFragments(core)
@@ -810,6 +815,146 @@ function composeOwnEvents(core) {
   }
 }
 
+// --- gossip.js ---
+// Keeps joins, events and heartbeats among the members of each room, while a server serves us.
+//
+// The peer passes each join on, and introduces the joiner to its own partners. One shared member
+// thus merges two rooms, until all users of an application carry the events of all others.
+// Without a server that is the only way to meet, so the peer is then left alone.
+
+const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
+const STRANGER_CLAIM = 1
+// In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
+// In a join, it says that the servers introduce the sender, so that nobody has to pass it on.
+const KEEPS_TO_ROOMS = 2
+
+/** Who is in our rooms, and in which of them the servers introduce only some members. */
+class Gossip {
+  #core
+  #entries
+  #roomsOf = new Map() // sets by peer ID, in the order of the last news
+  #sampledUntilMs = new Map() // by room
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  get isLimited() {
+    return this.#entries.some(entry => !isSilent(this.#core, entry) && !entry.verdict.refusal)
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    const isFromServer = findAt(this.#entries, from)
+    const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
+    if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
+    const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
+    // A peer responds to a rendezvous with a join, also for a room that is not its own.
+    if (!requesterPeerId || rendezvousRequesterPeerId || packet.usr3[0] === STRANGER_CLAIM) return
+    this.#addMember(requesterPeerId, roomOf(packet))
+
+    // A server passes a join on only if it cannot introduce everybody: the room is too large for
+    // it, or has members on another server.
+    const { rendezvousAddress: address, rendezvousPort: port } = packet.message
+    const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
+    if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
+    const untilMs = Date.now() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
+    this.#sampledUntilMs.set(roomOf(packet), untilMs)
+  }
+
+  /** @type {(peerId: string, room: string) => void} */
+  #addMember(peerId, room) {
+    const rooms = this.#roomsOf.get(peerId) ?? new Set()
+    this.#roomsOf.delete(peerId)
+    this.#roomsOf.set(peerId, rooms.add(room))
+    if (this.#roomsOf.size > REMEMBERED_MEMBERS) {
+      this.#roomsOf.delete(this.#roomsOf.keys().next().value)
+    }
+  }
+
+  /** @param {Decoded} join our own */
+  mark(join) {
+    const isSampled = Date.now() < this.#sampledUntilMs.get(roomOf(join))
+    if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+  }
+
+  /** @param {Partner} other */
+  isStranger(other) {
+    return this.isLimited && !other.indexed && !this.#roomsOf.has(other.peerId)
+  }
+
+  /** @type {(other: Partner, packet: Decoded) => boolean} */
+  isMember(other, packet) {
+    return Boolean(this.#roomsOf.get(other.peerId)?.has(roomOf(packet)))
+  }
+
+  /**
+   * Returns those who may get a packet from us, or be introduced to the sender of a join.
+   * @type {(packet: Decoded, others: Partner[]) => Partner[]}
+   */
+  listReceivers(packet, others) {
+    if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
+    const isOwn = packet.hops === 0
+    const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
+    const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
+    const endsHere = isServed || !this.#core.encryption.has(roomOf(packet))
+    if (endsHere && !isOwn) return []
+    return others.filter(other => other.indexed || this.isMember(other, packet))
+  }
+}
+
+/** @type {(packet: Decoded) => string} */
+function roomOf(packet) {
+  return Buffer.from(packet.subclusterId).toString('base64')
+}
+
+/** @type {(peer: Bus, core: Core, entries: Entry[], gossip: Gossip) => void} */
+function limitGossip(peer, core, entries, gossip) {
+  peer.on('#data', (packet, port, address) => gossip.read(packet, { address, port }))
+
+  const getPeers = core.getPeers.bind(core)
+  core.getPeers = (packet, others, ...rest) => {
+    const chosen = new Set(getPeers(packet, gossip.listReceivers(packet, others), ...rest))
+    // The choice is random, so the members of a room might seldom reach the same server.
+    const isOwnJoin = packet.type === JOIN && packet.hops === 0
+    if (isOwnJoin) chosen.add(findLive(core, entries))
+    return [...chosen].filter(Boolean)
+  }
+
+  // A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
+  const ping = core.ping.bind(core)
+  core.ping = async (to, withRetry, fields, socket) => {
+    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
+    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
+  }
+}
+
+/**
+ * rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+ * @type {(core: Core, entries: Entry[], gossip: Gossip) => void}
+ */
+function compareCommonRooms(core, entries, gossip) {
+  const { sync, _onSync: onSync } = core
+  const callFor = (other, method, values) => {
+    const isPartner = other && !findAt(entries, other.proxy ?? other)
+    if (!isPartner || !gossip.isLimited) return method.apply(core, values)
+    if (gossip.isStranger(other)) return
+    const data = new Map([...core.cache.data].filter(([, each]) => gossip.isMember(other, each)))
+    const cache = Object.create(core.cache, { data: { value: data } })
+    return method.apply(Object.create(core, { cache: { value: cache } }), values)
+  }
+  core.sync = async (to, ...rest) => callFor(core.getPeer(to) ?? to, sync, [to, ...rest])
+  core._onSync = async (packet, port, address) =>
+    callFor(findAt(core.peers, { address, port }), onSync, [packet, port, address])
+}
+
 // --- moves.js ---
 // Keeps a conversation going when the device changes its network, or its NAT picks new ports.
 //
@@ -1211,13 +1356,13 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
-/** @type {(core: Core, entries: Entry[], outbox: Outbox) => void} */
-function wrapMcast(core, entries, outbox) {
+/** @type {(core: Core, gossip: Gossip, outbox: Outbox) => void} */
+function wrapMcast(core, gossip, outbox) {
   const mcast = core.mcast.bind(core)
   core.mcast = (packet, ...rest) => {
     const isOwn = packet.hops === 0
     if (isOwn && packet.type === PUBLISH) outbox.add(packet)
-    if (isOwn && packet.type === JOIN) copyJoin(core, entries, packet)
+    if (isOwn && packet.type === JOIN) gossip.mark(packet)
     return mcast(packet, ...rest)
   }
 }
@@ -1394,8 +1539,8 @@ class PunchSocket {
 const TYPE_AT = 4
 
 /**
- * Adds the proof to each response to an entry's ping. It adds no cookie, because the server would
- * then stop working around the faults of this peer.
+ * Adds the proof, and our request for no strangers, to each response to an entry's ping. It adds no
+ * cookie, because the server would then stop working around the faults of this peer.
  */
 class Prover {
   #entries
@@ -1419,7 +1564,7 @@ class Prover {
   }
 
   /**
-   * Returns the datagram with its proof, or undefined if it needs none.
+   * Returns the changed datagram, or undefined if it is no such response.
    * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
    */
   prove(data, to) {
@@ -1428,7 +1573,8 @@ class Prover {
     if (!pong?.message?.pingId) return undefined
     this.#lastResponses.set(entry, data)
     const { token } = this.#credential
-    return token ? addProof(pong, entry, token) : undefined
+    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+    return token ? addProof(pong, entry, token) : Packet.encode(pong)
   }
 }
 
@@ -1547,16 +1693,6 @@ function meetInEveryRoom(peer, core, entries) {
     const isNew = partner?.write && members.get(peerId)?._peer !== partner
     if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
   })
-}
-
-/**
- * A join goes to random peers, so the members of a room may seldom reach the same server.
- * @type {(core: Core, entries: Entry[], join: Decoded) => Promise<void>}
- */
-async function copyJoin(core, entries, join) {
-  const data = await Packet.encode({ ...join, hops: 1 })
-  const entry = findLive(core, entries)
-  if (entry) core.send(data, entry.port, entry.address)
 }
 
 // --- servers.js ---

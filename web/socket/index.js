@@ -24,7 +24,9 @@
 //   member's proxy                     keep their dead paths.
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
-// mcast                  outgoing.js   Joins and events go to random peers, which may all be dead.
+// mcast                  outgoing.js   Events go to random peers, which may all be dead.
+// getPeers, ping, sync,  gossip.js     The peer meets the users of all rooms, and carries their
+//   _onSync                            joins and events.
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
@@ -44,6 +46,7 @@ import { TokenSupply } from './credential.js'
 import { correctDiscovery, reportFailedStart, superviseDiscovery } from './discovery.js'
 import { readEntries } from './entry.js'
 import { composeOwnEvents, keepRecentFragments, makeHeadsUnique } from './fragments.js'
+import { Gossip, compareCommonRooms, limitGossip } from './gossip.js'
 import { followMoves } from './moves.js'
 import { followNames } from './names.js'
 import { Outbox, fetchAfterOutages } from './outages.js'
@@ -153,8 +156,11 @@ function attachParts(peer, core, entries, credential) {
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, entries, probe)
   const prover = new Prover(core, entries, credential)
+  const gossip = new Gossip(core, entries)
   wrapSend(core, prover)
-  wrapMcast(core, entries, outbox)
+  wrapMcast(core, gossip, outbox)
+  limitGossip(peer, core, entries, gossip)
+  compareCommonRooms(core, entries, gossip)
   composeOwnEvents(core)
   makeHeadsUnique(core)
   keepRecentFragments(core)

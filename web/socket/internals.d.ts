@@ -12,6 +12,7 @@ type Decoded = any
 type UdpSocket = any
 type Endpoint = { address: string; port: number }
 type Entry = import('./entry.js').Entry
+type Gossip = import('./gossip.js').Gossip
 type Outbox = import('./outages.js').Outbox
 type Prover = import('./proof.js').Prover
 type TokenSupply = import('./credential.js').TokenSupply
@@ -33,6 +34,7 @@ interface Core {
     streamBuffer?: Map<string, Decoded>
     /** Each heartbeat lowers each count by one, and deletes it at zero. */
     gate: Map<string, number>
+    encryption: { has(room: string): boolean }
     metrics: object
     isReady?: boolean
     closing: boolean
@@ -53,12 +55,13 @@ interface Core {
 
     getMetrics?(): Promise<object>
     getPeer(peerId: string): Partner | undefined
+    getPeers(packet: Decoded, others: Partner[], ...rest: unknown[]): Partner[]
     join(sharedKey: Uint8Array, room: object): Promise<void>
     mcast(packet: Decoded, ...rest: unknown[]): Promise<void>
-    ping(to: Partner, withRetry: boolean, fields: object, socket?: UdpSocket): Promise<Decoded>
+    ping(to: Partner, withRetry: boolean, fields: any, socket?: UdpSocket): Promise<Decoded>
     requestReflection(): Promise<void>
     send(data: Uint8Array, port: number, address: string, socket?: UdpSocket): void
-    sync(other: Partner): Promise<void>
+    sync(other: Partner, ...rest: unknown[]): Promise<void>
     onError(error: Error): void
     onJoin(packet: Decoded, partner: Partner, port: number, address: string): void
     onPacket(packet: Decoded, ...rest: unknown[]): unknown
@@ -68,5 +71,6 @@ interface Core {
     _message2packets(type: unknown, message: any, fields: any): Promise<Decoded[]>
     _onConnection(packet: Decoded, peerId: string, port: number, address: string, ...rest): unknown
     _onIntro(packet: Decoded, port: number, address: string, data: unknown, progress?: any): unknown
+    _onSync(packet: Decoded, port: number, address: string): Promise<void>
     _setTimeout(action: () => void, ms: number): unknown
 }

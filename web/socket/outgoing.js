@@ -1,7 +1,6 @@
 // Wraps the two methods through which the peer sends.
 
 import { JOIN, PUBLISH, findAt } from './base.js'
-import { copyJoin } from './rooms.js'
 
 /** @type {(core: Core, prover: Prover) => void} */
 export function wrapSend(core, prover) {
@@ -26,13 +25,13 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
-/** @type {(core: Core, entries: Entry[], outbox: Outbox) => void} */
-export function wrapMcast(core, entries, outbox) {
+/** @type {(core: Core, gossip: Gossip, outbox: Outbox) => void} */
+export function wrapMcast(core, gossip, outbox) {
   const mcast = core.mcast.bind(core)
   core.mcast = (packet, ...rest) => {
     const isOwn = packet.hops === 0
     if (isOwn && packet.type === PUBLISH) outbox.add(packet)
-    if (isOwn && packet.type === JOIN) copyJoin(core, entries, packet)
+    if (isOwn && packet.type === JOIN) gossip.mark(packet)
     return mcast(packet, ...rest)
   }
 }

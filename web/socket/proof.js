@@ -3,12 +3,13 @@
 import { Buffer } from 'socket:buffer'
 import { Packet, sha256 } from 'socket:network'
 import { PONG, findAt } from './base.js'
+import { KEEPS_TO_ROOMS } from './gossip.js'
 
 const TYPE_AT = 4
 
 /**
- * Adds the proof to each response to an entry's ping. It adds no cookie, because the server would
- * then stop working around the faults of this peer.
+ * Adds the proof, and our request for no strangers, to each response to an entry's ping. It adds no
+ * cookie, because the server would then stop working around the faults of this peer.
  */
 export class Prover {
   #entries
@@ -32,7 +33,7 @@ export class Prover {
   }
 
   /**
-   * Returns the datagram with its proof, or undefined if it needs none.
+   * Returns the changed datagram, or undefined if it is no such response.
    * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
    */
   prove(data, to) {
@@ -41,7 +42,8 @@ export class Prover {
     if (!pong?.message?.pingId) return undefined
     this.#lastResponses.set(entry, data)
     const { token } = this.#credential
-    return token ? addProof(pong, entry, token) : undefined
+    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+    return token ? addProof(pong, entry, token) : Packet.encode(pong)
   }
 }
 

@@ -1,8 +1,6 @@
 // Lets the members of each room meet.
 
-import { Packet } from 'socket:network'
 import { INTRO, JOIN, findAt, waitOneTick } from './base.js'
-import { findLive } from './servers.js'
 
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
 const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
@@ -31,14 +29,4 @@ export function meetInEveryRoom(peer, core, entries) {
     const isNew = partner?.write && members.get(peerId)?._peer !== partner
     if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
   })
-}
-
-/**
- * A join goes to random peers, so the members of a room may seldom reach the same server.
- * @type {(core: Core, entries: Entry[], join: Decoded) => Promise<void>}
- */
-export async function copyJoin(core, entries, join) {
-  const data = await Packet.encode({ ...join, hops: 1 })
-  const entry = findLive(core, entries)
-  if (entry) core.send(data, entry.port, entry.address)
 }

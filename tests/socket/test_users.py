@@ -1,0 +1,85 @@
+"""A device pays for its own rooms, and not for the number of users, in virtual time."""
+
+from dataclasses import replace
+from statistics import median
+
+import pytest
+
+from tests.socket.scenes import MODULE, assert_no_loss, list_notes
+from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.outcome import count
+from tests.support.lab.model.populations import PORT, Member, Outage
+from tests.support.lab.model.users import make_users
+
+pytestmark = pytest.mark.full
+
+COUNT_PARTNERS = """
+const countPartners = () => core.peers.filter(each => !each.indexed).length
+setInterval(() => note(countPartners()), 20_000)"""
+
+
+def serve(model, population, habit="", **settings):
+    habit = f"{{{habit}\n}}{WATCH_MEMBERS}"
+    return model.run(population, 1, module=MODULE, habit=habit, **settings)
+
+
+def at_home(population):
+    """Homes meet without guessing ports, which saves CPU time."""
+    return replace(population, members=[replace(each, nat=PORT) for each in population.members])
+
+
+def measure_mb(journals):
+    return median(journal.bytes_per_day for journal in journals) / 1e6
+
+
+def test_the_traffic_of_a_device_does_not_grow_with_the_users(model):
+    """The first 7 users are in the same rooms in both runs."""
+    few, many = (serve(model, make_users(users)) for users in (7, 24))
+
+    assert measure_mb(many.journals[:7]) < 1.2 * measure_mb(few.journals)
+    assert measure_mb(many.journals) < 150
+    assert_no_loss(many)
+
+
+def test_a_shared_member_does_not_merge_two_rooms(model):
+    rooms = [["a"]] * 3 + [["a", "b"]] + [["b"]] * 3
+    population = replace(make_users(7), members=[Member(PORT, each) for each in rooms])
+
+    run = serve(model, population, COUNT_PARTNERS)
+
+    assert [list_notes(journal)[-1] for journal in run.journals] == [3, 3, 3, 6, 3, 3, 3]
+    assert_no_loss(run)
+
+
+def test_the_strangers_of_an_outage_leave_again(model):
+    rooms = [["a"]] * 2 + [["a", "b"]] + [["b"]] * 2
+    members = [Member(PORT, each) for each in rooms]
+    population = replace(make_users(5), members=members, outages=[Outage(0, 30, 330)], length_s=660)
+
+    run = serve(model, population, COUNT_PARTNERS)
+
+    assert [list_notes(journal)[-1] for journal in run.journals] == [2, 2, 4, 2, 2]
+    assert_no_loss(run)
+
+
+def test_a_room_of_48_meets_within_a_second(model):
+    population = at_home(make_users(48, rooms=0, shared=("lobby",)))
+
+    run = serve(model, replace(population, is_idle=True, length_s=5, metered_s=None))
+
+    assert max(count([run]).meetings_s) < 1
+
+
+def test_members_complete_a_room_that_is_too_large_for_the_server(model):
+    population = replace(at_home(make_users(12, rooms=0, shared=("lobby",))), is_idle=True)
+
+    run = serve(model, population, limits={"introductions": 1, "reference_members": 3})
+
+    assert max(count([run]).meetings_s) < 90
+
+
+@pytest.mark.parametrize("other", [False, "0.13.0", "0.16.0"])
+def test_a_room_may_have_older_copies_and_plain_peers(model, other):
+    members = [Member(PORT, ["a"], module=other), Member(PORT, ["a", "b"]), Member(PORT, ["b"])]
+
+    assert_no_loss(serve(model, replace(make_users(6), members=members * 2)))

@@ -1,0 +1,142 @@
+// Keeps joins, events and heartbeats among the members of each room, while a server serves us.
+//
+// The peer passes each join on, and introduces the joiner to its own partners. One shared member
+// thus merges two rooms, until all users of an application carry the events of all others.
+// Without a server that is the only way to meet, so the peer is then left alone.
+
+import { Buffer } from 'socket:buffer'
+import { INTRO, JOIN, PUBLISH, findAt } from './base.js'
+import { findLive, isSilent } from './servers.js'
+
+const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
+const STRANGER_CLAIM = 1
+// In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
+// In a join, it says that the servers introduce the sender, so that nobody has to pass it on.
+export const KEEPS_TO_ROOMS = 2
+
+/** Who is in our rooms, and in which of them the servers introduce only some members. */
+export class Gossip {
+  #core
+  #entries
+  #roomsOf = new Map() // sets by peer ID, in the order of the last news
+  #sampledUntilMs = new Map() // by room
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  get isLimited() {
+    return this.#entries.some(entry => !isSilent(this.#core, entry) && !entry.verdict.refusal)
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    const isFromServer = findAt(this.#entries, from)
+    const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
+    if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
+    const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
+    // A peer responds to a rendezvous with a join, also for a room that is not its own.
+    if (!requesterPeerId || rendezvousRequesterPeerId || packet.usr3[0] === STRANGER_CLAIM) return
+    this.#addMember(requesterPeerId, roomOf(packet))
+
+    // A server passes a join on only if it cannot introduce everybody: the room is too large for
+    // it, or has members on another server.
+    const { rendezvousAddress: address, rendezvousPort: port } = packet.message
+    const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
+    if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
+    const untilMs = Date.now() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
+    this.#sampledUntilMs.set(roomOf(packet), untilMs)
+  }
+
+  /** @type {(peerId: string, room: string) => void} */
+  #addMember(peerId, room) {
+    const rooms = this.#roomsOf.get(peerId) ?? new Set()
+    this.#roomsOf.delete(peerId)
+    this.#roomsOf.set(peerId, rooms.add(room))
+    if (this.#roomsOf.size > REMEMBERED_MEMBERS) {
+      this.#roomsOf.delete(this.#roomsOf.keys().next().value)
+    }
+  }
+
+  /** @param {Decoded} join our own */
+  mark(join) {
+    const isSampled = Date.now() < this.#sampledUntilMs.get(roomOf(join))
+    if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+  }
+
+  /** @param {Partner} other */
+  isStranger(other) {
+    return this.isLimited && !other.indexed && !this.#roomsOf.has(other.peerId)
+  }
+
+  /** @type {(other: Partner, packet: Decoded) => boolean} */
+  isMember(other, packet) {
+    return Boolean(this.#roomsOf.get(other.peerId)?.has(roomOf(packet)))
+  }
+
+  /**
+   * Returns those who may get a packet from us, or be introduced to the sender of a join.
+   * @type {(packet: Decoded, others: Partner[]) => Partner[]}
+   */
+  listReceivers(packet, others) {
+    if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
+    const isOwn = packet.hops === 0
+    const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
+    const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
+    const endsHere = isServed || !this.#core.encryption.has(roomOf(packet))
+    if (endsHere && !isOwn) return []
+    return others.filter(other => other.indexed || this.isMember(other, packet))
+  }
+}
+
+/** @type {(packet: Decoded) => string} */
+function roomOf(packet) {
+  return Buffer.from(packet.subclusterId).toString('base64')
+}
+
+/** @type {(peer: Bus, core: Core, entries: Entry[], gossip: Gossip) => void} */
+export function limitGossip(peer, core, entries, gossip) {
+  peer.on('#data', (packet, port, address) => gossip.read(packet, { address, port }))
+
+  const getPeers = core.getPeers.bind(core)
+  core.getPeers = (packet, others, ...rest) => {
+    const chosen = new Set(getPeers(packet, gossip.listReceivers(packet, others), ...rest))
+    // The choice is random, so the members of a room might seldom reach the same server.
+    const isOwnJoin = packet.type === JOIN && packet.hops === 0
+    if (isOwnJoin) chosen.add(findLive(core, entries))
+    return [...chosen].filter(Boolean)
+  }
+
+  // A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
+  const ping = core.ping.bind(core)
+  core.ping = async (to, withRetry, fields, socket) => {
+    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
+    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
+  }
+}
+
+/**
+ * rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+ * @type {(core: Core, entries: Entry[], gossip: Gossip) => void}
+ */
+export function compareCommonRooms(core, entries, gossip) {
+  const { sync, _onSync: onSync } = core
+  const callFor = (other, method, values) => {
+    const isPartner = other && !findAt(entries, other.proxy ?? other)
+    if (!isPartner || !gossip.isLimited) return method.apply(core, values)
+    if (gossip.isStranger(other)) return
+    const data = new Map([...core.cache.data].filter(([, each]) => gossip.isMember(other, each)))
+    const cache = Object.create(core.cache, { data: { value: data } })
+    return method.apply(Object.create(core, { cache: { value: cache } }), values)
+  }
+  core.sync = async (to, ...rest) => callFor(core.getPeer(to) ?? to, sync, [to, ...rest])
+  core._onSync = async (packet, port, address) =>
+    callFor(findAt(core.peers, { address, port }), onSync, [packet, port, address])
+}
