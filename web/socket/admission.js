@@ -58,11 +58,17 @@ export function askAboutQuota(core, entries) {
  */
 export function reportRefusals(core, entries, credential) {
   let reported
+  let refusedBefore = false
   return () => {
     const responds = entry => !isSilent(core, entry) || entry.verdict.refusal === 'quota'
     const verdicts = entries.filter(responds).map(entry => entry.verdict)
     const refusing = verdicts.filter(verdict => verdict.refusal)
     credential.renewIfDue(refusing.some(verdict => verdict.isDenied))
+
+    // A ping between two heartbeats reaches only one entry, so the other verdicts may be stale.
+    const isNews = refusing.length > 0 && !refusedBefore
+    refusedBefore = refusing.length > 0
+    if (isNews) verdicts.filter(verdict => verdict.isAdmitted).forEach(verdict => verdict.doubt())
 
     if (verdicts.some(verdict => verdict.isAdmitted)) {
       reported = undefined
