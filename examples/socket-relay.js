@@ -38,6 +38,7 @@
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
+// onInterval             partners.js   If two partners expire at once, the peer removes a live one.
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
 // room.peers             index.js      0.5.4 encrypts an event once more for each member there.
 // getMetrics             index.js      rc.8 has this method only with its worker.
@@ -163,6 +164,7 @@ function attachParts(peer, core, entries, credential) {
 
   keepPartners(peer, core, entries, probe)
   expireDeadPaths(peer, core)
+  sortExpiredLast(core)
   meetInEveryRoom(peer, core, entries)
 
   runEachTick(core, [
@@ -1407,6 +1409,16 @@ function keepPartners(peer, core, entries, probe) {
     if (entry && Date.now() - entry.lastUpdate > TICK_MS) probe(entry)
     return Object.getPrototypeOf(this).write.apply(this, message)
   }
+}
+
+/**
+ * A heartbeat removes expired partners by their positions from before its first removal. With two
+ * of them, it would remove a live partner, unless they are the last ones.
+ * @param {Core} core
+ */
+function sortExpiredLast(core) {
+  const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
+  core.onInterval = () => core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
 }
 
 /**

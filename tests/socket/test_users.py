@@ -83,3 +83,16 @@ def test_a_room_may_have_older_copies_and_plain_peers(model, other):
     members = [Member(PORT, ["a"], module=other), Member(PORT, ["a", "b"]), Member(PORT, ["b"])]
 
     assert_no_loss(serve(model, replace(make_users(6), members=members * 2)))
+
+
+def test_members_that_leave_together_cost_no_other_member_its_place(model):
+    habit = """
+    if (['198.18.100.100', '198.18.101.100'].includes(device.address)) {
+      setTimeout(() => core.close(), 20_000)
+    }"""
+    population = replace(make_users(4), members=[Member(PORT)] * 4, is_idle=True)
+
+    *_, third, fourth = serve(model, population, habit).journals
+
+    assert fourth.peer_id not in [peer_id for _, peer_id in third.forgotten]
+    assert third.forgotten

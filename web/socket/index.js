@@ -36,6 +36,7 @@
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
+// onInterval             partners.js   If two partners expire at once, the peer removes a live one.
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
 // room.peers             index.js      0.5.4 encrypts an event once more for each member there.
 // getMetrics             index.js      rc.8 has this method only with its worker.
@@ -51,7 +52,7 @@ import { followMoves } from './moves.js'
 import { followNames } from './names.js'
 import { Outbox, fetchAfterOutages } from './outages.js'
 import { wrapMcast, wrapSend } from './outgoing.js'
-import { expireDeadPaths, keepPartners } from './partners.js'
+import { expireDeadPaths, keepPartners, sortExpiredLast } from './partners.js'
 import { listenOnPool } from './pool.js'
 import { Prover } from './proof.js'
 import { queuePunchesApart } from './punches.js'
@@ -176,6 +177,7 @@ function attachParts(peer, core, entries, credential) {
 
   keepPartners(peer, core, entries, probe)
   expireDeadPaths(peer, core)
+  sortExpiredLast(core)
   meetInEveryRoom(peer, core, entries)
 
   runEachTick(core, [

@@ -63,6 +63,7 @@ interface Core {
     send(data: Uint8Array, port: number, address: string, socket?: UdpSocket): void
     sync(other: Partner, ...rest: unknown[]): Promise<void>
     onError(error: Error): void
+    onInterval?(): void
     onJoin(packet: Decoded, partner: Partner, port: number, address: string): void
     onPacket(packet: Decoded, ...rest: unknown[]): unknown
     onReady(...info: unknown[]): unknown

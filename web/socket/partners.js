@@ -37,6 +37,16 @@ export function keepPartners(peer, core, entries, probe) {
 }
 
 /**
+ * A heartbeat removes expired partners by their positions from before its first removal. With two
+ * of them, it would remove a live partner, unless they are the last ones.
+ * @param {Core} core
+ */
+export function sortExpiredLast(core) {
+  const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
+  core.onInterval = () => core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+}
+
+/**
  * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
  * a dead direct path for ever, because it ignores introductions to a listed member.
  * @type {(peer: Bus, core: Core) => void}
