@@ -29,6 +29,7 @@
 // mcast                  outgoing.js   Events go to random peers, which may all be dead.
 // getPeers, ping, sync,  gossip.js     The peer meets the users of all rooms, and carries their
 //   _onSync                            joins and events.
+// join                   rooms.js      The events of a room in another cluster come only by gossip.
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
@@ -166,6 +167,7 @@ function attachParts(peer, core, entries, credential) {
   expireDeadPaths(peer, core)
   sortExpiredLast(core)
   meetInEveryRoom(peer, core, entries)
+  joinInOwnCluster(core)
 
   runEachTick(core, [
     () => correctFutureTimes(core),
@@ -860,7 +862,9 @@ class Gossip {
 
   /** @type {(packet: Decoded, from: Endpoint) => void} */
   read(packet, from) {
-    const isFromServer = findAt(this.#entries, from)
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, from)
+    const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
     const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
     if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
     const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
@@ -951,7 +955,7 @@ function limitGossip(peer, core, entries, gossip) {
 function compareCommonRooms(core, entries, gossip) {
   const { sync, _onSync: onSync } = core
   const callFor = (other, method, values) => {
-    const isPartner = other && !findAt(entries, other.proxy ?? other)
+    const isPartner = other && !other.indexed && !findAt(entries, other.proxy ?? other)
     if (!isPartner || !gossip.isLimited) return method.apply(core, values)
     if (gossip.isStranger(other)) return
     const data = new Map([...core.cache.data].filter(([, each]) => gossip.isMember(other, each)))
@@ -1418,7 +1422,11 @@ function keepPartners(peer, core, entries, probe) {
  */
 function sortExpiredLast(core) {
   const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
-  core.onInterval = () => core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+  const { onInterval } = core // from the program's options
+  core.onInterval = () => {
+    onInterval?.call(core)
+    core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+  }
 }
 
 /**
@@ -1504,7 +1512,10 @@ function listenOnPool(core) {
       each.close()
     }
   }
-  runEachTick(core, [closeSilent]).then(() => open.forEach(each => each.close()))
+  runEachTick(core, [closeSilent]).then(async () => {
+    await waitOneTick(core) // the program's last messages may still be in the send queue
+    open.forEach(each => each.close())
+  })
 }
 
 /**
@@ -1527,8 +1538,8 @@ class PunchSocket {
     this.socket = socket
     socket.legacy = true // rc.8 would open a WebSocket for each
     socket.send = (data, port, address, ...rest) => {
+      if (core.closing && isInPool(socket)) return
       // A send would bind a closed socket again.
-      if (core.closing) return
       if (this.#isClosed) return core.socket.send(data, port, address, ...rest)
       if (!this.#target) socket.bind(0)
       this.#target = { address, port }
@@ -1711,6 +1722,21 @@ function meetInEveryRoom(peer, core, entries) {
     const isNew = partner?.write && members.get(peerId)?._peer !== partner
     if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
   })
+}
+
+/**
+ * A room may name another cluster, but its events still carry that of the peer. A server sends them
+ * only to those who have joined the room there.
+ * @param {Core} core
+ */
+function joinInOwnCluster(core) {
+  const join = core.join.bind(core)
+  const own = Buffer.from(core.clusterId ?? '')
+  core.join = (sharedKey, room) => {
+    const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
+    if (isElsewhere) join(sharedKey)
+    return join(sharedKey, room)
+  }
 }
 
 // --- servers.js ---

@@ -98,3 +98,18 @@ def test_a_closed_peer_leaves_no_socket_of_a_punch_open(model):
 
     assert run.journals[0].open_sockets <= 1  # 0.5.4 does not close its probe socket
     assert run.errors == []
+
+
+def test_the_last_message_before_close_leaves_through_a_punched_hole(model):
+    habit = """
+    const members = watchMembers(room)
+    room.on('bye', () => note('bye'))
+    if (device.nat === 'symmetric') setTimeout(async () => {
+      note(core.peers.some(other => other.socket))
+      for (const member of members.values()) await member.emit('bye', 'bye')
+      core.close()
+    }, 10_000)"""
+
+    run = play(model, habit, members=[PHONE, HOME], length_s=15, is_idle=True)
+
+    assert [list_notes(journal) for journal in run.journals] == [[True], ["bye"]]

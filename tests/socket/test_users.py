@@ -5,10 +5,10 @@ from statistics import median
 
 import pytest
 
-from tests.socket.scenes import MODULE, assert_no_loss, list_notes
+from tests.socket.scenes import MODULE, assert_no_loss, list_notes, play
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
-from tests.support.lab.model.populations import PORT, Member, Outage
+from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage
 from tests.support.lab.model.users import make_users
 
 pytestmark = pytest.mark.full
@@ -96,3 +96,51 @@ def test_members_that_leave_together_cost_no_other_member_its_place(model):
 
     assert fourth.peer_id not in [peer_id for _, peer_id in third.forgotten]
     assert third.forgotten
+
+
+def test_the_events_of_a_room_in_another_cluster_arrive(model):
+    habit = """
+    const other = await peer.subcluster({
+      sharedKey: await Encryption.createSharedKey('other'),
+      clusterId: await Encryption.createClusterId('other')
+    })
+    watchMembers(other)
+    other.on('hello', value => note(String(value)))
+    setTimeout(() => other.emit('hello', device.address), 20_000)"""
+
+    run = play(model, habit, members=[Member(SYMMETRIC, [name]) for name in "ab"], is_idle=True)
+
+    for journal in run.journals:
+        assert sorted(list_notes(journal)) == ["198.18.100.100", "198.18.101.100"]
+
+
+def test_a_server_that_the_program_adds_is_offered_the_whole_cache(model):
+    if model.version == "0.5.4":
+        pytest.skip("only rc.8 has addIndexedPeer()")
+    start = """
+    const peer = await connect(options, entries.slice(0, 2))
+    const { peerId, address, port } = entries[2]
+    await peer.addIndexedPeer({ peerId, address, port })
+    return peer"""
+    habit = """
+    const { Cache } = await import('socket:network')
+    const added = core.peers[2]
+    setTimeout(() => {
+      peer.on('#send', ({ type, message }, port, address) => {
+        const isSummary = type === 7 && address === added.address
+        if (isSummary) note(Cache.decodeSummary(message).buckets.some(Boolean))
+      })
+      peer.sync(added.peerId)
+    }, 20_000)"""
+
+    run = play(model, habit, members=[Member(PORT, start=start)], servers=2)
+
+    assert list_notes(run.journals[0])[0]
+
+
+def test_a_program_keeps_its_callback_for_each_heartbeat(model):
+    start = "return connect({ ...options, onInterval: () => note('beat') }, entries)"
+
+    run = play(model, members=[Member(PORT, start=start)], length_s=70, is_idle=True)
+
+    assert len(list_notes(run.journals[0])) >= 3

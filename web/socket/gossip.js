@@ -38,7 +38,9 @@ export class Gossip {
 
   /** @type {(packet: Decoded, from: Endpoint) => void} */
   read(packet, from) {
-    const isFromServer = findAt(this.#entries, from)
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, from)
+    const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
     const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
     if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
     const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
@@ -129,7 +131,7 @@ export function limitGossip(peer, core, entries, gossip) {
 export function compareCommonRooms(core, entries, gossip) {
   const { sync, _onSync: onSync } = core
   const callFor = (other, method, values) => {
-    const isPartner = other && !findAt(entries, other.proxy ?? other)
+    const isPartner = other && !other.indexed && !findAt(entries, other.proxy ?? other)
     if (!isPartner || !gossip.isLimited) return method.apply(core, values)
     if (gossip.isStranger(other)) return
     const data = new Map([...core.cache.data].filter(([, each]) => gossip.isMember(other, each)))

@@ -27,6 +27,7 @@
 // mcast                  outgoing.js   Events go to random peers, which may all be dead.
 // getPeers, ping, sync,  gossip.js     The peer meets the users of all rooms, and carries their
 //   _onSync                            joins and events.
+// join                   rooms.js      The events of a room in another cluster come only by gossip.
 // _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
 // streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
@@ -57,7 +58,7 @@ import { listenOnPool } from './pool.js'
 import { Prover } from './proof.js'
 import { queuePunchesApart } from './punches.js'
 import { pauseFailingPunches } from './retries.js'
-import { meetInEveryRoom, watchedRooms } from './rooms.js'
+import { joinInOwnCluster, meetInEveryRoom, watchedRooms } from './rooms.js'
 import { correctFutureTimes, creditEntriesByAddress, makeProbe, onServerPong } from './servers.js'
 import { startPeer } from './start.js'
 
@@ -179,6 +180,7 @@ function attachParts(peer, core, entries, credential) {
   expireDeadPaths(peer, core)
   sortExpiredLast(core)
   meetInEveryRoom(peer, core, entries)
+  joinInOwnCluster(core)
 
   runEachTick(core, [
     () => correctFutureTimes(core),

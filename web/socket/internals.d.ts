@@ -20,6 +20,7 @@ type TokenSupply = import('./credential.js').TokenSupply
 /** The `Peer` object behind a `Bus`, as far as the parts use it. */
 interface Core {
     config: { keepalive: number }
+    clusterId: Uint8Array
     peerId: string
     peers: Partner[]
     /** The rooms, by cluster ID and subcluster ID in base64. */
@@ -56,7 +57,10 @@ interface Core {
     getMetrics?(): Promise<object>
     getPeer(peerId: string): Partner | undefined
     getPeers(packet: Decoded, others: Partner[], ...rest: unknown[]): Partner[]
-    join(sharedKey: Uint8Array, room: object): Promise<void>
+    join(
+        sharedKey: Uint8Array,
+        room?: { clusterId?: Uint8Array; sharedKey?: Uint8Array }
+    ): Promise<void>
     mcast(packet: Decoded, ...rest: unknown[]): Promise<void>
     ping(to: Partner, withRetry: boolean, fields: any, socket?: UdpSocket): Promise<Decoded>
     requestReflection(): Promise<void>

@@ -43,7 +43,11 @@ export function keepPartners(peer, core, entries, probe) {
  */
 export function sortExpiredLast(core) {
   const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
-  core.onInterval = () => core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+  const { onInterval } = core // from the program's options
+  core.onInterval = () => {
+    onInterval?.call(core)
+    core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+  }
 }
 
 /**

@@ -1,6 +1,6 @@
 // Lets the sockets for hole punching receive, and closes those that nobody uses any more.
 
-import { findAt, runEachTick } from './base.js'
+import { findAt, runEachTick, waitOneTick } from './base.js'
 
 const SILENT_TICKS = 300 // ticks, because the clock also advances in a sleep, and can jump
 const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
@@ -39,7 +39,10 @@ export function listenOnPool(core) {
       each.close()
     }
   }
-  runEachTick(core, [closeSilent]).then(() => open.forEach(each => each.close()))
+  runEachTick(core, [closeSilent]).then(async () => {
+    await waitOneTick(core) // the program's last messages may still be in the send queue
+    open.forEach(each => each.close())
+  })
 }
 
 /**
@@ -62,8 +65,8 @@ class PunchSocket {
     this.socket = socket
     socket.legacy = true // rc.8 would open a WebSocket for each
     socket.send = (data, port, address, ...rest) => {
+      if (core.closing && isInPool(socket)) return
       // A send would bind a closed socket again.
-      if (core.closing) return
       if (this.#isClosed) return core.socket.send(data, port, address, ...rest)
       if (!this.#target) socket.bind(0)
       this.#target = { address, port }

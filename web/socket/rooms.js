@@ -1,5 +1,6 @@
 // Lets the members of each room meet.
 
+import { Buffer } from 'socket:buffer'
 import { INTRO, JOIN, findAt, waitOneTick } from './base.js'
 
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
@@ -29,4 +30,19 @@ export function meetInEveryRoom(peer, core, entries) {
     const isNew = partner?.write && members.get(peerId)?._peer !== partner
     if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
   })
+}
+
+/**
+ * A room may name another cluster, but its events still carry that of the peer. A server sends them
+ * only to those who have joined the room there.
+ * @param {Core} core
+ */
+export function joinInOwnCluster(core) {
+  const join = core.join.bind(core)
+  const own = Buffer.from(core.clusterId ?? '')
+  core.join = (sharedKey, room) => {
+    const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
+    if (isElsewhere) join(sharedKey)
+    return join(sharedKey, room)
+  }
 }
