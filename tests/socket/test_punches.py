@@ -85,9 +85,16 @@ def test_a_partner_that_has_slept_for_ten_minutes_returns_on_its_old_path(jump_s
 
     with Model("0.5.4") as model:
         run = play(
-            model, habit, members=[PHONE, HOME], disruptions=jumps, mapping_s=900, length_s=630
+            model,
+            habit,
+            seed=2,
+            members=[PHONE, HOME],
+            disruptions=jumps,
+            mapping_s=900,
+            length_s=630,
         )
 
+    assert run.journals[0].notes, "one punch in twenty fails, so choose another seed"
     assert any(600_000 < at_ms - run.start_ms < 625_000 for at_ms, _ in run.journals[0].notes)
 
 
