@@ -40,12 +40,12 @@ def test_a_join_is_relayed_to_a_member_only_in_a_room_over_the_limit(limit, othe
     assert join_twice(world, enter(world, others)) == expected
 
 
-def test_a_first_join_that_reaches_the_rate_limit_is_relayed_to_a_member():
+def test_each_join_is_relayed_to_a_member_while_the_rate_limit_keeps_members_apart():
     world = World(introductions_per_minute=20)
 
-    (met, copies), _ = join_twice(world, enter(world, 40))
+    counts = join_twice(world, enter(world, 40))
 
-    assert (met <= 20, copies) == (True, 1)
+    assert [(met <= 20, copies) for met, copies in counts] == [(True, 1)] * 2
 
 
 def test_a_peer_that_restarts_at_its_endpoint_meets_the_whole_room_again():
@@ -56,3 +56,12 @@ def test_a_peer_that_restarts_at_its_endpoint_meets_the_whole_room_again():
     world.send(joiner, joiner.connection_ping())
 
     assert len(join(world, joiner)) == 40
+
+
+def test_a_join_that_finds_the_rate_limit_used_up_meets_the_room_the_next_time():
+    world = World(introductions_per_minute=100)
+    joiner = enter(world, 40)
+    join(world, joiner)
+    world.send(joiner, joiner.connection_ping())
+
+    assert join_twice(world, joiner) == [(5, 1), (40, 0)]

@@ -281,14 +281,16 @@ cdef inline bint introduce_to_members(State *s, Packet *join, bint is_further_ro
     cdef srp.Member *member = membership.find(s, joiner, join.subcluster)
     cdef bint meets_all = member != NULL and meets_all_once(s, joiner, join.subcluster)
     cdef bint is_first = member != NULL and not member.has_met
+    cdef bint takes_all
     start(s, &x, join, False)
     x.is_whole = whole_room.is_offered(s, join)
     x.is_further_room = is_further_room
+    takes_all = ((meets_all and is_first) or (x.is_whole and whole_room.is_requested(join))) \
+        and not lookup.is_lookup(join) and whole_room.check_rate(s, join, joiner.introductions)
     choice.count = 0
     if lookup.is_lookup(join):
         lookup.take_wanted(s, &choice, join)
-    elif (meets_all and is_first) or (x.is_whole and whole_room.is_requested(join)
-                                      and whole_room.check_rate(s, join, joiner.introductions)):
+    elif takes_all:
         whole_room.take_members(s, &choice, join)
     else:
         selection.take_members(s, &choice, join, enough_introductions(s, joiner, join.subcluster),
@@ -297,5 +299,5 @@ cdef inline bint introduce_to_members(State *s, Packet *join, bint is_further_ro
             selection.take_others(s, &choice, OTHERS, met, True)
     meet_all(s, &x, &choice, met)
     if is_first:
-        member.has_met = True
-    return meets_all and not (is_first and x.is_postponed)
+        member.has_met = not meets_all or (takes_all and not x.is_postponed)  # or it tries again
+    return meets_all and member.has_met
