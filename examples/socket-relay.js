@@ -35,6 +35,7 @@
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
 // socketPool             pool.js       The runtime does not read from the sockets that punch holes.
 //                                      The peer never closes them, and ignores their errors.
+// _onConnection          pool.js       A partner that returns to such a socket gets another one.
 // send                   punches.js    All messages wait behind 1024 datagrams for each punch.
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
@@ -1502,8 +1503,18 @@ function listenOnPool(core) {
     }
   })
 
+  const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
+
+  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
+  const accept = core._onConnection.bind(core)
+  core._onConnection = (packet, peerId, port, address, proxy, socket) => {
+    const isNew = !proxy && !core.getPeer(peerId)
+    if (isNew) socket ??= listKept().find(each => each.hasJustHeard({ address, port }))?.socket
+    return accept(packet, peerId, port, address, proxy, socket)
+  }
+
   const closeSilent = () => {
-    const kept = [...open.values()].filter(each => !isInPool(each.socket))
+    const kept = listKept()
     for (const each of kept) each.silentTicks += 1
     const silent = kept.filter(each => each.silentTicks > SILENT_TICKS)
     silent.sort((a, b) => a.silentTicks - b.silentTicks)
@@ -1554,6 +1565,11 @@ class PunchSocket {
       this.silentTicks = 0
       return emit.call(socket, event, ...values)
     }
+  }
+
+  /** @param {Endpoint} sender */
+  hasJustHeard(sender) {
+    return this.silentTicks === 0 && Boolean(this.#target && findAt([this.#target], sender))
   }
 
   close() {

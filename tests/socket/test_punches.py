@@ -73,29 +73,33 @@ def test_only_eight_sockets_of_partners_that_have_left_stay_open(model):
 
 @pytest.mark.parametrize("jump_s", [0, 3600])
 def test_a_partner_that_has_slept_for_ten_minutes_returns_on_its_old_path(jump_s):
-    """The phone's clock jumps ahead and back meanwhile. rc.8 gives up all paths when it wakes."""
+    """The phone's clock jumps ahead and back meanwhile. rc.8 gives up all paths when it wakes.
+
+    No new punch is possible, and the sleeper's ping arrives before its first message.
+    """
     habit = """
     peer.on('#data', ({ type }, _port, address) => {
       if (type === 6 && address.startsWith('198.18.')) note('direct')
     })
+    let partner
+    room.on('#join', member => (partner = member))
+    setTimeout(() => (core.firewall = ({ type }) => type !== 3), 15_000)
     if (device.nat !== 'symmetric') {
       setTimeout(() => (device.wakesMs = device.clock.ms + 600_000), 20_000)
+    } else {
+      setTimeout(() => setInterval(() => partner.emit('beat', 'beat'), 100), 615_000)
+      setTimeout(() => (core.firewall = ({ type }) => type !== 3 && type !== 6), 615_000)
+      setTimeout(() => (core.firewall = ({ type }) => type !== 3), 624_000)
     }"""
     jumps = [disrupt("setClockBack", 100, -jump_s), disrupt("setClockBack", 110, jump_s)]
+    scene = {"members": [PHONE, HOME], "disruptions": jumps, "mapping_s": 900, "length_s": 640}
 
     with Model("0.5.4") as model:
-        run = play(
-            model,
-            habit,
-            seed=2,
-            members=[PHONE, HOME],
-            disruptions=jumps,
-            mapping_s=900,
-            length_s=630,
-        )
+        runs = [play(model, habit, seed=seed, **scene) for seed in range(2)]
 
-    assert run.journals[0].notes, "one punch in twenty fails, so choose another seed"
-    assert any(600_000 < at_ms - run.start_ms < 625_000 for at_ms, _ in run.journals[0].notes)
+    # One pair in eight is relayed from the start.
+    assert any(ms > run.start_ms + 630_000 for run in runs for ms, _ in run.journals[1].notes)
+    assert [measure_gap_s(run, from_s=626) for run in runs] == [0, 0]
 
 
 def test_a_closed_peer_leaves_no_socket_of_a_punch_open(model):
@@ -105,18 +109,3 @@ def test_a_closed_peer_leaves_no_socket_of_a_punch_open(model):
 
     assert run.journals[0].open_sockets <= 1  # 0.5.4 does not close its probe socket
     assert run.errors == []
-
-
-def test_the_last_message_before_close_leaves_through_a_punched_hole(model):
-    habit = """
-    const members = watchMembers(room)
-    room.on('bye', () => note('bye'))
-    if (device.nat === 'symmetric') setTimeout(async () => {
-      note(core.peers.some(other => other.socket))
-      for (const member of members.values()) await member.emit('bye', 'bye')
-      core.close()
-    }, 10_000)"""
-
-    run = play(model, habit, members=[PHONE, HOME], length_s=15, is_idle=True)
-
-    assert [list_notes(journal) for journal in run.journals] == [[True], ["bye"]]

@@ -33,6 +33,7 @@
 // onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
 // socketPool             pool.js       The runtime does not read from the sockets that punch holes.
 //                                      The peer never closes them, and ignores their errors.
+// _onConnection          pool.js       A partner that returns to such a socket gets another one.
 // send                   punches.js    All messages wait behind 1024 datagrams for each punch.
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.

@@ -29,8 +29,18 @@ export function listenOnPool(core) {
     }
   })
 
+  const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
+
+  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
+  const accept = core._onConnection.bind(core)
+  core._onConnection = (packet, peerId, port, address, proxy, socket) => {
+    const isNew = !proxy && !core.getPeer(peerId)
+    if (isNew) socket ??= listKept().find(each => each.hasJustHeard({ address, port }))?.socket
+    return accept(packet, peerId, port, address, proxy, socket)
+  }
+
   const closeSilent = () => {
-    const kept = [...open.values()].filter(each => !isInPool(each.socket))
+    const kept = listKept()
     for (const each of kept) each.silentTicks += 1
     const silent = kept.filter(each => each.silentTicks > SILENT_TICKS)
     silent.sort((a, b) => a.silentTicks - b.silentTicks)
@@ -81,6 +91,11 @@ class PunchSocket {
       this.silentTicks = 0
       return emit.call(socket, event, ...values)
     }
+  }
+
+  /** @param {Endpoint} sender */
+  hasJustHeard(sender) {
+    return this.silentTicks === 0 && Boolean(this.#target && findAt([this.#target], sender))
   }
 
   close() {
