@@ -40,6 +40,7 @@
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
+// stream                 partners.js   rc.8 cannot send to a member that it has removed.
 // onInterval             partners.js   If two partners expire at once, the peer removes a live one.
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
 // room.peers             index.js      0.5.4 encrypts an event once more for each member there.
@@ -835,6 +836,7 @@ function composeOwnEvents(core) {
 
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
 const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
 const STRANGER_CLAIM = 1
 // In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
@@ -917,7 +919,8 @@ class Gossip {
     const isOwn = packet.hops === 0
     const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
     const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
-    const endsHere = isServed || !this.#core.encryption.has(roomOf(packet))
+    const isReminder = packet.type === JOIN && packet.hops >= HOPS_MAX
+    const endsHere = isServed || isReminder || !this.#core.encryption.has(roomOf(packet))
     if (endsHere && !isOwn) return []
     return others.filter(other => other.indexed || this.isMember(other, packet))
   }
@@ -1406,6 +1409,15 @@ function keepPartners(peer, core, entries, probe) {
     const partner = known.get(packet.usr4.toString('hex'))
     if (partner && !core.getPeer(partner.peerId)) core.peers.push(partner)
   })
+
+  // rc.8 also drops our own messages to such a member. Its path has probably died.
+  const { stream } = core
+  core.stream = async (peerId, ...message) => {
+    const removed = !core.getPeer(peerId) && known.get(peerId)
+    if (!removed) return stream.call(core, peerId, ...message)
+    removed.proxy = findLive(core, entries) ?? removed.proxy
+    return removed.write(...message)
+  }
 
   // The check precedes each message, because 0.5.4 also sends to partners that it has removed.
   function write(...message) {

@@ -144,3 +144,18 @@ def test_a_program_keeps_its_callback_for_each_heartbeat(model):
     run = play(model, members=[Member(PORT, start=start)], length_s=70, is_idle=True)
 
     assert len(list_notes(run.journals[0])) >= 3
+
+
+def test_a_direct_message_reaches_a_member_that_the_peer_has_just_removed(model):
+    """The habit removes the member, as a heartbeat does after the member's restart."""
+    habit = """
+    let member
+    room.on('#join', other => (member = other))
+    if (device.address === '198.18.100.100') setTimeout(() => {
+      core.peers = core.peers.filter(each => each.indexed)
+      member.emit('said', 'still there?')
+    }, 10_000)"""
+
+    run = play(model, habit, members=[Member(PORT)] * 2, is_idle=True, length_s=12)
+
+    assert run.journals[1].received == ["still there?"]

@@ -10,6 +10,7 @@ import { findLive, isSilent } from './servers.js'
 
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
 const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
 const STRANGER_CLAIM = 1
 // In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
@@ -92,7 +93,8 @@ export class Gossip {
     const isOwn = packet.hops === 0
     const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
     const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
-    const endsHere = isServed || !this.#core.encryption.has(roomOf(packet))
+    const isReminder = packet.type === JOIN && packet.hops >= HOPS_MAX
+    const endsHere = isServed || isReminder || !this.#core.encryption.has(roomOf(packet))
     if (endsHere && !isOwn) return []
     return others.filter(other => other.indexed || this.isMember(other, packet))
   }

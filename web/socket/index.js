@@ -38,6 +38,7 @@
 // _onIntro               retries.js    An idle pair repeats a failing punch every minute.
 // a member's write and   partners.js   A member keeps its relay, even a dead one.
 //   proxy
+// stream                 partners.js   rc.8 cannot send to a member that it has removed.
 // onInterval             partners.js   If two partners expire at once, the peer removes a live one.
 // a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
 // room.peers             index.js      0.5.4 encrypts an event once more for each member there.

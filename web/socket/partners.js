@@ -27,6 +27,15 @@ export function keepPartners(peer, core, entries, probe) {
     if (partner && !core.getPeer(partner.peerId)) core.peers.push(partner)
   })
 
+  // rc.8 also drops our own messages to such a member. Its path has probably died.
+  const { stream } = core
+  core.stream = async (peerId, ...message) => {
+    const removed = !core.getPeer(peerId) && known.get(peerId)
+    if (!removed) return stream.call(core, peerId, ...message)
+    removed.proxy = findLive(core, entries) ?? removed.proxy
+    return removed.write(...message)
+  }
+
   // The check precedes each message, because 0.5.4 also sends to partners that it has removed.
   function write(...message) {
     replaceRelay(core, entries, this)
