@@ -880,7 +880,7 @@ class Gossip {
     const { rendezvousAddress: address, rendezvousPort: port } = packet.message
     const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
     if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
-    const untilMs = Date.now() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
+    const untilMs = steadyMs() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
     this.#sampledUntilMs.set(roomOf(packet), untilMs)
   }
 
@@ -896,7 +896,7 @@ class Gossip {
 
   /** @param {Decoded} join our own */
   mark(join) {
-    const isSampled = Date.now() < this.#sampledUntilMs.get(roomOf(join))
+    const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
     if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
   }
 
@@ -954,19 +954,23 @@ function limitGossip(peer, core, entries, gossip) {
 
 /**
  * rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+ * For a relayed partner, it would compare that cache with the server, again and again.
  * @type {(core: Core, entries: Entry[], gossip: Gossip) => void}
  */
 function compareCommonRooms(core, entries, gossip) {
   const { sync, _onSync: onSync } = core
   const callFor = (other, method, values) => {
-    const isPartner = other && !other.indexed && !findAt(entries, other.proxy ?? other)
-    if (!isPartner || !gossip.isLimited) return method.apply(core, values)
-    if (gossip.isStranger(other)) return
+    if (!other || other.indexed || !gossip.isLimited) return method.apply(core, values)
+    const isRelayed = findAt(entries, other.proxy ?? other)
+    if (gossip.isStranger(other) || (isRelayed && method === sync)) return
     const data = new Map([...core.cache.data].filter(([, each]) => gossip.isMember(other, each)))
     const cache = Object.create(core.cache, { data: { value: data } })
     return method.apply(Object.create(core, { cache: { value: cache } }), values)
   }
-  core.sync = async (to, ...rest) => callFor(core.getPeer(to) ?? to, sync, [to, ...rest])
+  core.sync = async (to, sinceMs) => {
+    const isRequested = sinceMs === undefined // by the program, or by us
+    return isRequested ? sync.call(core, to) : callFor(core.getPeer(to), sync, [to, sinceMs])
+  }
   core._onSync = async (packet, port, address) =>
     callFor(findAt(core.peers, { address, port }), onSync, [packet, port, address])
 }
@@ -1519,10 +1523,11 @@ function listenOnPool(core) {
 
   // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
   const accept = core._onConnection.bind(core)
-  core._onConnection = (packet, peerId, port, address, proxy, socket) => {
+  core._onConnection = (packet, peerId, port, address, ...path) => {
+    const [proxy, given] = path
     const isNew = !proxy && !core.getPeer(peerId)
-    if (isNew) socket ??= listKept().find(each => each.hasJustHeard({ address, port }))?.socket
-    return accept(packet, peerId, port, address, proxy, socket)
+    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
+    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
   }
 
   const closeSilent = () => {

@@ -9,6 +9,7 @@ from tests.socket.scenes import MODULE, assert_no_loss, list_notes, play
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage
+from tests.support.lab.model.runner import Model
 from tests.support.lab.model.users import make_users
 
 pytestmark = pytest.mark.full
@@ -159,3 +160,16 @@ def test_a_direct_message_reaches_a_member_that_the_peer_has_just_removed(model)
     run = play(model, habit, members=[Member(PORT)] * 2, is_idle=True, length_s=12)
 
     assert run.journals[1].received == ["still there?"]
+
+
+def test_rc8_compares_its_cache_for_a_relayed_partner_only_on_request():
+    habit = """
+    let member
+    room.on('#join', other => (member = other))
+    peer.on('#sync-start', other => other.indexed || note(other.peerId === member?.peerId))
+    setTimeout(() => peer.sync(member.peerId), 10_000)"""
+
+    with Model("0.6.0-rc.8") as model:
+        run = play(model, habit)
+
+    assert [list_notes(journal) for journal in run.journals] == [[True]] * 2

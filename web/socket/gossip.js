@@ -5,7 +5,7 @@
 // Without a server that is the only way to meet, so the peer is then left alone.
 
 import { Buffer } from 'socket:buffer'
-import { INTRO, JOIN, PUBLISH, findAt } from './base.js'
+import { INTRO, JOIN, PUBLISH, findAt, steadyMs } from './base.js'
 import { findLive, isSilent } from './servers.js'
 
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
@@ -54,7 +54,7 @@ export class Gossip {
     const { rendezvousAddress: address, rendezvousPort: port } = packet.message
     const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
     if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
-    const untilMs = Date.now() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
+    const untilMs = steadyMs() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
     this.#sampledUntilMs.set(roomOf(packet), untilMs)
   }
 
@@ -70,7 +70,7 @@ export class Gossip {
 
   /** @param {Decoded} join our own */
   mark(join) {
-    const isSampled = Date.now() < this.#sampledUntilMs.get(roomOf(join))
+    const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
     if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
   }
 
@@ -128,19 +128,23 @@ export function limitGossip(peer, core, entries, gossip) {
 
 /**
  * rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+ * For a relayed partner, it would compare that cache with the server, again and again.
  * @type {(core: Core, entries: Entry[], gossip: Gossip) => void}
  */
 export function compareCommonRooms(core, entries, gossip) {
   const { sync, _onSync: onSync } = core
   const callFor = (other, method, values) => {
-    const isPartner = other && !other.indexed && !findAt(entries, other.proxy ?? other)
-    if (!isPartner || !gossip.isLimited) return method.apply(core, values)
-    if (gossip.isStranger(other)) return
+    if (!other || other.indexed || !gossip.isLimited) return method.apply(core, values)
+    const isRelayed = findAt(entries, other.proxy ?? other)
+    if (gossip.isStranger(other) || (isRelayed && method === sync)) return
     const data = new Map([...core.cache.data].filter(([, each]) => gossip.isMember(other, each)))
     const cache = Object.create(core.cache, { data: { value: data } })
     return method.apply(Object.create(core, { cache: { value: cache } }), values)
   }
-  core.sync = async (to, ...rest) => callFor(core.getPeer(to) ?? to, sync, [to, ...rest])
+  core.sync = async (to, sinceMs) => {
+    const isRequested = sinceMs === undefined // by the program, or by us
+    return isRequested ? sync.call(core, to) : callFor(core.getPeer(to), sync, [to, sinceMs])
+  }
   core._onSync = async (packet, port, address) =>
     callFor(findAt(core.peers, { address, port }), onSync, [packet, port, address])
 }

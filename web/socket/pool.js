@@ -33,10 +33,11 @@ export function listenOnPool(core) {
 
   // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
   const accept = core._onConnection.bind(core)
-  core._onConnection = (packet, peerId, port, address, proxy, socket) => {
+  core._onConnection = (packet, peerId, port, address, ...path) => {
+    const [proxy, given] = path
     const isNew = !proxy && !core.getPeer(peerId)
-    if (isNew) socket ??= listKept().find(each => each.hasJustHeard({ address, port }))?.socket
-    return accept(packet, peerId, port, address, proxy, socket)
+    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
+    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
   }
 
   const closeSilent = () => {
