@@ -115,9 +115,8 @@ def test_the_events_of_a_room_in_another_cluster_arrive(model):
         assert sorted(list_notes(journal)) == ["198.18.100.100", "198.18.101.100"]
 
 
-def test_a_server_that_the_program_adds_is_offered_the_whole_cache(model):
-    if model.version == "0.5.4":
-        pytest.skip("only rc.8 has addIndexedPeer()")
+def test_a_server_that_the_program_adds_is_offered_the_whole_cache():
+    """Only rc.8 has addIndexedPeer()."""
     start = """
     const peer = await connect(options, entries.slice(0, 2))
     const { peerId, address, port } = entries[2]
@@ -134,7 +133,8 @@ def test_a_server_that_the_program_adds_is_offered_the_whole_cache(model):
       peer.sync(added.peerId)
     }, 20_000)"""
 
-    run = play(model, habit, members=[Member(PORT, start=start)], servers=2)
+    with Model("0.6.0-rc.8") as model:
+        run = play(model, habit, members=[Member(PORT, start=start)], servers=2)
 
     assert list_notes(run.journals[0])[0]
 
