@@ -1,14 +1,16 @@
 """The programs of socket-runtime.md, with both versions of the unmodified reference peer."""
 
+import asyncio
 import contextlib
 import json
 import subprocess
 
 import pytest
 
+from srpnode import Encryption, network
 from tests.socket import earlier_samples as earlier
 from tests.support.base.needs import ROOT
-from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S, eventually_async
 from tests.support.clients.manual import blocks, shell, substitute, talking
 from tests.support.clients.socket_runtime import (
     FIRST_PROGRAM,
@@ -88,6 +90,27 @@ def test_the_first_program_and_the_commands_hear_each_other(version, node, sampl
         assert "hello from JavaScript" in srpnode("listen", "said", "-n1", *room).stdout
         srpnode("publish", "said", "hello from Python", *room, check=True)
         program.wait_for("hello from Python")
+
+
+async def answer_the_program(entries, program):
+    cluster_id = Encryption.create_cluster_id("hello")
+    async with await network(cluster_id=cluster_id, peers=entries) as net:
+        room = await net.subcluster(Encryption.create_shared_key("lobby"))
+        heard = []
+        room.on("asked", lambda value, *_: heard.append(value))
+        await eventually_async(lambda: heard and room.peers, "the question")
+        (member,) = room.peers.values()
+        await member.emit("said", "the answer")
+        await asyncio.to_thread(program.wait_for, "the answer")
+
+
+def test_the_first_program_and_a_python_client_exchange_direct_messages(version, node):
+    entries = node.ask("info")
+    ask = "\nroom.on('#join', member => member.emit('asked', 'who is there?'))"
+
+    with talking(make_command(version, fill_in_sample(entries) + ask)) as program:
+        program.wait_for("hello from JavaScript")
+        asyncio.run(answer_the_program(entries, program))
 
 
 def run_until_ready(version, node, sample, saved):
