@@ -1397,6 +1397,7 @@ const NO_CLUSTER = 'AA==' // what a server's connection ping names
 /** @type {(peer: Bus, core: Core, entries: Entry[], probe: (entry: Entry) => unknown) => void} */
 function keepPartners(peer, core, entries, probe) {
   const known = new Map() // by peer ID, in the order of their last `#join`
+  const elsewhere = new WeakSet() // their last message has not come on their path
 
   peer.on('#join', (_packet, partner) => {
     if (!partner?.write) return
@@ -1408,10 +1409,13 @@ function keepPartners(peer, core, entries, probe) {
 
   // The peer drops the messages of a member that it has removed, often a live one. Anybody can
   // forge a message, so only a known member is listed again, and only with the path that it had.
-  peer.on('#data', packet => {
+  peer.on('#data', (packet, port, address) => {
     if (packet.type !== STREAM || packet.usr3.toString('hex') !== core.peerId) return
     const partner = known.get(packet.usr4.toString('hex'))
-    if (partner && !core.getPeer(partner.peerId)) core.peers.push(partner)
+    if (!partner) return
+    if (!core.getPeer(partner.peerId)) core.peers.push(partner)
+    if (findAt([partner], { address, port })) elsewhere.delete(partner)
+    else elsewhere.add(partner)
   })
 
   // rc.8 also drops our own messages to such a member. Its path has probably died.
@@ -1425,6 +1429,9 @@ function keepPartners(peer, core, entries, probe) {
 
   // The check precedes each message, because 0.5.4 also sends to partners that it has removed.
   function write(...message) {
+    const isSilent = Date.now() - this.lastUpdate > DEAD_PATH_HEARTBEATS * core.config.keepalive
+    const hasMoved = isSilent && elsewhere.has(this) // and not just fallen asleep
+    if (hasMoved) this.proxy ??= findLive(core, entries)
     replaceRelay(core, entries, this)
     const entry = findAt(entries, this.proxy ?? this)
     if (entry && Date.now() - entry.lastUpdate > TICK_MS) probe(entry)

@@ -15,7 +15,7 @@ from tests.support.base.replay import SEED
 pytestmark = pytest.mark.full
 
 NEW_DAYS = int(os.environ.get("SRPNODE_DAYS") or 10)
-FIXED_DAYS = [2, 15, 100, 132, 133, 138]
+FIXED_DAYS = [2, 15, 100, 132, 133, 138, 508]
 
 
 def assert_good_day(model, seed):
