@@ -1420,11 +1420,12 @@ function keepPartners(peer, core, entries, probe) {
 
   // rc.8 also drops our own messages to such a member. Its path has probably died.
   const { stream } = core
-  core.stream = async (peerId, ...message) => {
+  core.stream = async (peerId, sharedKey, fields) => {
+    const copy = { ...fields } // write() encrypts in place, once for each receiver
     const removed = !core.getPeer(peerId) && known.get(peerId)
-    if (!removed) return stream.call(core, peerId, ...message)
+    if (!removed) return stream.call(core, peerId, sharedKey, copy)
     removed.proxy = findLive(core, entries) ?? removed.proxy
-    return removed.write(...message)
+    return removed.write(sharedKey, copy)
   }
 
   // The check precedes each message, because 0.5.4 also sends to partners that it has removed.

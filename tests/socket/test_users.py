@@ -5,7 +5,7 @@ from statistics import median
 
 import pytest
 
-from tests.socket.scenes import MODULE, assert_no_loss, list_notes, play
+from tests.socket.scenes import MODULE, PAIR, PHONE, assert_no_loss, disrupt, list_notes, play
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage
@@ -173,3 +173,14 @@ def test_rc8_compares_its_cache_for_a_relayed_partner_only_on_request():
         run = play(model, habit)
 
     assert [list_notes(journal) for journal in run.journals] == [[True]] * 2
+
+
+def test_a_stream_of_rc8_reaches_each_member_whole_after_another_has_left():
+    habit = "setTimeout(() => room.stream('said', 'to all'), 150_000)"
+    leaves = [disrupt("restart", 10, 10_000)]
+    population = replace(PAIR, members=[PHONE] * 4, disruptions=leaves, is_idle=True, length_s=160)
+
+    with Model("0.6.0-rc.8") as model:
+        run = model.run(population, 1, module=MODULE, habit=habit)
+
+    assert [journal.received for journal in run.journals[1:]] == [["to all"] * 2] * 3

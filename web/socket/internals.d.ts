@@ -65,7 +65,7 @@ interface Core {
     ping(to: Partner, withRetry: boolean, fields: any, socket?: UdpSocket): Promise<Decoded>
     requestReflection(): Promise<void>
     send(data: Uint8Array, port: number, address: string, socket?: UdpSocket): void
-    stream(peerId: string, ...message: unknown[]): Promise<Decoded[] | undefined>
+    stream(peerId: string, sharedKey: Uint8Array, fields: object): Promise<Decoded[] | undefined>
     sync(other: Partner, ...rest: unknown[]): Promise<void>
     onError(error: Error): void
     onInterval?(): void
