@@ -278,7 +278,9 @@ def extensions() -> list[Extension]:
         wanted += quic()
     for each in wanted:
         delete_stale_c(Path(each.sources[0]))
-    gc.set_threshold(200_000)  # by default, a third of Cython's time goes to garbage collection
+    # By default, a third of Cython's time goes to garbage collection. The older generations
+    # must still be collected soon, or the garbage of earlier modules would stay.
+    gc.set_threshold(200_000, 1, 1)
     # Our names are ASCII. Cython's tables for all of Unicode would take 160 MB in each worker.
     Lexicon.unicode_start_ch_range, Lexicon.unicode_continuation_ch_range = "AZaz", "09"
     gc.freeze()  # otherwise the collector of each worker copies this process's memory
