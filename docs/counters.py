@@ -93,7 +93,7 @@ These are under `http.counters`.
 
 ## Deprecated names
 
-The names of 0.1.0 are still reported. Old and new names count the same events, so do not add them.
+The old names are still reported. Old and new names count the same events, so do not add them.
 
 {describe_deprecated()}
 """

@@ -212,7 +212,7 @@ class Limits:
     sync_per_minute: int = rate(511)
     """Cached packets, and packets of other rooms, that the node sends to one peer. Further ones of
     its own rooms wait (drop_sync_share), and others are skipped (drop_foreign_share). It does not
-    limit a [[peer]], or the rooms that a client from 0.2.0 on joins. Keep it below half of
+    limit a [[peer]], or the rooms that an srpnode client joins. Keep it below half of
     replicated_per_minute, or other peers may drop live packets while they catch up.
     """
     sync_summaries_per_minute: int = rate(2_048)
@@ -244,8 +244,7 @@ class Limits:
     """
     introductions: int = key(16, low=1, high=64)
     """Members introduced to the sender of one join. A room with more members gets a third of this
-    number. If the room has at most twice this number, an srpnode client from 0.2.0 on meets every
-    member.
+    number. If the room has at most twice this number, an srpnode client meets every member.
     """
     reference_members: int = key(129, low=1, high=129)
     """Size up to which a new reference peer meets every member of a room. A larger room follows
