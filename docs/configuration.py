@@ -12,6 +12,7 @@ from srpnode.config.schema import DEFAULT_FILE, Config, Listen, default_listen
 from srpnode.config.values import number
 
 WIDTH = 100
+UNREACHABLE = 1_000_000_000  # the manual omits an upper bound of this size
 # Long or rarely changed tables go last.
 ORDER = {"application": 1, "limits": 2, "listen": 3, "web": 4, "control": 5}
 INTRODUCTION = (
@@ -42,13 +43,18 @@ def describe(table: type) -> str:
     return " ".join((table.__doc__ or "").split())
 
 
-def explain(known: Key) -> str:
-    """What the key means; then range, unit and what a change needs, in one bracket."""
+def explain(known: Key, *, is_brief: bool = False) -> str:
+    """What the key means; then range, unit and what a change needs, in one bracket.
+
+    The brief form is for the manual, which explains its mark for a restart once.
+    """
     parts = []
     if known.choices:
         parts.append(" or ".join((", ".join(known.choices[:-1]), known.choices[-1])))
     if known.low is not None and known.high is not None:
-        zero = f"0 = {known.zero}, else up to {number(known.high)}"
+        zero = f"0 = {known.zero}"
+        if not is_brief or known.high != UNREACHABLE:
+            zero += f", else up to {number(known.high)}"
         parts.append(zero if known.low == 0 else f"{number(known.low)} to {number(known.high)}")
     if known.unit:
         parts.append(known.unit)
@@ -57,7 +63,7 @@ def explain(known: Key) -> str:
     if known.derived:
         parts.append("default: " + known.derived)
     if known.restart:
-        parts.append("a change needs a restart")
+        parts.append("restart" if is_brief else "a change needs a restart")
     return known.doc + (f" ({'; '.join(parts)})" if parts else "")
 
 

@@ -68,7 +68,7 @@ def list_keys(table: type) -> Iterator[str]:
     for entry, known in keys(table):
         has_default = not known.required and not known.derived
         default = f" = {toml_value(entry.default)}" if has_default else ""
-        yield f"* `{entry.name}{default}`: {explain(known)}"
+        yield f"* `{entry.name}{default}`: {explain(known, is_brief=True)}"
 
 
 TEXTS = {"commands": describe_commands, "keys": describe_keys}

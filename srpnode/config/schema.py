@@ -101,7 +101,7 @@ class Application:
     cache_bytes: int = key(0, low=0, high=64_000_000_000, unit="bytes", zero="the shared cache")
     """Part of cache.max_bytes reserved for this application, which uses no more than that."""
     cache_retention: str = key("off", form="cache_retention")
-    """How long the cache keeps published packets for new members that are plain SRP peers, such as
+    """How long the cache keeps published packets for new members that are Socket peers, such as
     "7d"; at most 31 days, and in memory only. srpnode's own clients use history instead.
     """
     bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")

@@ -25,4 +25,11 @@ The files here serve all folders:
     ipv6.pxd         IPv6 endpoints
 
 codec.pyx and the Python files have formats that other layers need too.
+
+The core has four terms of its own:
+
+    indexed peers    an identity's siblings and linked identities, or a client's bootstrap nodes
+    hub              a node without subscriptions
+    backfill         A client asks its peers for the packets that it missed while it was cut off.
+    resupply         It offers its own cache to its nodes, after an outage or a node's restart.
 """

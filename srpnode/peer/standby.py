@@ -11,6 +11,7 @@
 
 Before end(), this file does for the connection to history what the nodes otherwise do: it notices
 a change of network, and has a refused token renewed. The peer then runs until the client closes.
+The client fetches /srp/peers once, so that a later peer finds the nodes while HTTP is down.
 
 The two states after end() follow from timestamps. While the PEER is STARTING, an empty list of
 members proves nothing. STANDING IN is a case of that state, in which the program may take the peer

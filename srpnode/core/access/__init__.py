@@ -118,4 +118,16 @@ one. So a large burst of publishes can briefly drop the sender's stream packets.
 Many callers may use only a part of a bucket (rate.pxd). That limits their bursts, and gives other
 callers priority, but a steady flow alone still gets the whole rate. For example, heartbeats may use
 the whole bucket of address_out_bytes_per_second, and a flood of stream packets about half.
+These shares keep an attacker from using up a whole limit:
+
+unvalidated_per_second    Any source can use three eighths. Half is for sources that keep retrying,
+                          as real clients do, and an eighth for the addresses of validated peers.
+                          No other flow can use these two reserves. Under overload the node lowers
+                          the limit, down to 1/32.
+probes_per_minute         One /24 gets at most a sixteenth. Three quarters of the total, and of each
+                          network's share, are for addresses that a [[peer]] reported.
+sync_per_minute           Half is for the packets of the peer's own rooms. A peer can receive twice
+                          the limit in its first minute.
+cross_cluster_per_minute  It applies separately to publishes, joins and queries. Half of each limit
+                          is for networks that send few of them.
 """

@@ -1,6 +1,9 @@
 /**
  * Which direct channels a page keeps: its neighbours on a ring, ordered by position, and others ever
  * further away, so that everybody is found in a few hops. Nothing here keeps state or time.
+ *
+ * The neighbours ensure that every hop brings a request closer to its target. Some links must not
+ * be relayed (DIRECT_MIN in mesh.js), so that no single page can isolate another.
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'

@@ -6,7 +6,8 @@
  *   - The cursor is the reader's, and `events` has exactly the listed events up to it.
  *   - With `latest`, those are the newest ones, and none is missing after the position `since`.
  *   - Our other events are in `own` from the moment they are queued, so they stay listed even if
- *     they leave the outbox while nobody watches.
+ *     they leave the outbox while nobody watches. The copy cannot tell whether such an event was
+ *     confirmed or discarded, so it stays `pending` until the server's list is complete.
  *   - Tabs append to the same file. A change counts only where it continues those before it.
  */
 
