@@ -1,25 +1,48 @@
 """Measures what Socket users in three rooms each cost a node: python -m bench.socket_users
 
-Scripted users (tests/support/core/socket_users.py) arrive, talk, and outlast a reboot of the node,
-in virtual time. The node has its default limits and `separate_rooms`. The CPU share is that of both
-cores, without system calls. The bytes include IP and UDP headers.
+Scripted users (tests/support/core/socket_users.py) arrive, talk, and outlast a restart and a reboot
+of the node, in virtual time. The node has its default limits, and `separate_rooms` unless the users
+have the module. The CPU share is that of both cores, without system calls. The bytes include IP and
+UDP headers, and those of a device are only its traffic with the node.
 """
 
 import argparse
 import resource
+from statistics import mean, median
 
 from srpnode.daemon.health.reached_limits import SETTINGS
 from tests.support.core.socket_users import Users
 
-MONTH_S = 30 * 86_400
+DAY_S = 86_400
+MINUTE_S = 60
 IN_FLIGHT_S = 1
 ORDINARY = {"drop_duplicate", "drop_hops", "drop_events_full"}  # nobody reads the log here
+MISHAPS = "restart", "reboot"
+HEADS = (
+    "phase",
+    "share of a core",
+    "datagrams/s",
+    "Mbit/s in",
+    "out",
+    "MB a day of the median device",
+    "of the mean",
+    "events not relayed",
+    "comparisons and invitations",
+    "uploaded packets",
+    "limits",
+)
 
 
-def measure(users: Users, phase: str, seconds: int) -> str:
+def print_row(*cells: object) -> None:
+    print(f"| {' | '.join(map(str, cells))} |", flush=True)
+
+
+def measure(users: Users, phase: str, seconds: int) -> None:
     before, first_event = users.count(), len(users.emitted)
     users.totals.clear()
     users.cpu_s = 0
+    for user in users.users:
+        user.bytes = 0
     users.run(seconds - IN_FLIGHT_S)
     emitted = users.emitted[first_event:]
     users.run(IN_FLIGHT_S)
@@ -29,19 +52,29 @@ def measure(users: Users, phase: str, seconds: int) -> str:
         for name, value in counters.items()
         if (name in SETTINGS or name.startswith("drop_")) and name not in ORDINARY
     ]
-    cells = [
+    devices_mb = [user.bytes / seconds * DAY_S / 1e6 for user in users.users]
+    print_row(
         phase,
         f"{users.cpu_s / seconds:.1%}",
-        f"{users.totals['datagrams'] / seconds:.0f}",
-        *(
-            f"{users.totals[f'bytes {way}'] / seconds * MONTH_S / 1e12:.2f}"
-            for way in ("in", "out")
-        ),
+        round(users.totals["datagrams"] / seconds),
+        *(f"{8 * users.totals[f'bytes {way}'] / seconds / 1e6:.1f}" for way in ("in", "out")),
+        round(median(devices_mb)),
+        round(mean(devices_mb)),
         f"{users.count_lost(emitted)} of {sum(len(members) for _, members in emitted)}",
-        str(counters["syncs_started"]),
+        counters["syncs_started"],
+        users.totals["uploads"],
         ", ".join(limits),
-    ]
-    return f"| {' | '.join(cells)} |"
+    )
+
+
+def describe_cache(users: Users) -> str:
+    """Each user emits one event a minute."""
+    packets = users.count_cached()
+    if not users.count()["cache_ejected"]:
+        return f"The cache held {packets} events, and had evicted none."
+    return (
+        f"The cache held {packets} events, so it kept one for {packets / len(users.users):.1f} min."
+    )
 
 
 def measure_memory(users: Users) -> int:
@@ -60,20 +93,38 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--users", type=int, default=1000)
     parser.add_argument("--arrival", type=int, default=60, metavar="SECONDS")
-    arguments = parser.parse_args()
-    users = Users(arguments.users, separate_rooms=True)
-    print(
-        "| phase | share of a core | datagrams/s | TB a month, in | out | events not relayed "
-        "| comparisons | limits |\n|---|---:|---:|---:|---:|---:|---:|---|"
+    parser.add_argument(
+        "--aged",
+        nargs="?",
+        type=float,
+        const=12,
+        default=0,
+        metavar="HOURS",
+        help="the caches begin with the events of so many hours; 12 without a number",
     )
-    users.arrive(users.users, arguments.arrival)
-    print(measure(users, "arrival", arguments.arrival + 30), flush=True)
-    print(measure(users, "steady", 120), flush=True)
-    memory = measure_memory(users)
-    print(measure(users, "the 31 s after a reboot", 31), flush=True)
-    print(measure(users, "the next 30 s", 30), flush=True)
-    print(f"\nBefore the reboot, the cores had {memory / 1e6:.0f} MB.")
-    print(f"After it, they have {measure_memory(users) / 1e6:.0f} MB.")
+    parser.add_argument("--module", action="store_true", help="the users have socket-relay.js")
+    parser.add_argument("--mishaps", nargs="*", choices=MISHAPS, default=MISHAPS)
+    parser.add_argument("--minutes", type=int, default=4, help="measured after each mishap")
+    options = parser.parse_args()
+    users = Users(
+        options.users,
+        aged_hours=options.aged,
+        module=options.module,
+        separate_rooms=not options.module,
+    )
+
+    print_row(*HEADS)
+    print("|---" * len(HEADS) + "|")
+    users.arrive(users.users, options.arrival)
+    measure(users, "arrival", options.arrival + MINUTE_S)
+    measure(users, "steady", 2 * MINUTE_S)
+    cache = describe_cache(users)
+    for mishap in options.mishaps:
+        users.restart_node(keeps_cache=mishap == "restart", keeps_peers=True)
+        for minute in range(1, options.minutes + 1):
+            measure(users, f"minute {minute} after a {mishap}", MINUTE_S)
+    print(f"\n{cache}")
+    print(f"At the end, the cores had {measure_memory(users) / 1e6:.0f} MB.")
 
 
 if __name__ == "__main__":

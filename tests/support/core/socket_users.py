@@ -4,19 +4,29 @@ Only the traffic with the node is scripted. A user pings both identities and joi
 each keep-alive. Once a minute it emits an event, and sends the members of one room a direct
 message, which the node relays if their NATs need that. It caches events, passes them on to the
 node, and responds to summaries as the reference peer does.
+
+Aged users begin with the events of earlier hours. Like the reference peer, they count all of them
+in their pongs, but summarize and upload only those of the last six hours.
 """
 
+import io
+import math
 import random
+import struct
 import time
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
 from hashlib import sha1
 from typing import Any
 
+from srpnode.config.schema import Limits
 from srpnode.core import codec
-from srpnode.core.node import Node
+from srpnode.core.node import EXPORT_CACHE, GREET, IMPORT_CACHE, Node, pack_endpoint
+from srpnode.daemon.state import cache_records, handover
+from srpnode.daemon.state.known_peers import LEAST_PER_SECOND
 from srpnode.net.stepper import Stepper
 from tests.support.core.world import (
+    CLUSTER,
     MAIN,
     NODE_ADDRESS,
     START_MS,
@@ -38,6 +48,14 @@ ROOMS = 3
 PORTS = 3511, 3512
 ADDRESS, PORT, SYMMETRIC = 15, 7, 5
 MIXED_NATS = PORT, SYMMETRIC, PORT, SYMMETRIC, ADDRESS, PORT
+KEEPS_TO_ROOMS = b"\x02"  # in `usr4` of the module's pongs
+OTHER_HASH = "0" * 40  # a user's true summary would differ from the node's in any case
+FULL_PACKETS = 6604
+DROPPED_PACKETS = FULL_PACKETS // 8  # by the module, before the cache is full
+TTL_S = codec.TTL_MS // 1000
+IMPORTED_EVENTS = 100_000  # the default cache remembers fewer IDs
+ROOM_DIGITS = 8  # the ID of an old event ends with the number of its room
+GREETING_S = 15  # a node spreads the pings to its saved peers over this time
 
 
 class User:
@@ -47,11 +65,23 @@ class User:
         address = f"11.{index >> 8}.{index & 255}.1"
         key = "k" * 44 if index % 2 else None
         self.peer = Peer(address, nat_type=nat_type, join_key=key)
-        self.heartbeat = self.peer.ping(natType=nat_type)
+        self.is_stable = key is None
         self.rooms: list[bytes] = []
         self.joins: list[bytes] = []
         self.cache: list[str] = []  # sorted packet IDs
+        self.older_packets = 0  # further ones in its cache, which are in no summary
         self.is_present = False
+        self.bytes = 0  # to and from the node
+
+    @property
+    def cache_size(self) -> int:
+        packets = len(self.cache) + self.older_packets
+        kept = FULL_PACKETS - DROPPED_PACKETS
+        return packets if packets < FULL_PACKETS else kept + (packets - kept) % DROPPED_PACKETS
+
+    def make_heartbeat(self) -> bytes:
+        cache = {"cacheSize": self.cache_size, "cacheSummaryHash": OTHER_HASH}
+        return self.peer.ping(natType=self.peer.nat_type, **(cache if self.is_stable else {}))
 
     def add_room(self, room: bytes) -> None:
         self.peer.subcluster = room
@@ -62,15 +92,31 @@ class User:
         return self.cache[bisect_left(self.cache, prefix) : bisect_left(self.cache, prefix + "g")]
 
     def summarize(self, prefix: str) -> tuple[bytes, list[bytes | None]]:
-        if ids := self.list_cached(prefix):
-            return summaries.summarize(map(bytes.fromhex, ids), prefix)
-        return sha1().digest(), [None] * 16
+        """Like summaries.summarize(), which is too slow for thousands of aged users."""
+        if not self.list_cached(prefix):
+            return summaries.EMPTY, [None] * 16
+        buckets = ("".join(self.list_cached(f"{prefix}{digit:x}")) for digit in range(16))
+        hashes = [sha1(bucket.encode()).digest() if bucket else None for bucket in buckets]
+        return sha1("".join(each.hex() for each in hashes if each).encode()).digest(), hashes
 
 
 class Users:
-    """`totals` counts the node's datagrams and their bytes, and `cpu_s` is the cores' time."""
+    """`totals` counts the node's datagrams and their bytes, and `cpu_s` is the cores' time.
 
-    def __init__(self, count: int, seed: int = 1, loss: float = 0, **limits: Any) -> None:
+    aged_hours   the users have talked for so long before, and the node has served them
+    module       their pongs have the mark of socket-relay.js
+    """
+
+    def __init__(
+        self,
+        count: int,
+        seed: int = 1,
+        loss: float = 0,
+        *,
+        aged_hours: float = 0,
+        module: bool = False,
+        **limits: Any,
+    ) -> None:
         self.random = random.Random(seed)
         self.users = [User(index, self.random.choice(MIXED_NATS)) for index in range(count)]
         self.members: dict[bytes, list[User]] = {}
@@ -80,12 +126,16 @@ class Users:
         self.cpu_s = 0.0
         self._loss = loss
         self._limits = limits
+        self._mark = KEEPS_TO_ROOMS if module else None
         self._step = 0
         self._by_address = {user.peer.address: user for user in self.users}
         self._actions: defaultdict[int, list[Any]] = defaultdict(list)
         self._inputs: defaultdict[tuple[int, int], list[Any]] = defaultdict(list)
         self._fill_rooms()
+        self._rooms = list(self.members)
         self.restart_node()
+        if aged_hours:
+            self._age(round(3600 * aged_hours))
         self.run(3)
 
     def _fill_rooms(self) -> None:
@@ -98,8 +148,56 @@ class Users:
                 for user in self.members[room]:
                     user.add_room(room)
 
-    def restart_node(self) -> None:
-        """The node has neither saved peers nor its cache."""
+    def _age(self, seconds: int) -> None:
+        """Fills the caches of the users and the node with the events of that time."""
+        imported_s = 60 * IMPORTED_EVENTS / len(self.users)
+        imported = []
+        for index, members in enumerate(self.members.values()):
+            every_s = 60 * ROOMS / len(members)
+            ages_s = range(self.random.randint(1, round(every_s)), seconds, round(every_s))
+            tail = f"{index:0{ROOM_DIGITS}x}"
+            events = [
+                self.random.randbytes(32 - ROOM_DIGITS // 2).hex() + tail
+                for age_s in ages_s
+                if age_s < TTL_S
+            ]
+            for age_s, event in zip(ages_s, events, strict=False):
+                if age_s < imported_s:
+                    imported.append((age_s, event, members[0].peer.address))
+            for user in members:
+                user.cache += events
+                user.older_packets += len(ages_s) - len(events)
+        for user in self.users:
+            user.cache.sort()
+        records = b"".join(self._pack_record(*each) for each in sorted(imported, reverse=True))
+        for node in self.nodes:
+            node.run_command(IMPORT_CACHE, bytearray(records))
+
+    def _pack_record(self, age_s: int, event: str, payer: str) -> bytes:
+        arrived_s = self._now_us() // 1_000_000 - age_s
+        padding = struct.pack(">Ii", number(payer), arrived_s)
+        datagram = self._find_packet(event) + padding
+        return cache_records.CacheRecord(arrived_s + TTL_S, datagram).pack()
+
+    def _find_packet(self, event: str) -> bytes:
+        """The packet of an old event follows from its ID, because millions would fill the memory."""
+        if event in self.events:
+            return self.events[event]
+        packet_id = bytes.fromhex(event)
+        return codec.encode(
+            codec.PUBLISH,
+            hops=1,
+            ttl=codec.TTL_MS,
+            packet_id=packet_id,
+            cluster_id=CLUSTER,
+            subcluster_id=self._rooms[int(event[-ROOM_DIGITS:], 16)],
+            usr1=codec.sha256(b"event"),
+            message=packet_id.ljust(EVENT_BYTES),
+        )
+
+    def restart_node(self, *, keeps_cache: bool = False, keeps_peers: bool = False) -> None:
+        """A real node keeps its saved peers in a reboot, and also its cache in a restart."""
+        earlier = self.nodes if keeps_cache else []
         identities = [(number(NODE_ADDRESS), port, named(str(port))) for port in PORTS]
         self.nodes = [
             Node(
@@ -115,7 +213,27 @@ class Users:
             )
             for address, port, peer_id in identities
         ]
+        for old, new in zip(earlier, self.nodes, strict=False):
+            file = io.BytesIO()
+            handover.write_cache(old, file)
+            handover.read_cache(new, file)
         self._steppers = [Stepper(node) for node in self.nodes]
+        if keeps_peers:
+            for identity in range(len(PORTS)):
+                self._plan_greetings(identity)
+
+    def _plan_greetings(self, identity: int) -> None:
+        def greet(user: User) -> None:
+            stepper = self._steppers[identity]
+            stepper.set_time(self._now_us(), self._wall_ms())
+            stepper.command(GREET, bytearray(pack_endpoint(*user.peer.endpoint)))
+            self._inputs.setdefault((self._step, identity), [])  # so that its output is taken
+
+        present = [user for user in self.users if user.is_present]
+        saved = self.random.sample(present, min(len(present), Limits().saved_peers))
+        each_second = max(math.ceil(len(saved) / GREETING_S), LEAST_PER_SECOND)
+        for index, user in enumerate(saved):
+            self._plan(1 + index // each_second * STEPS_PER_S, greet, user)
 
     def arrive(self, users: list[User], within_s: float) -> None:
         for user in users:
@@ -124,6 +242,13 @@ class Users:
     def count(self) -> Counter[str]:
         """The sums of both identities' counters."""
         return sum((Counter(node.counters()) for node in self.nodes), Counter())
+
+    def count_cached(self) -> int:
+        """The packets that the first identity holds."""
+        buffer, packets = bytearray(handover.CHUNK_BYTES), 0
+        while size := self.nodes[0].run_command(EXPORT_CACHE, buffer):
+            packets += len(list(cache_records.unpack(bytes(buffer[:size]))))
+        return packets
 
     def count_lost(self, emitted: list[tuple[str, list[User]]]) -> int:
         return sum(not user.list_cached(event) for event, users in emitted for user in users)
@@ -158,15 +283,16 @@ class Users:
             self._inputs[self._step + 2 * DELAY_STEPS, identity].append(datagram)
             self.totals["datagrams"] += 1
             self.totals["bytes in"] += len(data) + HEADER_BYTES
+            user.bytes += len(data) + HEADER_BYTES
 
     def _step_node(self, identity: int) -> None:
         stepper, now_us = self._steppers[identity], self._now_us()
-        inputs = self._inputs.pop((self._step, identity), ())
-        if not inputs and stepper.due_us() > now_us:
+        inputs = self._inputs.pop((self._step, identity), None)
+        if inputs is None and stepper.due_us() > now_us:
             return
         started_s = time.thread_time()
         stepper.set_time(now_us, self._wall_ms())
-        for datagram in inputs:
+        for datagram in inputs or ():
             stepper.receive(*datagram)
         stepper.tick()
         self.cpu_s += time.thread_time() - started_s
@@ -186,8 +312,11 @@ class Users:
         self._plan(STEPS_PER_S // 2, self._connect, user)
 
     def _connect(self, user: User) -> None:
-        ping = user.peer.ping(isConnection=True, natType=user.peer.nat_type, cacheSize=0)
+        nat_type = user.peer.nat_type
+        ping = user.peer.ping(isConnection=True, natType=nat_type, cacheSize=user.cache_size)
         self._send_to_both(user, [ping, *user.joins])
+        if not user.is_stable:  # rc.8 offers its cache to each new partner
+            self._send_to_both(user, [user.peer.sync(summaries.encode("", *user.summarize("")))])
         self._plan(KEEP_ALIVE_STEPS, self._keep_alive, user)
         self._plan(self.random.randint(STEPS_PER_S, MINUTE_STEPS), self._talk, user)
         user.is_present = True
@@ -198,7 +327,7 @@ class Users:
                 self._send(user, identity, data)
 
     def _keep_alive(self, user: User) -> None:
-        self._send_to_both(user, [user.heartbeat, *user.joins])
+        self._send_to_both(user, [user.make_heartbeat(), *user.joins])
         self._plan(KEEP_ALIVE_STEPS, self._keep_alive, user)
 
     def _talk(self, user: User) -> None:
@@ -224,6 +353,7 @@ class Users:
         self.totals["datagrams"] += 1
         self.totals["bytes out"] += len(data) + HEADER_BYTES
         self.totals[f"bytes of type {kind}"] += len(data) + HEADER_BYTES
+        user.bytes += len(data) + HEADER_BYTES
         if self._is_lost():
             return
         if kind == codec.PING:
@@ -241,10 +371,11 @@ class Users:
             "isReflection": True,
             "address": NODE_ADDRESS,
             "port": PORTS[identity],
-            "cacheSize": len(user.cache),
-            "cacheSummaryHash": "0" * 40,  # it would differ from the node's in any case
+            "cacheSize": user.cache_size,
+            "cacheSummaryHash": OTHER_HASH,
         }
-        self._send(user, identity, codec.encode(codec.PONG, message=codec.write_message(pong)))
+        message = codec.write_message(pong)
+        self._send(user, identity, codec.encode(codec.PONG, usr4=self._mark, message=message))
 
     def _cache_event(self, user: User, identity: int, data: bytes) -> None:
         frame = codec.decode(data)
@@ -265,4 +396,5 @@ class Users:
                 self._send(user, identity, user.peer.sync(summary))
             else:
                 for event in user.list_cached(below):
-                    self._send(user, identity, self.events[event])
+                    self.totals["uploads"] += 1
+                    self._send(user, identity, self._find_packet(event))
