@@ -47,6 +47,7 @@ const MOVED = {
   'docs/protocol.md': 'docs/internals/protocol.md',
   'docs/python.md': 'docs/guide/network.md',
   'docs/quotas.md': 'docs/server/access.md:applications-and-quotas',
+  'docs/reference/old-releases.md': 'docs/reference/compatibility.md:older-releases',
   'docs/reliability.md': 'docs/internals/reliability.md',
   'docs/security.md': 'docs/guide/security.md',
   'docs/server.md': 'docs/server/server.md',

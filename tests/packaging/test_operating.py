@@ -103,7 +103,7 @@ def test_keys_restored_by_root_are_adopted(machine):
 
 
 def test_the_manual_restores_the_two_files_of_an_earlier_release(machine):
-    (restore,) = blocks("docs/reference/old-releases.md", "sh", "Backups of 0.7.0 and earlier")
+    (restore,) = blocks("CHANGELOG.md", "sh", "Backups of 0.7.0 and earlier")
     forget_history(machine)  # that of an earlier test would count as missing
     machine.path(CONF).write_text(f"private_network = true\n{HISTORY}")
     systemctl(machine, "restart", "srpnode")
