@@ -5,6 +5,7 @@ import re
 import tomllib
 from pathlib import Path
 
+from srpnode import __version__
 from srpnode.config.schema import Limits
 from srpnode.core import access
 from tests.support.clients.manual import find_dead_links, list_anchors
@@ -15,6 +16,10 @@ ROOT = Path(__file__).parents[1]
 CODE = {".c", ".h", ".py", ".pxd", ".pyx"}
 # What released programs name in messages, public docstrings and web pages. Never remove an entry.
 RELEASED_LINKS = ["access", "browser", "install", "members", "platforms", "tutorial"]
+# Socket's versions resemble ours. Its 0.5.4 is none of ours, and its 0.6.0 always has a suffix.
+RELEASE = re.compile(r"(?<![\d.])\d+\.\d+\.\d+(?!\.?\d|-rc)")
+# Where a reader must check a version, the page may say so in these words.
+VERSION_CHECK = re.compile(r"socket-relay\.js of [\d.]+ or later")
 
 
 def test_the_pages_that_released_programs_name_exist():
@@ -54,6 +59,28 @@ def test_the_contents_list_every_page():
     }
 
     assert {page for page in pages if f"({page}.md)" not in contents} == included
+
+
+def test_only_compatibility_names_our_releases():
+    lines = (ROOT / "tests/compat/releases.txt").read_text().splitlines()
+    releases = {__version__, *(line.split()[0] for line in lines)}
+    pages = {ROOT / "README.md", *ROOT.glob("docs/**/*.md")}
+
+    named = {
+        (page.name, version)
+        for page in pages - {ROOT / "docs/reference/compatibility.md"}
+        for version in list_versions(page)
+        if version in releases
+    }
+
+    assert "0.1.0" in list_versions(ROOT / "docs/reference/compatibility.md")
+    assert named == set()
+
+
+def list_versions(page):
+    """Those outside of sample output, and of advice to check a version."""
+    text = re.sub(r"```text\n.*?```", "", page.read_text(), flags=re.S)
+    return RELEASE.findall(VERSION_CHECK.sub("", text))
 
 
 def test_each_name_in_the_threat_model_exists() -> None:

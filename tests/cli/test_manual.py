@@ -1,5 +1,6 @@
 """The documents name what exists, and the site needs nobody else."""
 
+import inspect
 import re
 import shlex
 from collections.abc import Iterator
@@ -9,7 +10,7 @@ import pytest
 
 from docs.generate import make_pages
 from srpnode.cli.grammar import COMMANDS, GROUPS, parser
-from srpnode.daemon.health.conditions import KINDS
+from srpnode.daemon.health.conditions import KINDS, advise
 from tests.support.servers.command import srpnode
 
 pytestmark = pytest.mark.full
@@ -54,9 +55,12 @@ def test_the_help_lists_each_command_once():
 
 
 def test_each_condition_is_explained():
-    assert [
-        name for name in KINDS if f"`{name}`" not in DOCUMENTS["docs/server/monitoring.md"]
-    ] == []
+    """Advice has the form of a condition, but is not in KINDS."""
+    advice = re.findall(r'"name": "(\w+)"', inspect.getsource(advise))
+    page = DOCUMENTS["docs/server/monitoring.md"]
+
+    assert "history_unshared" in advice
+    assert [name for name in (*KINDS, *advice) if f"`{name}`" not in page] == []
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
