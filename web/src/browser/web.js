@@ -21,12 +21,13 @@ export async function get(url, signal) {
 }
 
 /**
- * Safari cannot iterate over a stream.
+ * Safari cannot iterate over a stream, and the Socket runtime's responses have none.
  * @param {Response} response
  */
-async function* readChunks({ body }) {
-  const reader = body?.getReader()
-  for (let chunk; (chunk = (await reader?.read())?.value);) yield chunk
+async function* readChunks(response) {
+  const reader = response.body?.getReader?.()
+  if (!reader) return yield new Uint8Array(await response.arrayBuffer())
+  for (let chunk; (chunk = (await reader.read()).value);) yield chunk
 }
 
 /** @type {import('../core/service.js').Web['explain']} */
