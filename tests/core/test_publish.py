@@ -223,7 +223,7 @@ def distance(packet_id: bytes) -> int:
     return int.from_bytes(packet_id, "big") ^ int.from_bytes(NODE_ID, "big")
 
 
-def test_ejection_takes_the_oldest_and_relays_it_once() -> None:
+def test_ejection_takes_the_oldest_and_sends_it_to_nobody() -> None:
     world = World(cache_max_bytes=100_000, replicated_per_minute=0, sync_per_minute=0)
     sender, *_ = world.connect_many(5)
     fill(world, sender)
@@ -236,13 +236,7 @@ def test_ejection_takes_the_oldest_and_relays_it_once() -> None:
         gone = [(packet_id, old) for packet_id, old in held if packet_id not in now]
         assert len(gone) == world.changed(before).get("cache_ejected", 0)
         assert gone == held[: len(gone)]
-        for packet_id, old in gone:
-            copies = [item for item in sent if item.frame["packet_id"] == packet_id]
-            assert len(copies) == 3
-            assert all(
-                same_but_time(item, old, 2, (codec.TTL_MS - 2000, codec.TTL_MS)) for item in copies
-            )
-        assert len(sent) == 3 * (len(gone) + 1)
+        assert [item.frame["packet_id"] for item in sent] == [codec.decode(new)["packet_id"]] * 3
     inside.check(world.node)
 
 
@@ -310,7 +304,7 @@ def test_a_large_packet_ejects_several_small_ones() -> None:
     sent = world.send(sender, sender.publish(b"x" * 1024, sig=b"s" * 64))
     gone = world.count("cache_ejected") - before
     assert gone > 3
-    assert len(sent) == 3 * (gone + 1)
+    assert len(sent) == 3
     inside.check(world.node)
 
 
@@ -340,6 +334,8 @@ def test_an_ejected_packet_with_too_many_hops_is_not_relayed() -> None:
 
 # --- time ---
 
+EMPTY_ROOM = named("a room without members")
+
 
 @pytest.mark.parametrize("ttl_s", [1, 10, 64, 1000, 21_600, 40_000, 4_000_000])
 @pytest.mark.parametrize("cache_ttl", [100, 21_600])
@@ -347,7 +343,7 @@ def test_an_expired_packet_is_relayed_one_last_time(ttl_s: int, cache_ttl: int) 
     """It expires after its ttl, at most after six hours or the configured time."""
     world = World(cache_ttl=cache_ttl)
     sender, *_ = world.connect_many(4)
-    data = sender.publish(b"x", ttl=ttl_s * 1000)
+    data = sender.publish(b"x", ttl=ttl_s * 1000, subcluster_id=EMPTY_ROOM)
     world.send(sender, data)
     assert only(world.advance(min(ttl_s, cache_ttl) - 0.5), codec.PUBLISH) == []
     assert world.cached() == 1
@@ -361,7 +357,7 @@ def test_an_expired_packet_is_relayed_one_last_time(ttl_s: int, cache_ttl: int) 
 @pytest.mark.parametrize(("ttl", "hops", "copies"), [(0, 1, 3), (5000, 16, 0)])
 def test_the_least_time_and_the_most_hops(world: World, ttl: int, hops: int, copies: int) -> None:
     sender, *_ = world.connect_many(4)
-    world.send(sender, sender.publish(b"x", ttl=ttl, hops=hops))
+    world.send(sender, sender.publish(b"x", ttl=ttl, hops=hops, subcluster_id=EMPTY_ROOM))
     assert len(only(world.advance(10), codec.PUBLISH)) == copies
     assert world.cached() == 0
     inside.check(world.node)
@@ -369,10 +365,10 @@ def test_the_least_time_and_the_most_hops(world: World, ttl: int, hops: int, cop
 
 def test_many_expire_in_bounded_steps(world: World) -> None:
     """A thousand packets that expire in one second leave over several ticks, each once."""
-    world.node.set_limits(replicated_per_minute=0, sync_per_minute=0)
+    world.node.set_limits(replicated_per_minute=0, sync_per_minute=0, cross_cluster_per_minute=0)
     sender, *_ = world.connect_many(4)
     for i in range(1000):
-        world.send(sender, sender.publish(b"%d" % i, ttl=5000))
+        world.send(sender, sender.publish(b"%d" % i, ttl=5000, subcluster_id=EMPTY_ROOM))
     world.pass_time(10)
     left = world.cached()
     gone: list[Sent] = []

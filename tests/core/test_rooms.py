@@ -62,6 +62,30 @@ def test_a_client_evicts_as_the_vectors_say(row):
     assert [room for room in ids if ids[room] <= set(inside.packets(world.node))] == row["whole"]
 
 
+@pytest.mark.parametrize("is_client", [False, True])
+@pytest.mark.parametrize(
+    "row", VECTORS["lastCopies"], ids="{reason}, {members} members, {strangers} others".format_map
+)
+def test_only_strangers_get_a_last_copy_and_only_of_an_expired_packet(row, is_client):
+    server = Peer("203.0.113.1", 3511, cluster=None)
+    world = (client if is_client else World)(cache_max_bytes=4096, siblings=(server,))
+    world.connect(server)
+    world.connect_many(row["members"], subcluster=SUB)
+    strangers = world.connect_many(row["strangers"], network="192.0.2", cluster=named("other"))
+    sender = world.prove(Peer("198.51.99.1", subcluster=SUB))
+    world.send(sender, sender.publish(bytes(900), ttl=5000, packet_id=named("old")))
+
+    sent = []
+    for i in range(20 if row["reason"] == "evicted" else 0):
+        sent += world.send(sender, sender.publish(bytes([i + 1]) * 900))
+    sent += world.advance(10)
+
+    copies = [item for item in only(sent, codec.PUBLISH) if item.frame["packet_id"] == named("old")]
+    assert named("old") not in inside.packets(world.node)
+    assert len(copies) == row["copies"]
+    assert {item.to for item in copies} <= {peer.endpoint for peer in strangers}
+
+
 @pytest.mark.parametrize("reason", ["forged", "summary", "denied_cluster"])
 def test_a_bad_request_gets_no_response(reason):
     world = World()

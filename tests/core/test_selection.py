@@ -236,11 +236,10 @@ def test_a_hub_above_its_rate_sends_to_three_members() -> None:
     )
 
 
-def test_what_a_hub_gives_up_goes_to_three(world: World) -> None:
-    """It was sent to many before."""
+def test_an_expired_packet_goes_to_no_member_of_a_large_room(world: World) -> None:
     sender, *_ = members(world, 31)
     assert len(world.send(sender, sender.publish(b"short-lived", ttl=1000))) == 30
-    assert len(only(world.advance(5), codec.PUBLISH)) == 3
+    assert only(world.advance(5), codec.PUBLISH) == []
 
 
 def test_looking_for_members_uses_the_budget_too() -> None:

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { fromHex, randomBytes, toBytes, toHex } from '../src/base/bytes.js'
-import { Cache } from '../src/core/cache.js'
+import { Cache, roomOf } from '../src/core/cache.js'
 import { respond } from '../src/core/pages.js'
 import { JOIN, PUBLISH, SYNC, decode, encode } from '../src/wire/packet.js'
 import { Lab } from './rooms.js'
@@ -37,13 +37,12 @@ for (const row of VECTORS.pages) {
 for (const { name, cacheBytes, own, arrivals, whole } of VECTORS.evictions) {
   test(`a client evicts as the vectors say: ${name}`, () => {
     const cache = new Cache(cacheBytes)
-    const intact = new Set(arrivals.map(([room]) => room))
     for (const room of arrivals.flatMap(([room, count]) => Array(count).fill(room))) {
-      for (const { datagram } of cache.add(packet(toBytes(room)), own.includes(room), 0)) {
-        intact.delete(String.fromCharCode(...decode(datagram).subclusterId))
-      }
+      cache.add(packet(toBytes(room)), own.includes(room), 0)
     }
-    assert.deepEqual([...intact], whole)
+    const held = room => cache.rooms.get(roomOf(packet(toBytes(room))))?.entries.length
+    const intact = arrivals.filter(([room, count]) => held(room) === count).map(([room]) => room)
+    assert.deepEqual(intact, whole)
   })
 }
 

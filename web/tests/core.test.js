@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { randomBytes, toHex } from '../src/base/bytes.js'
 import { Clock } from '../src/base/clock.js'
@@ -6,6 +7,7 @@ import { Core } from '../src/core/core.js'
 import { INTRO, PING, PONG, PUBLISH, SYNC, decode, encode } from '../src/wire/packet.js'
 import { decodeSummary, encodeSummary, summarize } from '../src/wire/summary.js'
 
+const ROOMS = JSON.parse(readFileSync(new URL('../../tests/policy/rooms.json', import.meta.url)))
 const NODE = { address: '192.0.2.1', port: 3511, peerId: 'a'.repeat(64) }
 const ATTACKER = { address: '203.0.113.66', port: 9000 }
 
@@ -216,3 +218,29 @@ test('a short cluster ID is not ours, even if ours only adds zeros to it', async
   hear(page, node, { subclusterId, type: PUBLISH, message: randomBytes(9) })
   assert.equal(heard.length, 1)
 })
+
+for (const { reason, members, strangers, copies } of ROOMS.lastCopies) {
+  test(`an ${reason} packet goes to ${copies} of ${strangers} strangers beside ${members} members`, () => {
+    const { page, subclusterId } = startWithMember()
+    const { core, sent } = page
+    const [subcluster] = core.subclusters.keys()
+    const peers = Array.from({ length: members + strangers }, (_, i) => {
+      const place = { address: `198.51.${i}.1`, port: 9000 }
+      return prove(page, place, toHex(randomBytes(32)))
+    })
+    for (const peer of peers.slice(0, members)) peer.subclusters.add(subcluster)
+    const packetId = randomBytes(32)
+    core.program.received = () => {}
+    core.cache.bytesMax = 1024
+    hear(page, NODE, { type: PUBLISH, subclusterId, packetId, ttl: 5000 })
+    sent.length = 0
+
+    if (reason === 'evicted') hear(page, NODE, { type: PUBLISH, subclusterId, ttl: 60_000 })
+    core.relay.spreadExpired(core.cache.expire(core.clock.now() + 10_000))
+
+    const receivers = sent.filter(([, data]) => toHex(decode(data).packetId) === toHex(packetId))
+    assert.ok(!core.cache.byId.has(toHex(packetId)))
+    assert.equal(receivers.length, copies)
+    assert.ok(receivers.every(([to]) => peers.slice(members).includes(core.peers.at(to))))
+  })
+}

@@ -122,7 +122,7 @@ cdef inline bint is_over(State *s, const Packet *packet, Lifetime life) noexcept
 
 cdef inline bint restore(State *s, Packet *packet, uint32_t payer, Lifetime life) noexcept nogil:
     """Caches an old packet, and relays nothing. Returns False (counted) if it is refused."""
-    cdef uint32_t entry = publish.store(s, packet, payer, False)
+    cdef uint32_t entry = publish.store(s, packet, payer)
     if entry == srp.NONE:
         return False
     s.cache.entry[entry].arrived_s = life.arrived_s

@@ -12,7 +12,6 @@ from srpnode.core.access cimport permissions
 from srpnode.core.choices cimport add, is_free
 from srpnode.core.client cimport routes
 from srpnode.core.contact.validation cimport is_silent, is_validated
-from srpnode.core.output cimport LIVE
 from srpnode.core.servers cimport links
 from srpnode.core.state cimport Choice, State
 
@@ -107,13 +106,11 @@ cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
     """Whether the sender is on our LAN and reaches no bootstrap node itself."""
     return sender != NULL and not sender.flags & srp.PEER_SERVED and routes.is_local(s, sender)
 
-cdef inline void take_for_publish(State *s, Choice *choice, const srp.Peer *sender, uint32_t share,
+cdef inline void take_for_publish(State *s, Choice *choice, const srp.Peer *sender,
                                   const Choice *exclude) noexcept nogil:
-    """share: LIVE, or STORED for a packet that leaves the cache"""
-    cdef bint is_own = sender == NULL and share == LIVE
+    cdef bint is_own = sender == NULL
     if not s.is_client and s.subscriptions.count == 0:
-        if share == LIVE:  # other servers have had a stored packet for as long as we have
-            take_servers(s, choice, sender)
+        take_servers(s, choice, sender)
         return
     if is_own or s.subscriptions.count == 0 or needs_uplink(s, sender):
         take_indexed(s, choice, exclude)

@@ -125,7 +125,7 @@ export class Cache {
   }
 
   /**
-   * Keeps a packet. Returns the packets that made room for it.
+   * Keeps a packet, and evicts others to make room.
    * @param {import('../wire/packet.js').Packet} packet
    * @param {boolean} isOurs
    * @param {number} now
@@ -139,9 +139,9 @@ export class Cache {
     if (known) {
       known.expiresMs = Math.max(known.expiresMs, expiresMs)
       known.hops = Math.min(known.hops, packet.hops)
-      return []
+      return
     }
-    if (twins.length >= TWINS_MAX) return []
+    if (twins.length >= TWINS_MAX) return
     const key = roomOf(packet)
     const room = this.rooms.get(key) ?? new Room(key, isOurs ? this.own : this.foreign)
     const datagram = packet.datagram.slice()
@@ -152,16 +152,12 @@ export class Cache {
     this.isStale ||= !twins.length
     this.byId.set(id, [...twins, entry])
     this.entries.add(entry)
-    const removed = []
-    while (this.own.bytes + this.foreign.bytes > this.bytesMax)
-      removed.push(this.removeLeastUseful())
-    return removed
+    while (this.own.bytes + this.foreign.bytes > this.bytesMax) this.removeLeastUseful()
   }
 
   removeLeastUseful() {
     const [chosen] = (this.own.bytes > this.foreign.bytes ? this.own : this.foreign).largest.entries
     this.remove(chosen)
-    return chosen
   }
 
   /** @param {Entry} entry */

@@ -42,7 +42,7 @@ export class Relay {
     this.receipts = new BoundedMap(QUESTIONS_MAX) // the packetId that each query is to confirm
     /** @type {Map<string, Known>} */
     this.echoes = new BoundedMap(QUESTIONS_MAX) // the peer that was asked for each packetId
-    core.clock.every(EXPIRE_MS, () => this.spreadLast(core.cache.expire(core.clock.now())))
+    core.clock.every(EXPIRE_MS, () => this.spreadExpired(core.cache.expire(core.clock.now())))
   }
 
   /**
@@ -69,7 +69,7 @@ export class Relay {
     if (!this.remember(packet) && !isRequested) return
     const mayPass = !isRequested && packet.sender.received.take(core.clock.now())
     if (!subcluster && !mayPass) return core.count('drop_rate')
-    this.spreadLast(core.cache.add(packet, subcluster !== '', core.clock.now()))
+    core.cache.add(packet, subcluster !== '', core.clock.now())
     if (subcluster) core.program.received(packet)
     if (mayPass && packet.hops < HOPS_MAX) this.spread(packet, subcluster)
   }
@@ -86,7 +86,7 @@ export class Relay {
     const receivers = this.choose(packet, subcluster)
     const witnesses = chooseWitnesses([...receivers], subcluster, tries).slice(0, tries ? 2 : 1)
     this.remember(packet)
-    this.spreadLast(core.cache.add(packet, true, core.clock.now()))
+    core.cache.add(packet, true, core.clock.now())
     for (const peer of receivers) core.send(peer, forward(packet))
     if (tries) core.nodes.check()
     for (const peer of witnesses) {
@@ -182,14 +182,19 @@ export class Relay {
   }
 
   /**
-   * Packets that leave the cache are sent one last time.
+   * Sends the draft's last copy of expired packets to the strangers that fill the fan-out of a
+   * small room. Members and nodes get none: they have had the packet, and may have forgotten that.
    * @param {import('./cache.js').Entry[]} entries
    */
-  spreadLast(entries) {
+  spreadExpired(entries) {
     for (const { datagram, hops } of entries) {
       if (hops >= HOPS_MAX || !this.foreign.take(this.core.clock.now())) continue
       const packet = /** @type {Received} */ (decode(withTtl(datagram, 1)))
-      this.spread(packet, this.core.ownSubcluster(packet))
+      const subcluster = this.core.ownSubcluster(packet)
+      for (const peer of this.choose(packet, subcluster)) {
+        const isStranger = !peer.isIndexed && !peer.subclusters.has(subcluster)
+        if (isStranger) this.core.send(peer, forward(packet))
+      }
     }
   }
 
