@@ -27,6 +27,9 @@
 // send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
 //                                      that the receiver does not know.
 // mcast                  outgoing.js   Events go to random peers, which may all be dead.
+// _onSync                outgoing.js   The peer never learns whether a server has its event.
+// cache.insert, mcast,   eviction.js   A full cache sends its newest packet round for ever, and an
+//   _onPublish                         expired packet goes to everybody again.
 // getPeers, ping, sync,  gossip.js     The peer meets the users of all rooms, and carries their
 //   _onSync                            joins and events.
 // join                   rooms.js      The events of a room in another cluster come only by gossip.
@@ -49,7 +52,7 @@
 import { Buffer } from 'socket:buffer'
 import { randomBytes } from 'socket:crypto'
 import { lookup } from 'socket:dns/promises'
-import { NAT, Packet, network, sha256 } from 'socket:network'
+import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 const OWN_LISTENERS = 16 // of `#data`; they must not cause the emitter's warning about a leak
@@ -152,6 +155,8 @@ function attachParts(peer, core, entries, credential) {
   wrapMcast(core, gossip, outbox)
   limitGossip(peer, core, entries, gossip)
   compareCommonRooms(core, entries, gossip)
+  readConfirmations(core, outbox)
+  keepCacheQuiet(core, new Eviction(core, outbox))
   composeOwnEvents(core)
   makeHeadsUnique(core)
   keepRecentFragments(core)
@@ -173,6 +178,7 @@ function attachParts(peer, core, entries, credential) {
 
   runEachTick(core, [
     () => correctFutureTimes(core),
+    () => dropLeftovers(core),
     fetchAfterOutages(core, entries),
     () => outbox.check(),
     followMoves(peer, core, entries),
@@ -280,6 +286,7 @@ const INTRO = 3
 const JOIN = 4
 const PUBLISH = 5
 const STREAM = 6
+const SYNC = 7
 
 const warnings = new Set()
 let latestMs = 0
@@ -762,6 +769,84 @@ class Entry {
   }
 }
 
+// --- eviction.js ---
+// Keeps a full cache quiet.
+//
+// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
+// same, for ever. We drop the oldest packets instead, and send nothing. We do so before the cache
+// is full, because a server looks for missed events only in a cache that can still grow.
+//
+// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
+// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS.
+
+const EVICTED_SHARE = 1 / 8
+const REMEMBERED_IDS = 32_768 // more than a server's default cache holds; 0.5 MB in a saved state
+
+class Eviction {
+  #cache
+  #outbox
+  #ids
+
+  /**
+   * @param {Core} core
+   * @param {Outbox} outbox
+   */
+  constructor(core, outbox) {
+    this.#cache = core.cache
+    this.#outbox = outbox
+    // A program that has kept only the `config` of its state expects all events again.
+    this.#ids = new Set(core.cache.data.size > 0 ? core.config.srpEvicted : [])
+    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
+    this.makeRoom() // the state of an earlier release may be full
+  }
+
+  /** @param {Decoded} packet */
+  hasDropped(packet) {
+    return this.#ids.has(shortenId(packet))
+  }
+
+  /** Leaves room for one more packet, and for another one, so that the cache is never full. */
+  makeRoom() {
+    const { data, maxSize } = this.#cache
+    const excess = data.size - (maxSize - 1)
+    if (excess < 0) return
+    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
+      const isUnsent = packet.hops === 0
+      if (isUnsent) this.#outbox.add(packet)
+      data.delete(id)
+      this.remember(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that leaves the cache */
+  remember(packet) {
+    this.#ids.add(shortenId(packet))
+    if (this.#ids.size > REMEMBERED_IDS) this.#ids.delete(this.#ids.values().next().value)
+  }
+}
+
+/** @type {(core: Core, eviction: Eviction) => void} */
+function keepCacheQuiet(core, eviction) {
+  const insert = core.cache.insert.bind(core.cache)
+  core.cache.insert = (id, packet) => {
+    eviction.makeRoom()
+    return insert(id, packet)
+  }
+
+  const accept = core._onPublish.bind(core)
+  core._onPublish = async (packet, ...rest) => {
+    if (!eviction.hasDropped(packet)) await accept(packet, ...rest)
+  }
+
+  // After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
+  const mcast = core.mcast.bind(core)
+  core.mcast = async (packet, ...rest) => {
+    const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
+    if (hasExpired && packet.hops > 0) eviction.remember(packet)
+    else await mcast(packet, ...rest)
+  }
+}
+
 // --- fragments.js ---
 // Repairs the handling of large messages, which travel in fragments.
 
@@ -798,13 +883,18 @@ function addNonce(meta) {
  * @param {Core} core
  */
 function keepRecentFragments({ streamBuffer }) {
-  if (!streamBuffer) return
+  streamBuffer.clear = () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
+}
+
+/**
+ * Drops each direct message whose newest fragment is older than `ageMs`.
+ * @type {(fragments: Map<string, Decoded>, ageMs: number) => void}
+ */
+function dropStaleFragments(fragments, ageMs) {
   const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
-  streamBuffer.clear = () => {
-    const newestMs = new Map([...streamBuffer.values()].map(each => [headOf(each), each.timestamp]))
-    for (const [id, fragment] of streamBuffer) {
-      if (Date.now() - newestMs.get(headOf(fragment)) > INCOMPLETE_MS) streamBuffer.delete(id)
-    }
+  const newestMs = new Map([...fragments.values()].map(each => [headOf(each), each.timestamp]))
+  for (const [id, fragment] of fragments) {
+    if (Date.now() - newestMs.get(headOf(fragment)) > ageMs) fragments.delete(id)
   }
 }
 
@@ -973,6 +1063,30 @@ function compareCommonRooms(core, entries, gossip) {
   }
   core._onSync = async (packet, port, address) =>
     callFor(findAt(core.peers, { address, port }), onSync, [packet, port, address])
+}
+
+// --- leftovers.js ---
+// Deletes what the peer would keep for ever.
+
+const LEFTOVER_MS = 120_000 // the peer counts its rates for each minute
+
+/**
+ * The peer has a rate for each sender, and the fragments of each lost direct message. For each
+ * former partner, 0.5.4 has a connection, and rc.8 the time of a comparison.
+ * @param {Core} core
+ */
+function dropLeftovers({ connections, peers, rates, streamBuffer, syncs }) {
+  const isOld = ms => Date.now() - ms > LEFTOVER_MS
+  for (const [sender, rate] of rates) {
+    if (isOld(rate.mtime)) rates.delete(sender)
+  }
+  dropStaleFragments(streamBuffer, LEFTOVER_MS)
+  for (const partner of connections?.keys() ?? []) {
+    if (isOld(partner.lastUpdate) && !peers.includes(partner)) connections.delete(partner)
+  }
+  for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
+    if (isOld(comparedMs)) delete syncs[endpoint]
+  }
 }
 
 // --- moves.js ---
@@ -1247,77 +1361,10 @@ async function resolveName(name, named) {
 }
 
 // --- outages.js ---
-// Brings the program's events to a server, and fetches those that it has missed in an outage.
+// Fetches the events that the program has missed in an outage.
 
-const WAITING_PACKETS = 10_000 // about 12 MB
-const BATCH_PACKETS = 8
-// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
-const PROBE_WITHIN_MS = 2 * TICK_MS
 const FETCH_TICKS = 2 // after a server has responded; it needs that time for our proof and joins
 const FETCH_PAUSE_MS = 60_000 // for outages that `navigator.onLine` does not report
-
-/**
- * The peer sends its event to three random others, which can all be dead or out of reach. So after
- * the next pong of a server, that server gets each packet once more, and drops those that it has.
- */
-class Outbox {
-  #core
-  #entries
-  #probe
-  #waiting = [] // promises of datagrams
-  #addedMs = 0
-  #challenge = makeChallenge()
-
-  /**
-   * @param {Core} core
-   * @param {Entry[]} entries
-   * @param {(entry: Entry) => unknown} probe
-   */
-  constructor(core, entries, probe) {
-    this.#core = core
-    this.#entries = entries
-    this.#probe = probe
-  }
-
-  /** @param {Decoded} packet */
-  add(packet) {
-    // mcast() reports a packet that cannot be encoded. It must not fail its whole batch.
-    this.#waiting.push(Packet.encode({ ...packet, hops: 1 }).catch(() => null))
-    this.#addedMs = steadyMs()
-    if (this.#waiting.length > WAITING_PACKETS) {
-      this.#waiting.shift()
-      warnOnce('too many events wait for a server, so the oldest may be lost.')
-    }
-  }
-
-  /** Runs once a tick. */
-  check() {
-    const core = this.#core
-    if (!isOnline()) return
-    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
-    for (const id of Object.keys(core.unpublished)) {
-      const packet = core.cache.get(id)
-      if (packet?.hops === 0) core.mcast(packet)
-    }
-    const entry = findLive(core, this.#entries)
-    const hasNewEvents = this.#waiting.length > 0 && steadyMs() - this.#addedMs < PROBE_WITHIN_MS
-    if (entry && hasNewEvents) this.#probe(entry)
-  }
-
-  /**
-   * A round trip of its own precedes each batch. It paces the batches, and lets a server that has
-   * forgotten us validate us.
-   * @type {(entry: Entry, pong: Decoded) => Promise<void>}
-   */
-  async readPong(entry, pong) {
-    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
-    const reflectionId = this.#challenge
-    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
-    const datagrams = await Promise.all(this.#waiting.splice(0, size))
-    for (const data of datagrams.filter(Boolean)) this.#core.send(data, entry.port, entry.address)
-    if (this.#waiting.length > 0) this.#core.ping(entry, false, { message: { reflectionId } })
-  }
-}
 
 /**
  * Returns a check that compares our cache with a server's once the outage is over. A server may
@@ -1350,6 +1397,166 @@ function fetchAfterOutages(core, entries) {
   }
 }
 
+// --- outbox.js ---
+// Brings each of the program's events to a server.
+//
+// The peer sends an event once, to three random others, which can all be dead or out of reach.
+// So each packet waits here until a server confirms it:
+//
+// 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
+// 2. The server responds with its own summary. If that lacks the packet, we send it.
+// 3. Without a confirmation, the next server that sends a pong gets a copy.
+// 4. After that copy we ask again, with growing pauses, and give up after a minute.
+//
+// The pauses run only while a server admits us, so an outage or a refusal uses up no questions.
+// The saved state has the waiting packets as `config.srpOutbox`, oldest first:
+//
+//   datagram   the encoded packet, in base64
+//   addedMs    when it began to wait, as by `Date.now()`
+//   isOverdue  whether it had waited for longer than a confirmation takes
+
+const WAITING_PACKETS = 10_000 // about 12 MB
+const BATCH_PACKETS = 8
+// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
+// for three minutes, even if it has evicted the packet.
+const PAUSE_TICKS = [2, 4, 8, 16, 32, 2, 2]
+const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const OVERDUE_MS = 5000
+const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
+// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
+const PROBE_WITHIN_MS = 2 * TICK_MS
+
+class Outbox {
+  #core
+  #entries
+  #probe
+  /** @type {Map<string, Waiting>} by short ID */
+  #waiting = new Map()
+  #servedTicks = 0
+  #probeUntilMs = 0
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#probe = probe
+    for (const saved of core.config.srpOutbox ?? []) this.#restore(saved)
+    addToSavedState(core, 'srpOutbox', () => [...this.#waiting.values()].map(describeWaiting))
+  }
+
+  /** @param {Decoded} packet */
+  async add(packet) {
+    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+    // mcast() reports a packet that cannot be encoded.
+    const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
+    const addedMs = this.#core.unpublished[packet.packetId.toString('hex')] ?? Date.now()
+    if (data) this.#keep(shortenId(packet), data, addedMs)
+  }
+
+  /**
+   * A program often saves its state just before the confirmation. Hours later, a server would take
+   * such a packet for new. So only an overdue packet outlives the longest lifetime of an event.
+   * @param {SavedPacket} saved
+   */
+  #restore({ datagram, addedMs, isOverdue }) {
+    const data = Buffer.from(datagram, 'base64')
+    const isDue = isOverdue || Date.now() < addedMs + Packet.ttl
+    if (isDue) this.#keep(shortenId(Packet.decode(data)), data, addedMs)
+    else warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+  }
+
+  /** @type {(id: string, data: Uint8Array, addedMs: number) => void} */
+  #keep(id, data, addedMs) {
+    this.#waiting.set(id, { id, data, addedMs, isCopied: false, questions: 0, dueTick: 0 })
+    if (this.#waiting.size <= WAITING_PACKETS) return
+    this.#waiting.delete(this.#waiting.keys().next().value)
+    warnOnce('too many events wait for a server, so the oldest may be lost.')
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const core = this.#core
+    if (!isOnline()) return
+    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
+    for (const id of Object.keys(core.unpublished)) {
+      const packet = core.cache.get(id)
+      if (packet?.hops === 0) core.mcast(packet)
+    }
+    const entry = findLive(core, this.#entries)
+    if (!entry) return
+    if (steadyMs() < this.#probeUntilMs) this.#probe(entry)
+    if (!core.natType) return // the peer would drop the responses
+    if (entry.verdict.isAdmitted) this.#servedTicks += 1
+    const isDue = each =>
+      each.questions === 0 || (each.isCopied && each.dueTick <= this.#servedTicks)
+    const due = [...this.#waiting.values()].filter(isDue)
+    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(entry, each)
+  }
+
+  /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
+  async #ask(entry, waiting) {
+    if (waiting.questions === PAUSE_TICKS.length) {
+      this.#waiting.delete(waiting.id)
+      return warnOnce('a server does not confirm some events, so they may be lost.')
+    }
+    waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
+    waiting.questions += 1
+    this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
+  }
+
+  /**
+   * Returns false if the summary is no response to one of our questions.
+   * @type {(packet: Decoded, from: Endpoint) => boolean}
+   */
+  readSummary({ message }, from) {
+    const isFromServer = findAt(this.#entries, from) && message?.[0] === SHORT_ID_DIGITS
+    if (!isFromServer) return false
+    const { prefix, buckets } = Cache.decodeSummary(message)
+    const waiting = this.#waiting.get(prefix)
+    if (buckets.some(Boolean)) this.#waiting.delete(prefix)
+    else if (waiting) this.#core.send(waiting.data, from.port, from.address)
+    return true
+  }
+
+  /**
+   * A round trip of its own precedes each batch of copies. It paces the batches, and lets a server
+   * that has forgotten us validate us.
+   * @type {(entry: Entry, pong: Decoded) => void}
+   */
+  readPong(entry, pong) {
+    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
+    const reflectionId = this.#challenge
+    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
+    const uncopied = [...this.#waiting.values()].filter(each => !each.isCopied)
+    for (const each of uncopied.slice(0, size)) {
+      this.#core.send(each.data, entry.port, entry.address)
+      Object.assign(each, { isCopied: true, questions: 0 })
+    }
+    if (uncopied.length > size) this.#core.ping(entry, false, { message: { reflectionId } })
+  }
+}
+
+/**
+ * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
+ * @type {(id: string) => Promise<Uint8Array>}
+ */
+function encodeQuestion(id) {
+  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
+  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
+  return Packet.encode(new Packet({ type: SYNC, message }))
+}
+
+/** @type {(waiting: Waiting) => SavedPacket} */
+function describeWaiting({ data, addedMs }) {
+  const datagram = Buffer.from(data).toString('base64')
+  return { datagram, addedMs, isOverdue: Date.now() - addedMs > OVERDUE_MS }
+}
+
 // --- outgoing.js ---
 // Wraps the two methods through which the peer sends.
 
@@ -1374,6 +1581,14 @@ function chooseSocket(core, to, given) {
   /** @type {Partner} */
   const receiver = findAt(core.peers, to)
   return receiver ? (receiver.socket ?? core.socket) : given
+}
+
+/** @type {(core: Core, outbox: Outbox) => void} */
+function readConfirmations(core, outbox) {
+  const compare = core._onSync.bind(core)
+  core._onSync = async (packet, port, address) => {
+    if (!outbox.readSummary(packet, { address, port })) await compare(packet, port, address)
+  }
 }
 
 /** @type {(core: Core, gossip: Gossip, outbox: Outbox) => void} */
@@ -1607,10 +1822,12 @@ class PunchSocket {
 // Proves the access token to the servers.
 
 const TYPE_AT = 4
+const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
 
 /**
- * Adds the proof, and our request for no strangers, to each response to an entry's ping. It adds no
- * cookie, because the server would then stop working around the faults of this peer.
+ * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
+ * linked server also serves us without being an entry. Only those to an entry have the proof.
+ * We add no cookie, because the server would then stop working around the faults of this peer.
  */
 class Prover {
   #entries
@@ -1638,12 +1855,14 @@ class Prover {
    * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
    */
   prove(data, to) {
-    const entry = data[TYPE_AT] === PONG && findAt(this.#entries, to)
-    const pong = entry && Packet.decode(data)
+    const pong = data[TYPE_AT] === PONG && Packet.decode(data)
     if (!pong?.message?.pingId) return undefined
+    pong.usr2 = Buffer.from([HAS_OUTBOX])
+    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+    const entry = findAt(this.#entries, to)
+    if (!entry) return Packet.encode(pong)
     this.#lastResponses.set(entry, data)
     const { token } = this.#credential
-    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     return token ? addProof(pong, entry, token) : Packet.encode(pong)
   }
 }
@@ -1778,6 +1997,24 @@ function joinInOwnCluster(core) {
     if (isElsewhere) join(sharedKey)
     return join(sharedKey, room)
   }
+}
+
+// --- saved.js ---
+// What we add to the peer's saved state.
+
+const SHORT_ID_DIGITS = 12
+
+/** @type {(packet: Decoded) => string} */
+function shortenId(packet) {
+  return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * The value goes into `config`, because the peer restores no further key of a state.
+ * @type {(core: Core, key: string, read: () => unknown) => void}
+ */
+function addToSavedState(core, key, read) {
+  Object.defineProperty(core.config, key, { enumerable: true, configurable: true, get: read })
 }
 
 // --- servers.js ---

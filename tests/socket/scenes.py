@@ -19,6 +19,15 @@ PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
 ANN = "return mint('ann', 3600)"
 BOB = "return mint('bob', 3600)"
 RESTART, NEW_KEYS = "restart", "new keys"
+# The `start` of a member that saves its state when it is closed.
+FROM_SAVED_STATE = """
+if (!earlier) return connect(options, entries)
+const { config, data, unpublished } = await (earlier.getState ?? earlier.state)()
+const state = structuredClone({ config, data, unpublished })
+options.signingKeys = state.signingKeys = state.config.signingKeys
+const peer = await connect(state, entries)
+peer.emit = (...event) => [...peer.subclusters.values()][0].emit(...event)
+return peer"""
 
 
 class Servers(Cores):

@@ -8,9 +8,10 @@ from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.applications import pack_settings
+from tests.socket.scenes import MODULE
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count, describe
-from tests.support.lab.model.populations import SYMMETRIC, Member, Population
+from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import ISSUER, Cores, Model
 from tests.support.wire.reference import VERSIONS
 
@@ -33,8 +34,8 @@ class Refusing(Cores):
     identities: how many of them refuse, if not all
     """
 
-    def __init__(self, causes, access=PUBLIC, identities=None):
-        super().__init__({"checks_access": 1})
+    def __init__(self, causes, access=PUBLIC, identities=None, **limits):
+        super().__init__({"checks_access": 1, **limits})
         self._causes = sorted(causes.items())
         self._access = access
         self._identities = identities
@@ -69,7 +70,7 @@ def model(request):
         yield model
 
 
-def talk(model, cores, token="", module=True, habit="", **settings):
+def talk(model, cores, token="", module=MODULE, habit="", **settings):
     population = Population([Member(SYMMETRIC, token=token)] * 2, arrival_s=1, **settings)
     return model.run(population, 1, module=module, habit=habit + WATCH_MEMBERS, cores=cores)
 
@@ -95,6 +96,24 @@ def test_a_refused_start_fires_one_error_and_recovers(model, code, access, token
     assert all(ms < each.started_ms + 15_000 for each in run.journals for ms, _ in each.errors)
     assert [len(each.token_calls_ms) for each in run.journals] == [1 if token else 0] * 2
     assert_messages_arrive_from(run, 115)
+
+
+@pytest.mark.parametrize("code", CODES)
+def test_the_events_of_a_long_refusal_reach_a_full_server_afterwards(model, code):
+    """The server remembers 64 IDs, so it invites no upload."""
+    cores = Refusing({0: None, 130: code, 440: None}, cache_max_bytes=16_384)
+    late = Disruption("restart", 1, 135, 135)  # a full application refuses only newcomers
+    habit = """
+    device.emits ??= 0
+    const emit = () => device.emits < 40 && room.emit('said', `filler ${device.emits++}`)
+    setInterval(emit, 2000)
+    setTimeout(() => room.emit('said', `${device.address} ${device.emits}`), 150_000)
+    """
+
+    run = talk(model, cores, habit=habit, disruptions=[late], is_idle=True, length_s=510)
+
+    for journal in run.journals:
+        assert {"198.18.100.100 40", "198.18.101.100 40"} <= set(journal.received)
 
 
 @pytest.mark.parametrize("code", ["cluster", "quota"])

@@ -4,7 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from tests.socket.scenes import MODULE, PAIR, PHONE, assert_no_loss, disrupt, list_notes, play
+from tests.socket.scenes import (
+    FROM_SAVED_STATE,
+    MODULE,
+    PAIR,
+    PHONE,
+    assert_no_loss,
+    disrupt,
+    list_notes,
+    play,
+)
 from tests.support.lab.model.populations import PORT, Member
 from tests.support.lab.model.runner import Model
 
@@ -12,14 +21,6 @@ pytestmark = pytest.mark.full
 
 # IndexedDB stores a structured clone, in which a Buffer becomes a plain Uint8Array.
 FROM_STORED_OPTIONS = "return connect(structuredClone(options), entries)"
-FROM_SAVED_STATE = """
-if (!earlier) return connect(options, entries)
-const { config, data, unpublished } = await (earlier.getState ?? earlier.state)()
-const state = structuredClone({ config, data, unpublished })
-options.signingKeys = state.signingKeys = state.config.signingKeys
-const peer = await connect(state, entries)
-peer.emit = (...event) => [...peer.subclusters.values()][0].emit(...event)
-return peer"""
 # Unlike a reload, the end of a program frees its ports, so it returns at the same endpoint.
 REOPENED = f"if (earlier) {{ device.sockets.clear(); await sleep(3) }}{FROM_SAVED_STATE}"
 HOME = Member(PORT)

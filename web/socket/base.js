@@ -6,6 +6,7 @@ export const INTRO = 3
 export const JOIN = 4
 export const PUBLISH = 5
 export const STREAM = 6
+export const SYNC = 7
 
 const warnings = new Set()
 let latestMs = 0

@@ -36,13 +36,18 @@ function addNonce(meta) {
  * @param {Core} core
  */
 export function keepRecentFragments({ streamBuffer }) {
-  if (!streamBuffer) return
+  streamBuffer.clear = () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
+}
+
+/**
+ * Drops each direct message whose newest fragment is older than `ageMs`.
+ * @type {(fragments: Map<string, Decoded>, ageMs: number) => void}
+ */
+export function dropStaleFragments(fragments, ageMs) {
   const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
-  streamBuffer.clear = () => {
-    const newestMs = new Map([...streamBuffer.values()].map(each => [headOf(each), each.timestamp]))
-    for (const [id, fragment] of streamBuffer) {
-      if (Date.now() - newestMs.get(headOf(fragment)) > INCOMPLETE_MS) streamBuffer.delete(id)
-    }
+  const newestMs = new Map([...fragments.values()].map(each => [headOf(each), each.timestamp]))
+  for (const [id, fragment] of fragments) {
+    if (Date.now() - newestMs.get(headOf(fragment)) > ageMs) fragments.delete(id)
   }
 }
 

@@ -25,6 +25,14 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
+/** @type {(core: Core, outbox: Outbox) => void} */
+export function readConfirmations(core, outbox) {
+  const compare = core._onSync.bind(core)
+  core._onSync = async (packet, port, address) => {
+    if (!outbox.readSummary(packet, { address, port })) await compare(packet, port, address)
+  }
+}
+
 /** @type {(core: Core, gossip: Gossip, outbox: Outbox) => void} */
 export function wrapMcast(core, gossip, outbox) {
   const mcast = core.mcast.bind(core)
