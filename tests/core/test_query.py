@@ -7,8 +7,21 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
+from tests.core.meetings import CURRENT_TRAITS
 from tests.support.core import inside
-from tests.support.core.world import KEEP_ALIVE, START_MS, Peer, World, client, named, number, only
+from tests.support.core.world import (
+    CLUSTER,
+    KEEP_ALIVE,
+    START_MS,
+    Peer,
+    World,
+    client,
+    named,
+    number,
+    only,
+)
+
+METERED = CURRENT_TRAITS | 1
 
 
 @pytest.fixture
@@ -396,3 +409,94 @@ def test_what_a_question_causes_is_dropped_if_the_queue_is_full(data: bytes) -> 
 
     assert [each[4] for each in sent] == 64 * [codec.PONG]
     assert set(world.drops({})) == {"queue_full"}
+
+
+# --- questions of reference peers, which name no room ---
+
+
+def enter(world: World, count: int, room: str, network: str) -> list[Peer]:
+    """Members that get no packets of other rooms."""
+    return world.connect_many(count, network=network, subcluster=named(room), traits=METERED)
+
+
+def ask_without_room(world: World, peer: Peer, query_id: str = "q", hops: int = 1) -> list[Any]:
+    data = codec.encode(codec.QUERY, hops=hops, usr3=named(query_id), usr4=b"1", message=b"{}")
+    return sorted(item.to for item in world.send(peer, data))
+
+
+def list_endpoints(peers: list[Peer]) -> list[Any]:
+    return sorted(peer.endpoint for peer in peers)
+
+
+@pytest.mark.parametrize("separate_rooms", [False, True])
+def test_a_question_without_a_room_reaches_the_askers_roommates_only(separate_rooms: bool) -> None:
+    world = World(separate_rooms=separate_rooms)
+    asker, *roommates = enter(world, 8, "ours", "198.51.100")
+    enter(world, 3, "theirs", "198.51.101")
+
+    assert ask_without_room(world, asker) == list_endpoints(roommates)
+
+
+def test_a_large_room_does_not_take_all_copies_of_a_question(world: World) -> None:
+    asker, *few = enter(world, 3, "small", "198.51.100")
+    enter(world, 40, "lobby", "198.51.101")
+    inside.make_member(world.node, asker.endpoint, CLUSTER, named("lobby"))
+
+    receivers = ask_without_room(world, asker)
+
+    assert len(set(receivers)) == len(receivers) == 16
+    assert set(list_endpoints(few)) < set(receivers)
+
+
+def test_a_question_without_a_room_still_reaches_strangers_that_carry_packets(world: World) -> None:
+    asker, *roommates = enter(world, 5, "ours", "198.51.100")
+    carriers = world.connect_many(3, network="198.51.101")
+
+    assert ask_without_room(world, asker) == list_endpoints(roommates + carriers)
+
+
+def test_a_question_reaches_three_roommates_when_the_budget_of_copies_is_used_up() -> None:
+    world = World(fan_out_packets_per_second=40)
+    asker, *_ = enter(world, 11, "ours", "198.51.100")
+
+    copies = [len(ask_without_room(world, asker, str(i))) for i in range(4)]
+
+    assert copies == [10, 10, 3, 3]
+
+
+def test_a_member_that_relays_a_question_does_not_spread_it_to_its_own_rooms(world: World) -> None:
+    relayer, _ = enter(world, 2, "ours", "198.51.100")
+
+    assert ask_without_room(world, relayer, hops=2) == []
+
+
+def test_a_copy_that_overtakes_a_question_hides_it_from_no_roommate() -> None:
+    sibling = Peer("203.0.113.5", 3512)
+    world = World(siblings=(sibling,))
+    world.connect(sibling)
+    asker, roommate = enter(world, 2, "ours", "198.51.100")
+    ask_without_room(world, sibling, hops=2)
+
+    assert roommate.endpoint in ask_without_room(world, asker)
+    assert ask_without_room(world, asker) == []
+
+
+def test_a_relayed_copy_that_follows_a_question_is_a_duplicate(world: World) -> None:
+    asker, roommate = enter(world, 2, "ours", "198.51.100")
+    ask_without_room(world, asker)
+
+    assert ask_without_room(world, roommate, hops=3) == []
+    assert world.drops({}) == {"duplicate": 1}
+
+
+@pytest.mark.parametrize("query_id", "abcd")
+def test_a_later_question_with_the_same_id_diverts_no_answer(query_id: str) -> None:
+    world = World(return_routes=8)
+    asker, thief, holder = world.connect_many(3)
+    ask(world, asker, "expires")
+    world.advance(KEEP_ALIVE)
+    found = answer(ask(world, asker, query_id), b"x")
+    world.advance(KEEP_ALIVE + 1)
+    ask_without_room(world, thief, query_id)
+
+    assert [item.to for item in world.send(holder, found)] == [asker.endpoint]

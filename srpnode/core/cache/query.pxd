@@ -107,6 +107,16 @@ cdef inline void send_receipt(State *s, Packet *question) noexcept nogil:
     s.counter[counters.QUERIES_ANSWERED] += \
         output.reply(s, question, at, srp.encode(&w.draft, at, srp.DATAGRAM_MAX))
 
+cdef inline bint drop_repeated(State *s, const Packet *question, uint64_t key) noexcept nogil:
+    """Drops a known question (counted).
+
+    Only the asker's own copy leads to its roommates, so a relayed copy must not suppress it.
+    """
+    if selection.is_for_roommates(s, question):
+        dedup.remember(s, &s.dedup.others, key, state.keep_alives_ms(s, ROUTE_KEEP_ALIVES))
+        key = ~key
+    return dedup.drop_known(s, &s.dedup.others, key, ROUTE_KEEP_ALIVES)
+
 cdef inline void on_question(State *s, Packet *packet) noexcept nogil:
     """Answers a question from the cache, or relays it.
 
@@ -123,7 +133,7 @@ cdef inline void on_question(State *s, Packet *packet) noexcept nogil:
     if asked_ms >= 0 and not traits.check_deadline(s, packet, <double>asked_ms + MAX_AGE_MS):
         state.drop(s, counters.DROP_STALE)
         return
-    if dedup.drop_known(s, &s.dedup.others, key, ROUTE_KEEP_ALIVES):
+    if drop_repeated(s, packet, key):
         return
     # A question causes larger datagrams than itself, so it has the same limit as a publish.
     if not admission.admit_packet(s, packet):
@@ -135,9 +145,9 @@ cdef inline void on_question(State *s, Packet *packet) noexcept nogil:
     if packet.frame.hops >= srp.HOPS_MAX:
         state.drop(s, counters.DROP_HOPS)
         return
-    srp.recent_add(&s.routes, key, s.now.ms,
-                   state.keep_alives_ms(s, ROUTE_KEEP_ALIVES),
-                   srp.handle_of(&s.peers, packet.sender))
+    if not dedup.was_seen(s, &s.routes, key):  # no later copy may divert the answers
+        srp.recent_add(&s.routes, key, s.now.ms, state.keep_alives_ms(s, ROUTE_KEEP_ALIVES),
+                       srp.handle_of(&s.peers, packet.sender))
     packet.quiet = publish.count_packet(s, packet.source)
     relay(s, packet)
 
