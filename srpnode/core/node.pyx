@@ -130,7 +130,7 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
         srp.buckets_init(&s.networks, <srp.BucketCell *>networks, srp.recent_cells(n.networks))
     s.traffic = <Traffic *>take(&at, sizeof(Traffic) * <size_t>(capacity + n.spare_peers))
     take_recent(&s.dedup.publishes, &at, <uint32_t>s.limits.gate_entries, place)
-    take_recent(&s.dedup.joins, &at, <uint32_t>s.limits.gate_entries // 4, place)
+    take_recent(&s.dedup.joins, &at, <uint32_t>s.limits.gate_entries // 2, place)
     take_recent(&s.dedup.others, &at, <uint32_t>s.limits.gate_entries // 4, place)
     take_recent(&s.routes, &at, <uint32_t>s.limits.return_routes, place)
     s.validation.sets = srp.round_up((<uint32_t>s.limits.parked + 1) // 2)

@@ -436,6 +436,23 @@ def test_a_joiner_that_is_here_is_not_passed_on(world: World, relay: Peer) -> No
     assert world.count("joins_known") == 2
 
 
+def test_each_copy_about_a_connected_joiner_is_counted_and_displaces_no_other_join() -> None:
+    world = World(gate_entries=1024)
+    world.connect_many(8)
+    relay, here = world.connect(Peer("203.0.113.50", 3511)), world.connect(Peer("198.51.100.77"))
+    first = stamped(Peer("192.0.2.77"), relay)
+    passed_on(world, relay, first)
+    copies = [stamped(here, relay, port=2000 + i) for i in range(2000)]
+    before = world.counters()
+
+    sent = [world.send(relay, data) for data in [*copies, copies[-1], first]]
+
+    assert not any(sent)
+    assert world.changed(before).keys().isdisjoint({"deferred", "dedup_evicted"})
+    assert world.changed(before)["joins_known"] == 2001
+    assert world.drops(before) == {"duplicate": 1}
+
+
 def test_a_relayed_join_is_passed_on_once(world: World, relay: Peer) -> None:
     joiner = Peer("192.0.2.77")
     assert len(passed_on(world, relay, stamped(joiner, relay))) == 3

@@ -2,6 +2,7 @@
 
 import pytest
 
+from srpnode.config.schema import Limits
 from srpnode.daemon.health.reached_limits import SETTINGS
 from tests.support.core.socket_users import Users
 
@@ -52,3 +53,17 @@ def test_a_full_cache_starts_no_comparison_with_a_user():
     during = users.count() - before
     assert during["cache_ejected"] > 100
     assert during["syncs_started"] <= 4  # the identities compare with each other
+
+
+def test_users_that_fill_the_tables_like_10_000_get_few_further_introductions():
+    def count_introductions(**limits):
+        users = Users(156, separate_rooms=True, **limits)
+        users.arrive(users.users, within_s=30)
+        users.run(60)
+        before = users.count()
+        users.run(60)
+        return (users.count() - before)["introductions"]
+
+    crowded = count_introductions(gate_entries=Limits().gate_entries // 64)
+
+    assert crowded < 1.12 * count_introductions()
