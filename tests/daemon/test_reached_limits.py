@@ -10,7 +10,7 @@ from srpnode.config.schema import Config
 from srpnode.daemon.health.reached_limits import SETTINGS, Ceilings
 from tests.support.core.world import Peer, World
 
-RELAY = {"identities": [], "uptime": 1, "web": None, "http": None}
+RELAY = {"identities": [], "uptime": 1000, "web": None, "http": None}
 NOT_NAMED = {
     "It is no limit.": "history.replicas http.servers limits.volume_warn_percent",
     "history_full reports it.": "application.history_bytes application.history_room_bytes",
@@ -111,3 +111,27 @@ def test_the_advice_mentions_a_restart_exactly_if_the_key_needs_one(counter):
     found = list(Ceilings().observe(RELAY | {"identities": [{"counters": {counter: 1}}]}))
 
     assert ("restart" in str(found)) == needs_restart
+
+
+def follow(counter, totals):
+    """Returns whether a limit is reported at each uptime of `totals`."""
+    ceilings = Ceilings()
+    statuses = (
+        RELAY | {"uptime": uptime_s, "identities": [{"counters": {counter: total}}]}
+        for uptime_s, total in totals.items()
+    )
+    return [bool(list(ceilings.observe(status))) for status in statuses]
+
+
+@pytest.mark.parametrize("counter", ["drop_rate_unvalidated", "drop_deferred_peer"])
+def test_the_return_of_the_clients_after_a_start_causes_no_advice(counter):
+    assert follow(counter, {1: 500, 31: 9000, 95: 9100, 130: 9100}) == [False] * 4
+
+
+@pytest.mark.parametrize("counter", ["drop_rate_unvalidated", "drop_deferred_peer"])
+def test_an_overload_that_outlasts_the_return_of_the_clients_is_reported(counter):
+    assert follow(counter, {1: 500, 115: 9000, 125: 9500}) == [False, False, True]
+
+
+def test_other_limits_are_reported_from_the_start():
+    assert follow("drop_peers_full", {1: 1}) == [True]

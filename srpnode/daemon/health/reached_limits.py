@@ -8,6 +8,9 @@ from srpnode.daemon.status import Facts
 from srpnode.process.units import duration
 
 HOLD_S = 300  # a limit stays reported so long after it was last reached
+# After a start, all clients return unvalidated, and one identity knows each before the other does.
+RETURN_S = 120  # longer than the keep-alive of any client
+RETURN_COUNTERS = "drop_rate_unvalidated", "drop_deferred_peer"
 
 # counter: what to raise
 SETTINGS = {
@@ -122,7 +125,8 @@ class Ceilings:
     def _note(self, counter: str, total: int, now_s: float) -> bool:
         """Remembers the total. Returns whether it has grown lately."""
         before, until_s = self._last.get(counter, (0, 0.0))
-        if total > before:
+        is_expected = counter in RETURN_COUNTERS and now_s < RETURN_S
+        if total > before and not is_expected:
             until_s = now_s + HOLD_S
         self._last[counter] = total, until_s
         return now_s < until_s
