@@ -204,7 +204,10 @@ class Limits:
     gate_entries: int = size(262_144, 1_024, 100_000_000)
     """Packet IDs remembered for duplicate detection."""
     parked: int = size(1_024, 16, 1_000_000)
-    """Endpoints whose joins or connection ping are queued until they are validated."""
+    """New clients that the node waits for at a time. It keeps the joins or the connection ping of
+    each until the client has proved its address. A further client replaces one of them
+    (drop_parking_replaced), which must then send its packets again.
+    """
     return_routes: int = size(16_384, 16, 10_000_000)
     """Return routes for responses to relayed queries."""
     sync_jobs: int = size(256, 1, 65_535)
@@ -294,8 +297,10 @@ class Limits:
     """Whether a socket filter drops non-SRP datagrams before they fill the receive buffer; they
     count as in_kernel_drops. auto: during a flood and for a minute after it.
     """
-    saved_peers: int = key(1_000, low=0, high=20_000, zero="none", core=False)
-    """Peers saved in state_dir/NAME.peers, which the node pings after a restart."""
+    saved_peers: int = key(10_000, low=0, high=20_000, zero="none", core=False)
+    """Peers saved in state_dir/NAME.peers, which the node pings after a restart. It relays nothing
+    to any other peer until that peer's next keep-alive.
+    """
 
 
 @dataclass(slots=True)

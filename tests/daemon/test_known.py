@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from srpnode.config.schema import Limits
 from srpnode.daemon.state import known_peers as known
 from srpnode.daemon.state.known_peers import KnownPeers
 from srpnode.process.journal import Journal
@@ -102,12 +103,24 @@ def test_greets_each_once_within_the_span(peers: KnownPeers, monkeypatch) -> Non
     monkeypatch.setattr("srpnode.daemon.state.known_peers.LEAST_PER_SECOND", 1)
     peers.read(10, 0)
     peers.write([row(number) for number in range(1, 101)], 100)
-    assert peers.read(40, 15) == 40
-    seconds = [[item.address for item in peers.take_due()] for _ in range(15)]
-    assert max(map(len, seconds)) == 3
+    assert peers.read(40, 4) == 40
+    seconds = [[item.address for item in peers.take_due()] for _ in range(4)]
+    assert max(map(len, seconds)) == 10
     named = [address for second in seconds for address in second]
     assert len(named) == len(set(named)) == 40
     assert named != sorted(named)
+
+
+@pytest.mark.parametrize("count", [Limits().saved_peers, 20_000], ids=["default", "most"])
+def test_a_full_file_opens_and_is_greeted_within_five_seconds(
+    peers: KnownPeers, count: int
+) -> None:
+    longest = "2001:db88:ffff:ffff:ffff:ffff:ffff:ffff"
+    peers.read(count, 15)
+    peers.write((row(number, address=longest, port=65535) for number in range(count + 1)), count)
+
+    assert peers.read(count, 15) == count >= 10_000
+    assert [len(peers.take_due()) for _ in range(6)] == [count // 5] * 5 + [0]
 
 
 GOOD = {"address": "198.51.100.1", "port": 1, "peerId": "ab" * 32, "heard": 0}

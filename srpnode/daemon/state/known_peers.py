@@ -1,8 +1,8 @@
 """Saves endpoints and peerIds of known peers, so that a restarted node finds them again.
 
 After a restart the core pings each endpoint, and validates those that answer. The pings are spread
-over up to half a keep-alive, to avoid a burst. Silent peers stay in state_dir/NAME.peers for
-a day, because a node may start before its network does.
+over a few seconds, to avoid a burst. Silent peers stay in state_dir/NAME.peers for a day, because
+a node may start before its network does.
 """
 
 import heapq
@@ -20,7 +20,9 @@ from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
 
 KEPT_S = 86_400
-LEAST_PER_SECOND = 200  # pings; a peer cannot be found until it has had its own
+# A peer cannot be found until it has had its ping, and most saved peers may have left long ago.
+LEAST_PER_SECOND = 200
+SPAN_MAX_S = 5
 HEARD_STEP_S = 3_600  # rounds times, so that the file changes only when the peers do
 
 
@@ -66,7 +68,8 @@ class KnownPeers:
         self._known = {known.peerId: known for known in found}
         self._planned = heapq.nlargest(most, found, key=lambda known: known.heard)
         random.shuffle(self._planned)
-        self._each_second = max(math.ceil(len(self._planned) / max(span_s, 1)), LEAST_PER_SECOND)
+        span_s = min(max(span_s, 1), SPAN_MAX_S)
+        self._each_second = max(math.ceil(len(self._planned) / span_s), LEAST_PER_SECOND)
         return len(self._planned)
 
     def take_due(self) -> list[Known]:
@@ -86,13 +89,13 @@ class KnownPeers:
         now = int(time.time())
         heard = now - now % HEARD_STEP_S
         validated = (
-            row
+            (row["age"], row["peerId"], row["address"], row["port"])  # a whole row takes 2 kB
             for row in rows
             if row["validated"] and row["peerId"] and row["peerId"] not in self._own
         )
         kept = {
-            row["peerId"]: Known(row["address"], row["port"], row["peerId"], heard)
-            for row in heapq.nsmallest(most, validated, key=lambda row: row["age"])
+            peer_id: Known(address, port, peer_id, heard)
+            for _, peer_id, address, port in heapq.nsmallest(most, validated)
         }
         silent = [
             old
