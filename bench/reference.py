@@ -4,6 +4,7 @@ Populations of unmodified reference peers talk on both kinds of server, in virtu
 repeats a run exactly. tests/support/lab/model describes the model and defines the populations.
 
 --users N runs an application with N users instead, and its table shows what they pay in traffic.
+With --aged, the caches of all devices and of the node hold the events of the hours before.
 
 --kernel checks the model: it runs one population in real time behind the kernel's NATs. That needs
 root and a quiet machine, because a reference peer that lacks CPU time falls minutes behind.
@@ -33,7 +34,7 @@ KERNEL_POPULATION = "pairs"
 LATE_S = 10
 MINUTE_S = 60
 STALL_EVERY_S = 45
-USER_OPTIONS = "users", "absences", "separate_rooms"
+USER_OPTIONS = "users", "absences", "separate_rooms", "aged", "limit"
 HEADS = (
     "version",
     "population",
@@ -49,6 +50,7 @@ HEADS = (
     "kB sent by the server",
     "datagrams a minute from a member",
     "MB a day of the median device",
+    "of the mean",
     "of the busiest",
     "of the server",
 )
@@ -93,6 +95,7 @@ def summarize(runs: Sequence[Run]) -> tuple[object, ...]:
         round(mean(run.server_bytes for run in runs) / 1000),
         round(mean(map(count_datagrams, runs))) or "-",
         round(median(devices_mb)) or "-",
+        round(mean(devices_mb)) or "-",
         round(max(devices_mb)) or "-",
         round(mean(run.server_bytes_per_day for run in runs) / 1e6) or "-",
     )
@@ -115,6 +118,7 @@ def vary(population: Population, options: argparse.Namespace) -> Population:
         every_s=options.every or population.every_s,
         loss=options.loss / 100,
         is_idle=options.idle,
+        aged_hours=options.aged,
         disruptions=[*population.disruptions, *stalls],
     )
 
@@ -133,7 +137,7 @@ def compare(version: str, options: argparse.Namespace) -> None:
     if options.watch:
         habit += WATCH_MEMBERS
     populations = list_populations(options)
-    limits = {"separate_rooms": options.separate_rooms}
+    limits = {"separate_rooms": options.separate_rooms, **dict(options.limit)}
     settings = {"habit": habit, "module": options.module, "limits": limits}
     with Model(version) as model:
         for name, server in itertools.product(populations, options.servers):
@@ -148,6 +152,11 @@ def compare(version: str, options: argparse.Namespace) -> None:
             if options.details:
                 for seed, run in zip(options.seeds, runs, strict=True):
                     print(f"Seed {seed}:", *describe(run), sep="\n  ")
+
+
+def read_limit(text: str) -> tuple[str, int]:
+    name, value = text.split("=")
+    return name, int(value)
 
 
 def main() -> None:
@@ -175,6 +184,23 @@ def main() -> None:
     parser.add_argument("--length", type=float, metavar="S", help="traffic counts in the last half")
     parser.add_argument("--absences", action="store_true", help="the members come and go")
     parser.add_argument("--separate-rooms", action="store_true", help="set that limit of the node")
+    parser.add_argument(
+        "--limit",
+        action="append",
+        type=read_limit,
+        default=[],
+        metavar="NAME=N",
+        help="of the node, such as reference_members=27 or cache_max_bytes=500000",
+    )
+    parser.add_argument(
+        "--aged",
+        nargs="?",
+        type=float,
+        const=12,
+        default=0,
+        metavar="HOURS",
+        help="the caches begin with the events of so many hours; 12 without a number",
+    )
     parser.add_argument("--idle", action="store_true", help="the members send nothing")
     parser.add_argument("--loss", type=float, default=0, metavar="PERCENT", help="on each line")
     parser.add_argument(
@@ -193,6 +219,8 @@ def main() -> None:
             parser.error(
                 f"--{name.replace('_', '-')} works only in the model, so leave out --kernel"
             )
+    if options.aged and list(options.servers) != ["srpnode"]:
+        parser.error("--aged fills only the cache of a node, so add --servers srpnode")
 
     print_row(*HEADS)
     print("|---" * len(HEADS) + "|")

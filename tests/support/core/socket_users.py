@@ -12,7 +12,6 @@ in their pongs, but summarize and upload only those of the last six hours.
 import io
 import math
 import random
-import struct
 import time
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
@@ -21,10 +20,11 @@ from typing import Any
 
 from srpnode.config.schema import Limits
 from srpnode.core import codec
-from srpnode.core.node import EXPORT_CACHE, GREET, IMPORT_CACHE, Node, pack_endpoint
+from srpnode.core.node import EXPORT_CACHE, GREET, Node, pack_endpoint
 from srpnode.daemon.state import cache_records, handover
 from srpnode.daemon.state.known_peers import LEAST_PER_SECOND
 from srpnode.net.stepper import Stepper
+from tests.support.core.old_packets import TTL_S, fill_caches
 from tests.support.core.world import (
     CLUSTER,
     MAIN,
@@ -52,7 +52,6 @@ KEEPS_TO_ROOMS = b"\x02"  # in `usr4` of the module's pongs
 OTHER_HASH = "0" * 40  # a user's true summary would differ from the node's in any case
 FULL_PACKETS = 6604
 DROPPED_PACKETS = FULL_PACKETS // 8  # by the module, before the cache is full
-TTL_S = codec.TTL_MS // 1000
 IMPORTED_EVENTS = 100_000  # the default cache remembers fewer IDs
 ROOM_DIGITS = 8  # the ID of an old event ends with the number of its room
 GREETING_S = 15  # a node spreads the pings to its saved peers over this time
@@ -163,21 +162,13 @@ class Users:
             ]
             for age_s, event in zip(ages_s, events, strict=False):
                 if age_s < imported_s:
-                    imported.append((age_s, event, members[0].peer.address))
+                    imported.append((age_s, members[0].peer.address, self._find_packet(event)))
             for user in members:
                 user.cache += events
                 user.older_packets += len(ages_s) - len(events)
         for user in self.users:
             user.cache.sort()
-        records = b"".join(self._pack_record(*each) for each in sorted(imported, reverse=True))
-        for node in self.nodes:
-            node.run_command(IMPORT_CACHE, bytearray(records))
-
-    def _pack_record(self, age_s: int, event: str, payer: str) -> bytes:
-        arrived_s = self._now_us() // 1_000_000 - age_s
-        padding = struct.pack(">Ii", number(payer), arrived_s)
-        datagram = self._find_packet(event) + padding
-        return cache_records.CacheRecord(arrived_s + TTL_S, datagram).pack()
+        fill_caches(self.nodes, imported, self._now_us() // 1_000_000)
 
     def _find_packet(self, event: str) -> bytes:
         """The packet of an old event follows from its ID, because millions would fill the memory."""

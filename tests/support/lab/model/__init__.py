@@ -7,10 +7,12 @@ populations   who takes part, behind which NAT, and what happens to them
 users         populations of any size: the users of one application
 habits        what applications add, on the advice of the manual
 runner        runs a population, and steps the node's core on request of main.mjs
+watched       a node that restarts as a real one does, and tells what became of each event
 outcome       counts what a run has lost
 
 main.mjs      one run: the members arrive and talk
 member.mjs    an application of the reference peer
+age.mjs       caches that begin with the events of earlier hours
 servers.mjs   the two kinds of server
 network.mjs   hosts, NATs and sockets
 names.mjs     the DNS

@@ -1,5 +1,6 @@
 /** Runs the populations that runner.py asks for, one after the other, and returns the journals. */
 
+import { age } from './age.mjs'
 import { Clock } from './clock.mjs'
 import { Member, importModule } from './member.mjs'
 import { Names } from './names.mjs'
@@ -10,7 +11,9 @@ import { seed, uniform } from './standins.mjs'
 
 const SERVER_START_MS = 3000
 const ARRIVAL_MIN_MS = 500
+const JOINING_MS = 40_000
 const LAST_MESSAGE_MS = 10_000
+const MINUTE_MS = 60_000
 const DAY_S = 86_400
 const MEMBERS_PER_BLOCK = 150 // of addresses, each in a network of its own
 
@@ -84,6 +87,17 @@ function planMeter(clock, { length_s, metered_s }, hosts) {
   })
 }
 
+/** Returns a list that gets the bytes that all hosts have received, now and after each minute. */
+function logDeliveries(clock, hosts) {
+  const totals = []
+  const log = () => {
+    totals.push(hosts.reduce((sum, host) => sum + host.receivedBytes, 0))
+    clock.at(clock.ms + MINUTE_MS, log)
+  }
+  log()
+  return totals
+}
+
 /** Returns the length of each turn in seconds. Regular turns draw no random numbers. */
 function planTurns({ length_s, every_s, longest_turn_s }) {
   const turns = []
@@ -131,10 +145,16 @@ async function run({ population, server, habit, module, seed: number }) {
   planMoves(world, population.moves, hosts, entries)
   const settings = { entries: structuredClone(entries), cluster: population.cluster, habit, module }
   const members = await arrive(world, population, settings)
+  if (population.aged_hours) {
+    await clock.pass(JOINING_MS) // a new member would get its whole rooms
+    await age(clock, population, members)
+  }
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)
   for (const { host } of members) host.sentDatagrams = 0
-  planMeter(clock, population, [...hosts, ...members.map(member => member.host)])
+  const allHosts = [...new Set([...hosts, ...members.map(member => member.host)])]
+  planMeter(clock, population, allHosts)
+  const deliveredBytes = logDeliveries(clock, allHosts)
   if (population.is_idle) await clock.pass(1000 * population.length_s)
   else await talk(clock, turns, members, population.turns_per_publish)
   if (population.rest_s) await rest(clock, population.rest_s, members)
@@ -147,6 +167,7 @@ async function run({ population, server, habit, module, seed: number }) {
     journals: members.map(member => member.report()),
     server_bytes: hosts.reduce((sum, host) => sum + host.sentBytes, 0),
     server_bytes_per_day: hosts.reduce((sum, host) => sum + host.bytesPerDay, 0),
+    delivered_bytes: deliveredBytes,
     warnings,
     lookups: dns.lookups,
     errors: [...errors]

@@ -1,6 +1,6 @@
 /** An application of the reference peer, which keeps a journal of what it sent and received. */
 
-import { Encryption, sha256 } from '../../../reference/load.mjs'
+import { Encryption, Packet, sha256 } from '../../../reference/load.mjs'
 import { Program } from './network.mjs'
 import { ask } from './pipe.mjs'
 import { randomId } from './standins.mjs'
@@ -21,6 +21,7 @@ const SLEEP_MS = 90_000
 const AsyncFunction = (async () => {}).constructor
 
 export class Member {
+  roomIds = new Map() // { clusterId, subclusterId } by name
   #settings
   #mistakes
   #modules
@@ -120,6 +121,7 @@ export class Member {
     const { journal, clock } = this
     const sharedKey = await Encryption.createSharedKey(this.#mistakes.secret ?? name)
     const room = await peer.subcluster({ sharedKey })
+    this.roomIds.set(name, { clusterId: options.clusterId, subclusterId: room.subclusterId })
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
     await room.on(EVENT, value => {
       journal.received.push(String(value))
@@ -138,6 +140,18 @@ export class Member {
       },
       ...(await this.#evaluate(this.#settings.habit, names))
     })
+  }
+
+  /** Caches events of age.mjs as if they had arrived in their time. */
+  remember(events) {
+    this.#program.enter()
+    const { cache } = this.#program.peer
+    // A plain peer would send each packet that it evicts.
+    for (const { ageS, packet } of this.#settings.module ? events : events.slice(-cache.maxSize)) {
+      const copy = Packet.from({ ...packet })
+      cache.insert(copy.packetId.toString('hex'), copy)
+      copy.timestamp -= 1000 * ageS
+    }
   }
 
   /** `way` is 'send', for a direct message to each member of the room, or 'publish'. */

@@ -46,6 +46,14 @@ class Journal:
 
 
 @dataclass
+class Stay:
+    """When the servers first cached an event, and when one was last seen to hold it."""
+
+    from_ms: float
+    until_ms: float
+
+
+@dataclass
 class Run:
     start_ms: float  # when the members began to talk
     journals: list[Journal]
@@ -57,6 +65,18 @@ class Run:
     server_bytes_per_day: float = 0  # like that of a journal
     warnings: list[str] = field(default_factory=list)  # unlike `errors`, with each repeat
     lookups: list[tuple[float, str]] = field(default_factory=list)  # of names, by all members
+    # The bytes that all hosts had received at each full minute of the talk. That leaves out hole
+    # punching, because the NATs drop nearly all of it.
+    delivered_bytes: list[int] = field(default_factory=list)
+    # Only with watched.py, by text: the events that have reached a server, and the old events that
+    # a server took from a member as new.
+    stays: dict[str, Stay] = field(default_factory=dict)
+    old_events: list[tuple[float, str]] = field(default_factory=list)
+
+    def measure_traffic(self, from_minute: int, until_minute: int) -> float:
+        """Returns the bytes that were delivered in a mean minute."""
+        grown = self.delivered_bytes[until_minute] - self.delivered_bytes[from_minute]
+        return grown / (until_minute - from_minute)
 
 
 @dataclass

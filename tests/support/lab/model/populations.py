@@ -92,6 +92,7 @@ class Population:
     cluster: str = ""  # a name for createClusterId(); without one, the cluster ID is a hash
     loss: float = 0  # on each member's line, in each direction
     delay_ms: float = 10  # of each member's line, in each direction
+    aged_hours: float = 0  # when the talk begins, the caches get the events of so many hours
     is_idle: bool = False  # the members send nothing
     rest_s: float = 0  # they are idle for so long at the end; only its second half counts datagrams
     offline_s: float = 0  # each member's network comes up this long after its start

@@ -14,7 +14,8 @@ from srpnode.core import tokens
 from srpnode.core.access_settings import Issuer
 from srpnode.core.node import ADD_BOOTSTRAP, Node, pack_bootstrap
 from srpnode.net.stepper import Stepper
-from tests.support.lab.model.outcome import Journal, Run
+from tests.support.core.old_packets import fill_caches
+from tests.support.lab.model.outcome import Journal, Run, Stay
 from tests.support.lab.model.populations import Population
 from tools.node import node, reference_dir
 
@@ -31,6 +32,8 @@ class Cores:
 
     def __init__(self, settings: dict[str, Any]) -> None:
         self.nodes: list[Node] = []
+        self.stays: dict[str, Stay] = {}  # watched.py fills these two for the run
+        self.old_events: list[tuple[float, str]] = []
         self._steppers: list[Stepper] = []
         self._settings = settings
 
@@ -55,6 +58,12 @@ class Cores:
                 core.run_command(ADD_BOOTSTRAP, bytearray(pack_bootstrap(*remote)))
             self.nodes.append(core)
             self._steppers.append(Stepper(core))
+
+    def age(self, packets: list[Any], mono_us: int, wall_ms: int) -> None:
+        for stepper in self._steppers:
+            stepper.set_time(mono_us, wall_ms)
+        decoded = [(age_s, address, bytes.fromhex(data)) for age_s, address, data in packets]
+        fill_caches(self.nodes, decoded, mono_us // 1_000_000)
 
     def step(self, identity: int, mono_us: int, wall_ms: int, datagram: list[Any]) -> object:
         """Returns when the next tick is due, and the datagrams to send."""
@@ -125,12 +134,16 @@ class Model:
                 case ["start", *values]:
                     cores.start(*values)
                     self._write(None)
+                case ["age", *values]:
+                    cores.age(*values)
+                    self._write(None)
                 case ["mint", subject, expires_s]:
                     claims = f"{ISSUER.name}:{expires_s}:{subject}"
                     self._write(tokens.derive(ISSUER.secret, claims).text)
                 case ["result", result]:
                     journals = [Journal(**journal) for journal in result.pop("journals")]
                     counters = [core.counters() for core in cores.nodes]
+                    result |= {"stays": cores.stays, "old_events": cores.old_events}
                     return Run(journals=journals, counters=counters, **result)
 
     def _write(self, message: object) -> None:

@@ -1,0 +1,80 @@
+"""A node of the model that restarts as a real one does, and tells what became of each event."""
+
+import io
+import re
+from typing import Any
+
+from srpnode.core import codec
+from srpnode.core.node import EXPORT_CACHE, GREET, pack_endpoint
+from srpnode.daemon.state import handover
+from tests.support.lab.model.outcome import Stay
+from tests.support.lab.model.runner import Cores
+
+TEXT = re.compile(rb"[0-9a-f]{8} \d+")  # of member.mjs; the model's ciphers hide nothing
+TYPE_DIGITS = slice(8, 10)  # of a datagram in hex
+OLD_MS = 180_000  # the node refuses a copy for so long, whatever its cache knows
+SAVED_MS = 90_000  # a restart greets the peers that were heard within this time
+
+
+class Watched(Cores):
+    """Fills `stays` and `old_events` of the run. Each start after the first greets the peers."""
+
+    keeps_cache = False  # as in a restart; a reboot loses the cache
+    look_every_ms = 10_000  # for the events that the caches hold
+
+    def __init__(self, settings: dict[str, Any]) -> None:
+        super().__init__(settings)
+        self._cached_ms: dict[tuple[int, str], float] = {}  # by identity and text
+        self._heard_ms: dict[tuple[int, str, int], float] = {}  # by identity and endpoint
+        self._addresses: set[str] = set()  # of the servers
+        self._next_look_ms = 0.0
+
+    def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
+        earlier = list(self.nodes)
+        super().start(entries, mono_us, wall_ms)
+        self._addresses |= {entry["address"] for entry in entries}
+        if self.keeps_cache:
+            for old, new in zip(earlier, self.nodes, strict=False):
+                file = io.BytesIO()
+                handover.write_cache(old, file)
+                handover.read_cache(new, file)
+        else:
+            self._cached_ms.clear()
+        for (identity, *endpoint), heard_ms in self._heard_ms.items():
+            if mono_us / 1000 - heard_ms < SAVED_MS:
+                self._steppers[identity].command(GREET, bytearray(pack_endpoint(*endpoint)))
+
+    def step(self, identity: int, mono_us: int, wall_ms: int, datagram: list[Any]) -> object:
+        now_ms = mono_us / 1000
+        if now_ms >= self._next_look_ms:
+            self._look(now_ms)
+        kind = datagram and int(datagram[0][TYPE_DIGITS], 16)
+        if kind == codec.PONG and datagram[1] not in self._addresses:
+            self._heard_ms[identity, datagram[1], datagram[2]] = now_ms
+        found = kind == codec.PUBLISH and TEXT.search(bytes.fromhex(datagram[0]))
+        if not found:
+            return super().step(identity, mono_us, wall_ms, datagram)
+
+        inserted = self._count_inserted(identity)
+        result = super().step(identity, mono_us, wall_ms, datagram)
+        if self._count_inserted(identity) > inserted:
+            self._note_insertion(identity, found[0].decode(), datagram[1], now_ms)
+        return result
+
+    def _count_inserted(self, identity: int) -> int:
+        return self.nodes[identity].counters()["cache_inserted"]
+
+    def _note_insertion(self, identity: int, text: str, source: str, now_ms: float) -> None:
+        self.stays.setdefault(text, Stay(now_ms, now_ms))
+        first_ms = self._cached_ms.setdefault((identity, text), now_ms)
+        if now_ms - first_ms > OLD_MS and source not in self._addresses:
+            self.old_events.append((now_ms, text))
+
+    def _look(self, now_ms: float) -> None:
+        self._next_look_ms = now_ms + self.look_every_ms
+        for core in self.nodes:
+            buffer = bytearray(handover.CHUNK_BYTES)
+            while size := core.run_command(EXPORT_CACHE, buffer):
+                for text in TEXT.findall(buffer, 0, size):
+                    if stay := self.stays.get(text.decode()):
+                        stay.until_ms = now_ms
