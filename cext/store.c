@@ -284,13 +284,26 @@ static inline uint32_t chain_victim(const srp_store *s, const uint8_t id[32], ui
     return highest;
 }
 
+void srp_store_note_forgotten(srp_store *s, uint32_t arrived_s)
+{
+    const uint32_t until_s = arrived_s + SRP_TTL_MS / 1000u;
+    if ((int32_t)(until_s - s->forgotten_until_s) > 0) s->forgotten_until_s = until_s;
+}
+
+/* Removes an id without a packet before its time. */
+static void evict_id(srp_store *s, uint32_t e)
+{
+    srp_store_note_forgotten(s, s->entry[e].arrived_s);
+    srp_store_remove(s, e);
+}
+
 uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet)
 {
     const srp_application *own = reservation(s, slot_of(s, packet->data, packet->size));
     uint32_t victim = chain_victim(s, packet->id, packet->content, own);
     if (victim == SRP_REFUSED || (victim != SRP_NONE && srp_store_holds(s, victim))) return victim;
-    if (victim != SRP_NONE) srp_store_remove(s, victim);
-    if (s->count >= s->entries && s->seen_oldest != SRP_NONE) srp_store_remove(s, s->seen_oldest);
+    if (victim != SRP_NONE) evict_id(s, victim);
+    if (s->count >= s->entries && s->seen_oldest != SRP_NONE) evict_id(s, s->seen_oldest);
     return make_room(s, own, packet);
 }
 

@@ -99,6 +99,7 @@ typedef struct srp_store {
     unsigned bits, levels;
     uint32_t oldest, newest, serial;
     uint32_t seen_oldest, seen_newest;
+    uint32_t forgotten_until_s; /* until then, peers may offer a packet whose id has had to go */
     uint8_t own_id[32];
     bool keeps_near;
     srp_range *level[SRP_SUMMARY_LEVELS];
@@ -162,6 +163,8 @@ uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet);
 uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet);
 /* Keeps only the id of an unknown packet until its expiry, if there is a place for it. */
 void srp_store_remember(srp_store *s, const srp_arrival *packet);
+/* Notes that the cache lacks the id of a packet that has arrived at this time. */
+void srp_store_note_forgotten(srp_store *s, uint32_t arrived_s);
 /* Removes a packet with its id. */
 void srp_store_remove(srp_store *s, uint32_t entry);
 /* Removes a packet, but keeps its id. */

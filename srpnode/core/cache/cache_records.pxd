@@ -125,6 +125,7 @@ cdef inline bint restore(State *s, Packet *packet, uint32_t payer, Lifetime life
     cdef uint32_t entry = publish.store(s, packet, payer)
     if entry == srp.NONE:
         return False
+    s.publish.has_restored = True
     s.cache.entry[entry].arrived_s = life.arrived_s
     s.cache.entry[entry].expires_s = min(life.expires_s, s.now.s + s.publish.ttl_s + 1)
     if life.expires_s <= s.now.s:

@@ -79,7 +79,7 @@ cdef inline void accept_connection(State *s, Packet *packet) noexcept nogil:
             and srp.memcmp(m.cache_summary_hash, s.cache.top, 20) == 0:
         guesses.note_equal(s, p)
     elif srp.is_true(m, srp.IS_CONNECTION):
-        sync.offer_to_newcomer(s, packet)
+        missed.on_connection(s, packet)
 
 cdef inline void set_pong(State *s, const Packet *packet, srp.Message *pong) noexcept nogil:
     """Fills in the keys of the pong that answers a ping (protocol: ping → pong)."""
