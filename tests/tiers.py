@@ -12,8 +12,8 @@ on the lossy link.
 
 `make test-relay` selects by component. It runs what `make test` runs in the relay's folders, and
 also the `full` tests of RELAY_FOLDERS that need neither a prepared machine nor a running node.
-The mark `relay` adds single `full` tests: the cheapest that cover each file of the daemon. They may
-need no more than `make test` does, and neither may the imports of their files.
+The mark `relay` adds single `full` tests: the cheapest that cover each file and each main duty of
+the daemon. They may need no more than `make test` does, and neither may their files' imports.
 """
 
 import os

@@ -1,7 +1,21 @@
-"""Starts a node with other mounts, and reads its health conditions."""
+"""Starts a node in other surroundings, and reads its entry and its health conditions."""
 
 import re
+import sys
 from pathlib import Path
+
+from tests.support.wire.reference import Entry
+
+
+def first_entry(node):
+    entry = node.ask("info")[0]
+    return Entry(*(entry[key] for key in ("name", "address", "port", "probePort", "peerId")))
+
+
+def run_before_main(node, code):
+    """Each later process of the node runs this Python code first."""
+    program = f"import sys\n{code}\nfrom srpnode.cli.main import main\nsys.exit(main())"
+    node.command = lambda *words: [sys.executable, "-c", program, *words]
 
 
 def active(node):

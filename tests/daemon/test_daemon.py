@@ -13,6 +13,7 @@ from collections.abc import Callable
 import pytest
 
 from srpnode.core import codec
+from tests.daemon.surroundings import first_entry
 from tests.support.servers.command import EXECUTABLE, srpnode
 from tests.support.servers.node import DEADLINE_S, Node
 from tests.support.wire import datagram
@@ -163,6 +164,22 @@ def test_reload_applies_all_or_nothing(node: Node) -> None:
     }  # the 6 was never taken over
 
 
+@pytest.mark.relay
+def test_sighup_applies_the_keys_of_the_log_and_the_kernel_filter(node: Node) -> None:
+    node.write(
+        "[log]", 'level = "debug"', 'addresses = "prefix"', "[limits]", 'kernel_filter = "on"'
+    )
+
+    assert node.process is not None
+    node.process.send_signal(signal.SIGHUP)
+
+    node.wait_for("reloaded: ")
+    assert [identity["filter"] for identity in node.ask("status")["identities"]] == ["on", "on"]
+    with contextlib.closing(RawPeer("127.0.0.9")) as peer:
+        peer.connect(first_entry(node))
+    assert " at 127.0.0.0/24 " in node.wait_for(f"debug peer: a: peer {peer.peer_id[:16]}")
+
+
 def test_a_changed_control_socket_is_still_found(node: Node) -> None:
     text = node.file.read_text()
     node.file.write_text(text.replace("control.sock", "other.sock"))
@@ -187,12 +204,10 @@ def test_reloaded_rules_refuse_and_allow_again(node: Node) -> None:
     node.ping()
 
 
+@pytest.mark.relay
 def test_what_one_peer_is_sent_is_limited_and_counted(node: Node) -> None:
     """A reload lowers limits.address_out_bytes_per_second: a packet above it is dropped."""
-    first = node.ask("info")[0]
-    entry = Entry(
-        first["name"], first["address"], first["port"], first["probePort"], first["peerId"]
-    )
+    entry = first_entry(node)
     publisher, receiver = RawPeer("127.0.0.1"), RawPeer("127.0.0.1")
     cluster = bytes(range(32))
 
@@ -235,6 +250,7 @@ def test_a_taken_port_is_named_with_the_command_that_finds_its_owner(make_node: 
             assert "`ss -ulpn`" in said
 
 
+@pytest.mark.relay
 def test_two_nodes_cannot_share_state_or_control(node: Node, make_node: MakeNode) -> None:
     other = make_node()
     assert node.process is not None
@@ -395,6 +411,19 @@ def test_blocks_are_listed_and_end(node: Node) -> None:
     srpnode("unblock", "10.0.0.0/8", *config, check=True)
     assert srpnode("unblock", "10.0.0.0/8", *config).returncode == 1
     assert len(node.ask("blocks")) == 1
+
+
+@pytest.mark.relay
+def test_a_restart_keeps_the_blocks_that_were_not_lifted(node: Node) -> None:
+    node.query("block", what="192.0.2.1", seconds=3600)
+    node.query("block", what="127.0.0.1", seconds=3600)
+    node.query("unblock", what="127.0.0.1")
+
+    assert node.end() == 0
+    node.start()
+
+    assert [row["what"] for row in node.ask("blocks")] == ["192.0.2.1/32"]
+    node.ping()
 
 
 def test_a_block_refuses(node: Node) -> None:

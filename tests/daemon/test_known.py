@@ -208,6 +208,7 @@ def test_peers_are_greeted_after_a_restart_and_prove_themselves(
     wait(lambda: validated(node, raw), "the answer proves the peer")
 
 
+@pytest.mark.relay
 @pytest.mark.full
 def test_a_kill_loses_little_and_damage_is_survived(make_node: MakeNode, raw: RawPeer) -> None:
     node = make_node()
@@ -220,6 +221,7 @@ def test_a_kill_loses_little_and_damage_is_survived(make_node: MakeNode, raw: Ra
         "the file while the node runs",
     )
     node.end(signal.SIGKILL)
+    assert (state / "volume.json").exists()
     node.start()
     node.wait_for("pinging 1 saved peers")
     assert node.end() == 0

@@ -1,4 +1,4 @@
-"""Takes the place of systemd, which keeps the caches of a node for its next process."""
+"""Takes the place of systemd, which hears from a node and keeps descriptors for its next process."""
 
 import os
 import queue
@@ -21,8 +21,9 @@ os.execvp(sys.argv[2], sys.argv[2:])
 
 
 class DescriptorStore(ExitStack):
-    def __init__(self, node):
+    def __init__(self, node, keeps_sockets=False):
         super().__init__()
+        self._keeps_sockets, self._messages = keeps_sockets, []
         self._node, self._path = node, f"{node.directory}/notify"
         self._stored, self._barriers = {}, queue.SimpleQueue()
         self._socket = self.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
@@ -38,14 +39,21 @@ class DescriptorStore(ExitStack):
         self._socket.sendto(b"BARRIER=1", self._path)
         return self._barriers.get(timeout=DEADLINE_S)
 
-    def start_node(self):
+    def messages(self):
+        """The lines of all messages so far."""
+        self.stored()
+        return [*self._messages]
+
+    def start_node(self, through=(), environment=None):
         fds = [*self.stored().values()]
-        through = [sys.executable, "-ISc", PASS_DESCRIPTORS, ",".join(map(str, fds))] if fds else []
-        self._node.start(through=through, fds=fds, environment={"NOTIFY_SOCKET": self._path})
+        passing = [sys.executable, "-ISc", PASS_DESCRIPTORS, ",".join(map(str, fds))] if fds else []
+        environment = {"NOTIFY_SOCKET": self._path, **(environment or {})}
+        self._node.start(through=[*passing, *through], fds=fds, environment=environment)
 
     def _read(self):
         while (message := socket.recv_fds(self._socket, 4096, 1))[0]:
             text, descriptors, *_ = message
+            self._messages += text.decode().splitlines()
             name = text.decode().partition("FDNAME=")[2]
             if text == b"BARRIER=1":
                 self._barriers.put(dict(self._stored))
@@ -53,6 +61,8 @@ class DescriptorStore(ExitStack):
                 os.close(self._stored.pop(name))
             elif descriptors and name.startswith("cache-"):
                 assert name not in self._stored, "systemd would keep both"
+                self._stored[name] = descriptors[0]
+            elif descriptors and self._keeps_sockets and name not in self._stored:
                 self._stored[name] = descriptors[0]
             elif descriptors:
                 os.close(descriptors[0])

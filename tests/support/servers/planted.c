@@ -3,7 +3,13 @@
  *
  *   PLANTED.pong   memcpy() of a pong in the thread srp-b, which the core calls to answer a ping
  *   PLANTED.wait   epoll_wait() with a timeout, in the main thread
+ *
+ * Two empty files act on epoll_wait() in the thread srp-b, which calls it only on an old kernel:
+ *
+ *   PLANTED.error  The call fails with EIO.
+ *   PLANTED.stall  The call renames the file to PLANTED.stalled, and sleeps until that is gone.
  */
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -42,10 +48,31 @@ __attribute__((noinline)) static void corrupt_stack(void)
     *nowhere = 1;
 }
 
+static void make_path(char path[PATH_MAX], const char *place)
+{
+    snprintf(path, PATH_MAX, "%s.%s", getenv("PLANTED"), place);
+}
+
+static int is_planted(const char *place)
+{
+    char path[PATH_MAX];
+    make_path(path, place);
+    return access(path, F_OK) == 0;
+}
+
+static void stall(void)
+{
+    char request[PATH_MAX], receipt[PATH_MAX];
+    make_path(request, "stall");
+    make_path(receipt, "stalled");
+    if (rename(request, receipt) != 0) abort();
+    while (is_planted("stalled")) usleep(20000);
+}
+
 static void run_fault(const char *place)
 {
     char path[PATH_MAX], fault[32] = "";
-    snprintf(path, sizeof path, "%s.%s", getenv("PLANTED"), place);
+    make_path(path, place);
     const int file = open(path, O_RDONLY);
     if (file < 0) return;
     const ssize_t size = read(file, fault, sizeof fault - 1);
@@ -81,5 +108,10 @@ void *memcpy(void *to, const void *from, size_t size)
 int epoll_wait(int epoll, struct epoll_event *events, int most, int timeout_ms)
 {
     if (timeout_ms != 0 && gettid() == getpid()) run_fault("wait");
+    if (is_thread("srp-b") && is_planted("stall")) stall();
+    if (is_thread("srp-b") && is_planted("error")) {
+        errno = EIO;
+        return -1;
+    }
     return epoll_pwait(epoll, events, most, timeout_ms, NULL);
 }
