@@ -184,6 +184,12 @@ cdef enum:
     FIRST_PASS
     SECOND_PASS
 
+# The reach of a join.
+cdef enum:
+    WANTED_MEMBERS              # those that a lookup names
+    ALL_MEMBERS
+    SAMPLE                      # members of its subcluster and cluster, and others if these are few
+
 cdef inline uint32_t count_members(State *s, uint64_t room) noexcept nogil:
     cdef uint32_t at = srp.find_cluster(&s.peers, room)
     return s.peers.cluster[at].members if at != srp.NONE else 0
@@ -267,37 +273,50 @@ cdef inline void meet_all(State *s, Introduction *x, const Choice *choice,
             if pass_of[i] == current:
                 meet(s, x, choice.peer[i], i < choice.members, met)
 
+cdef inline int decide_reach(State *s, const Introduction *x, bint is_owed_all) noexcept nogil:
+    """Which peers a joiner meets. It gets a sample if its rate limit does not allow all members.
+
+    is_owed_all: the joiner needs all members, although it does not ask for them
+    """
+    cdef const Packet *join = x.join
+    cdef bint wants_all = is_owed_all or (x.is_whole and whole_room.is_requested(join))
+    if lookup.is_lookup(join):
+        return WANTED_MEMBERS
+    if wants_all and whole_room.check_rate(s, join, join.sender.introductions):
+        return ALL_MEMBERS
+    return SAMPLE
+
+cdef inline void take_partners(State *s, Choice *choice, Packet *join, int reach,
+                               const Choice *met) noexcept nogil:
+    choice.count = 0
+    if reach == WANTED_MEMBERS:
+        lookup.take_wanted(s, choice, join)
+    elif reach == ALL_MEMBERS:
+        whole_room.take_members(s, choice, join)
+    else:
+        selection.take_members(s, choice, join,
+                               enough_introductions(s, join.sender, join.subcluster), met)
+        if not selection.keeps_to_its_rooms(s, join.sender):
+            selection.take_others(s, choice, OTHERS, met, True)
+
 cdef inline bint introduce_to_members(State *s, Packet *join, bint is_further_room,
                                       Choice *met) noexcept nogil:
-    """Introduces a joiner to members of its subcluster and cluster, and to others if these are few.
+    """Introduces a joiner to the peers that decide_reach() allows.
 
-    A lookup, or a request for the whole room, is introduced only to the members that it asks for.
     Returns True if the joiner has met all members, although `met` may list only some.
     is_further_room: the subcluster is new to the joiner, which has joined another one before
     """
     cdef Choice choice
     cdef Introduction x
-    cdef srp.Peer *joiner = join.sender
-    cdef srp.Member *member = membership.find(s, joiner, join.subcluster)
-    cdef bint meets_all = member != NULL and meets_all_once(s, joiner, join.subcluster)
-    cdef bint is_first = member != NULL and not member.has_met
-    cdef bint takes_all
+    cdef srp.Member *member = membership.find(s, join.sender, join.subcluster)
+    cdef bint needs_all = member != NULL and meets_all_once(s, join.sender, join.subcluster)
+    cdef int reach
     start(s, &x, join, False)
     x.is_whole = whole_room.is_offered(s, join)
     x.is_further_room = is_further_room
-    takes_all = ((meets_all and is_first) or (x.is_whole and whole_room.is_requested(join))) \
-        and not lookup.is_lookup(join) and whole_room.check_rate(s, join, joiner.introductions)
-    choice.count = 0
-    if lookup.is_lookup(join):
-        lookup.take_wanted(s, &choice, join)
-    elif takes_all:
-        whole_room.take_members(s, &choice, join)
-    else:
-        selection.take_members(s, &choice, join, enough_introductions(s, joiner, join.subcluster),
-                               met)
-        if not selection.keeps_to_its_rooms(s, joiner):
-            selection.take_others(s, &choice, OTHERS, met, True)
+    reach = decide_reach(s, &x, needs_all and not member.has_met)
+    take_partners(s, &choice, join, reach, met)
     meet_all(s, &x, &choice, met)
-    if is_first:
-        member.has_met = not meets_all or (takes_all and not x.is_postponed)  # or it tries again
-    return meets_all and member.has_met
+    if member != NULL and (not needs_all or (reach == ALL_MEMBERS and not x.is_postponed)):
+        member.has_met = True  # otherwise its next join tries again
+    return needs_all and member.has_met
