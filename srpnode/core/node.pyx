@@ -109,67 +109,91 @@ cdef void take_access(State *s, uint8_t **at, uint32_t peers) noexcept nogil:
                    cells, <uint32_t>s.key.k0)
 
 
+cdef void take_peers(State *s, uint8_t **at, const Sizes *n, bint place) noexcept nogil:
+    """The table of peers, and the arrays that have an item for each of its places."""
+    cdef uint32_t capacity = <uint32_t>s.limits.peers
+    cdef size_t places = capacity + n.spare_peers
+    cdef void *tables = take(at, srp.peers_bytes(capacity, n.spare_peers, n.clusters))
+    if place:
+        srp.peers_init(&s.peers, tables, capacity, n.spare_peers, n.clusters, s.key)
+    s.traffic = <Traffic *>take(at, sizeof(Traffic) * places)
+    s.sync.missed = <state.Missed *>take(at, sizeof(state.Missed) * places)
+
+
+cdef void take_cache(State *s, uint8_t **at, const Sizes *n, bint place) noexcept nogil:
+    cdef uint64_t cache_bytes = max(n.cache_max_bytes, <uint64_t>n.cache_ids * srp.BYTES_PER_ID)
+    cdef void *cache = take(at, srp.store_bytes(cache_bytes))
+    if place:
+        srp.store_init(&s.cache, cache, cache_bytes, s.key,
+                       &s.me.peer_id[0] if s.is_client else NULL)
+        srp.store_shrink(&s.cache, n.cache_max_bytes)
+    s.sync.capacity = <uint32_t>s.limits.sync_jobs
+    s.sync.job = <SyncJob *>take(at, sizeof(SyncJob) * <size_t>s.sync.capacity)
+
+
+cdef void take_admission(State *s, uint8_t **at, const Sizes *n, bint place) noexcept nogil:
+    """The tables that decide whether a source is served."""
+    cdef uint32_t filter_bits = max(srp.round_up(64 * <uint32_t>s.limits.peers), <uint32_t>512)
+    cdef uint64_t *bits = <uint64_t *>take(at, filter_bits // 4)
+    cdef void *networks = take(at, sizeof(srp.BucketCell) * <size_t>srp.recent_cells(n.networks))
+    if place:
+        srp.buckets_init(&s.networks, <srp.BucketCell *>networks, srp.recent_cells(n.networks))
+    s.admission.refused.mask = filter_bits - 1
+    s.admission.refused.recent = bits
+    s.admission.refused.before = bits + filter_bits // 64
+    s.validation.sets = srp.round_up((<uint32_t>s.limits.parked + 1) // 2)
+    s.validation.parked = <Parked *>take(at, sizeof(Parked) * 2 * <size_t>s.validation.sets)
+    s.denied.capacity = 2 * (n.prefixes + 2)  # see ranges.find_refused()
+    s.denied.edge = <srp.Edge *>take(at, sizeof(srp.Edge) * <size_t>s.denied.capacity)
+
+
+cdef void take_queues(State *s, uint8_t **at, const Sizes *n) noexcept nogil:
+    s.deferred.capacity = <uint32_t>s.limits.deferred_joins
+    s.deferred.entry = <Deferred *>take(at, sizeof(Deferred) * <size_t>s.deferred.capacity)
+    s.deferred.order = <uint32_t *>take(at, sizeof(uint32_t) * <size_t>s.deferred.capacity)
+    s.out.capacity = <uint32_t>s.limits.queue_datagrams
+    s.out.item = <srp.Datagram *>take(at, sizeof(srp.Datagram) * <size_t>s.out.capacity)
+    s.out.slab_size = n.queue_bytes
+    s.out.slab = <uint8_t *>take(at, n.queue_bytes)
+    s.events.size = n.event_bytes
+    s.events.data = <uint8_t *>take(at, n.event_bytes)
+
+
+cdef void take_client_tables(State *s, uint8_t **at, const Sizes *n) noexcept nogil:
+    s.punch.capacity = n.attempts
+    s.punch.attempt = <Attempt *>take(at, sizeof(Attempt) * <size_t>n.attempts)
+    s.routing.capacity = <uint32_t>s.limits.peers if n.attempts != 0 else 0
+    s.routing.route = <Route *>take(at, sizeof(Route) * <size_t>s.routing.capacity)
+    s.routing.by_id.count = srp.index_cells(s.routing.capacity)
+    s.routing.by_id.cells = <uint64_t *>take(at, sizeof(uint64_t) * s.routing.by_id.count)
+    s.subscriptions.capacity = n.subclusters
+    s.subscriptions.item = <Subscription *>take(at, sizeof(Subscription) * <size_t>n.subclusters)
+    s.publish.unsent_capacity = n.unsent
+    s.publish.unsent = <uint8_t *>take(at, 32 * <size_t>n.unsent)
+
+
 cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexcept nogil:
     """Assigns memory to each table. Returns the size of all.
 
     It runs twice: first to measure (place=False), then to assign.
     """
     cdef uint8_t *at = memory
-    cdef uint32_t capacity = <uint32_t>s.limits.peers
-    cdef uint32_t filter_bits = max(srp.round_up(64 * capacity), <uint32_t>512)
-    cdef uint64_t cache_bytes = max(n.cache_max_bytes, <uint64_t>n.cache_ids * srp.BYTES_PER_ID)
-    cdef uint64_t *bits
-    cdef void *tables = take(&at, srp.peers_bytes(capacity, n.spare_peers, n.clusters))
-    cdef void *cache = take(&at, srp.store_bytes(cache_bytes))
-    cdef void *networks = take(&at, sizeof(srp.BucketCell) * <size_t>srp.recent_cells(n.networks))
-    if place:
-        srp.peers_init(&s.peers, tables, capacity, n.spare_peers, n.clusters, s.key)
-        srp.store_init(&s.cache, cache, cache_bytes, s.key,
-                       &s.me.peer_id[0] if s.is_client else NULL)
-        srp.store_shrink(&s.cache, n.cache_max_bytes)
-        srp.buckets_init(&s.networks, <srp.BucketCell *>networks, srp.recent_cells(n.networks))
-    s.traffic = <Traffic *>take(&at, sizeof(Traffic) * <size_t>(capacity + n.spare_peers))
+    cdef uint32_t places = <uint32_t>s.limits.peers + n.spare_peers
+    take_peers(s, &at, n, place)
+    take_cache(s, &at, n, place)
+    take_admission(s, &at, n, place)
     take_recent(&s.dedup.publishes, &at, <uint32_t>s.limits.gate_entries, place)
     take_recent(&s.dedup.joins, &at, <uint32_t>s.limits.gate_entries // 2, place)
     take_recent(&s.dedup.others, &at, <uint32_t>s.limits.gate_entries // 4, place)
     take_recent(&s.routes, &at, <uint32_t>s.limits.return_routes, place)
-    s.validation.sets = srp.round_up((<uint32_t>s.limits.parked + 1) // 2)
-    s.validation.parked = <Parked *>take(&at, sizeof(Parked) * 2 * <size_t>s.validation.sets)
-    s.admission.refused.mask = filter_bits - 1
-    bits = <uint64_t *>take(&at, filter_bits // 4)
-    s.admission.refused.recent = bits
-    s.admission.refused.before = bits + filter_bits // 64
-    s.sync.capacity = <uint32_t>s.limits.sync_jobs
-    s.sync.job = <SyncJob *>take(&at, sizeof(SyncJob) * <size_t>s.sync.capacity)
-    s.sync.missed = <state.Missed *>take(
-        &at, sizeof(state.Missed) * <size_t>(capacity + n.spare_peers))
-    s.deferred.capacity = <uint32_t>s.limits.deferred_joins
-    s.deferred.entry = <Deferred *>take(&at, sizeof(Deferred) * <size_t>s.deferred.capacity)
-    s.deferred.order = <uint32_t *>take(&at, sizeof(uint32_t) * <size_t>s.deferred.capacity)
-    s.out.capacity = <uint32_t>s.limits.queue_datagrams
-    s.out.item = <srp.Datagram *>take(&at, sizeof(srp.Datagram) * <size_t>s.out.capacity)
-    s.out.slab_size = n.queue_bytes
-    s.out.slab = <uint8_t *>take(&at, n.queue_bytes)
-    s.events.size = n.event_bytes
-    s.events.data = <uint8_t *>take(&at, n.event_bytes)
-    s.punch.capacity = n.attempts
-    s.punch.attempt = <Attempt *>take(&at, sizeof(Attempt) * <size_t>n.attempts)
-    s.routing.capacity = capacity if n.attempts != 0 else 0
-    s.routing.route = <Route *>take(&at, sizeof(Route) * <size_t>s.routing.capacity)
-    s.routing.by_id.count = srp.index_cells(s.routing.capacity)
-    s.routing.by_id.cells = <uint64_t *>take(&at, sizeof(uint64_t) * s.routing.by_id.count)
-    s.subscriptions.capacity = n.subclusters
-    s.subscriptions.item = <Subscription *>take(&at, sizeof(Subscription) * <size_t>n.subclusters)
-    s.publish.unsent_capacity = n.unsent
-    s.publish.unsent = <uint8_t *>take(&at, 32 * <size_t>n.unsent)
-    s.denied.capacity = 2 * (n.prefixes + 2)  # see ranges.find_refused()
-    s.denied.edge = <srp.Edge *>take(&at, sizeof(srp.Edge) * <size_t>s.denied.capacity)
+    take_queues(s, &at, n)
+    take_client_tables(s, &at, n)
     if not s.is_client:
-        take_tags(s, &at, 3 * max(capacity + n.spare_peers, n.clusters // 2) + 16)
+        take_tags(s, &at, 3 * max(places, n.clusters // 2) + 16)
         s.refill.link = <state.Link *>take(&at, sizeof(state.Link) * <size_t>n.spare_peers)
         s.refill.slot = <state.Slot *>take(&at, sizeof(state.Slot) * state.FETCH_SLOTS)
     if n.checks_access:
-        take_access(s, &at, capacity + n.spare_peers)
+        take_access(s, &at, places)
     return at - memory
 
 

@@ -114,6 +114,11 @@ CONSTRUCTOR = {
     "node_lay_out",
     "node_take",
     "node_take_access",
+    "node_take_admission",
+    "node_take_cache",
+    "node_take_client_tables",
+    "node_take_peers",
+    "node_take_queues",
     "node_take_recent",
 }
 FUNCTION = re.compile(
