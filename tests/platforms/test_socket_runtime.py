@@ -17,6 +17,7 @@ from tests.support.clients.devices import (
     Device,
     fetch_entries,
     is_listed,
+    list_duplicates,
     list_gaps_s,
     mint,
     move,
@@ -73,6 +74,17 @@ LOGINS = {
     "setToken": "relay.setToken(peer, NEXT)",
     "connect": "await relay.connect(options, nodes, { token: NEXT })",
 }
+SMALL_CACHE_PACKETS = 10
+# The module keeps the peer's core to itself, but each core takes its cache from this class.
+SHRINK_CACHE = f"""
+const {{ Cache }} = await import('socket:network')
+const {{ insert }} = Cache.prototype
+Cache.prototype.insert = function (...values) {{
+  this.maxSize = {SMALL_CACHE_PACKETS}
+  console.log(`caches ${{this.size}} packets`)
+  return insert.apply(this, values)
+}}
+"""
 EMIT_LARGE = """
 room.on('large', value => console.log(`large event of ${value?.length} bytes`))
 room._on('warning', error => console.log(`cannot open an event: ${error} ${error.stack}`))
@@ -211,6 +223,27 @@ async def test_each_handler_gets_a_large_event_once_and_whole(laboratory):
         await wait_for_messages(pair)
         sizes = [sorted(re.findall(r"large event of (\w+)", each.output)) for each in pair]
         assert sizes == [["1000", "5000"]] * 2
+
+
+@asynchronous
+async def test_no_event_goes_round_between_two_programs_with_full_caches(laboratory):
+    async with Scene() as scene:
+        ann, _ = pair = await Pair.create(scene)
+        for device in pair:
+            await pair.start(device, before=SHRINK_CACHE)
+        await wait_for_messages(pair)
+        since_ms = now_ms()
+
+        await ann.wait_until(
+            lambda: len(ann.list_times_ms("sent event ann", since_ms)) >= 2 * SMALL_CACHE_PACKETS,
+            "four caches full of events",
+        )
+
+        await wait_for_all("event", pair, since_ms)
+        assert list_duplicates(pair) == []
+        for device in pair:
+            sizes = map(int, re.findall(r"caches (\d+) packets", device.output))
+            assert SMALL_CACHE_PACKETS // 2 < max(sizes) < SMALL_CACHE_PACKETS
 
 
 @asynchronous
