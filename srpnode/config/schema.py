@@ -278,7 +278,8 @@ class Limits:
     """Room members that a published packet is relayed to."""
     fan_out_packets_per_second: int = rate(5_000)
     """Copies of published packets: one packet that is relayed to 100 members counts 100 times.
-    Beyond this rate, a packet goes to three members, who pass it on (fan_outs_narrowed).
+    Beyond this rate, a packet goes to three members, who pass it on (fan_outs_narrowed). The
+    queries of Socket peers count too.
     """
     cross_cluster_per_minute: int = rate(120)
     """Packets passed to peers outside their room, so that they reach members that this node does

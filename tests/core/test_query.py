@@ -462,6 +462,7 @@ def test_a_question_reaches_three_roommates_when_the_budget_of_copies_is_used_up
     copies = [len(ask_without_room(world, asker, str(i))) for i in range(4)]
 
     assert copies == [10, 10, 3, 3]
+    assert world.count("fan_outs_narrowed") == 2
 
 
 def test_a_member_that_relays_a_question_does_not_spread_it_to_its_own_rooms(world: World) -> None:

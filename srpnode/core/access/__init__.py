@@ -64,6 +64,7 @@ stream    CONTROL
 query     CONTROL
           GOSSIP for a question, unless it wants a receipt
           cross_cluster_per_minute beyond its cluster         crossings_refused
+          fan_out_packets_per_second if it names no room      fan_outs_narrowed
           return_routes for the answer to a relayed question  drop_no_route
           SEND, or REPLY for a receipt
 
