@@ -106,55 +106,6 @@ def test_a_second_pong_in_one_second_brings_no_further_summary():
     assert scene.world.count("syncs_started") == scene.comparisons
 
 
-def test_a_repaired_packet_is_no_surplus():
-    scene = Scene(separate_rooms=True)
-    ids = scene.publish(3)
-    scene.wait(1)
-    scene.reader.ids = ids
-
-    assert scene.wait(3) == []
-
-
-def test_packets_that_are_repaired_over_two_pongs_are_no_surplus():
-    scene = Scene(separate_rooms=True)
-    ids = scene.publish(3)
-    scene.wait(1)
-    scene.reader.ids = ids[:1]
-    scene.wait(1)
-    scene.reader.ids = ids
-
-    assert scene.wait(3) == []
-
-
-def test_a_packet_that_never_arrives_hides_no_later_surplus():
-    scene = Scene(separate_rooms=True)
-    scene.publish(1)
-    scene.wait(3)
-    scene.reader.ids = [named("published while it was cut off")]
-
-    assert scene.wait(1) == [ROOT]
-
-
-def test_a_packet_that_a_full_cache_has_evicted_before_the_pong_is_no_surplus():
-    scene = Scene(separate_rooms=True, cache_max_bytes=20_000)
-    scene.reader.ids = scene.publish(100)
-
-    asked = scene.wait(3)
-
-    assert scene.world.cached() < 100
-    assert ROOT not in asked
-
-
-def test_a_peer_that_returns_after_its_proof_has_expired_is_counted_from_zero():
-    scene = Scene(separate_rooms=True)
-    scene.reader.ids = scene.publish(3)
-    scene.wait(1)
-    scene.world.pass_time(5 * KEEP_ALIVE)
-    scene.world.send(scene.reader, scene.reader.ping(), follow=True)
-
-    assert scene.wait(1) == [ROOT]
-
-
 def test_a_peer_that_is_not_connected_is_not_compared_with():
     scene = Scene(separate_rooms=True)
     scene.reader = scene.world.prove(Reader("198.51.100.2"))
@@ -252,20 +203,19 @@ def test_a_gap_among_many_packets_starts_a_comparison(missed, comparisons):
     assert sorted(asked) == [ROOT] * comparisons + prefixes(ids[-SUMMARIES_MAX:])
 
 
-@pytest.mark.parametrize(("separate_rooms", "expected"), [(False, []), (True, [ROOT])])
-def test_a_surplus_starts_a_comparison_only_in_separate_rooms(separate_rooms, expected):
-    scene = Scene(separate_rooms=separate_rooms)
-    scene.reader.ids = [named("published while it was cut off")]
+def test_a_surplus_of_a_peer_that_meets_strangers_starts_no_comparison():
+    scene = Scene()
+    scene.reader.ids = [named("of another room")]
 
-    assert scene.wait(3) == expected
+    assert scene.wait(3) == []
 
 
-def test_comparisons_have_growing_pauses_and_the_last_surplus_is_not_forgotten():
-    scene = Scene(separate_rooms=True)
+def test_comparisons_have_growing_pauses_and_the_last_gap_is_not_forgotten():
+    scene = Scene(cache_max_bytes=1_000_000)
     early = []
-    for number in range(12):
-        scene.reader.ids = [*scene.reader.ids, named(str(number))]
+    for _ in range(12):
+        scene.publish(SUMMARIES_MAX + 1)
         early += scene.wait(1)
 
-    assert 3 <= len(early) <= 6
+    assert 3 <= early.count(ROOT) <= 6
     assert scene.wait(14) == [ROOT]

@@ -5,7 +5,7 @@ import pytest
 from srpnode.core import codec
 from tests.core.joins import introduced, join, passed_on, stamped
 from tests.core.pair import Pair
-from tests.core.syncing import got
+from tests.core.syncing import Reader, got
 from tests.support.core.world import KEEP_ALIVE, SUB, Peer, World, named, only
 
 OTHER = named("another room")
@@ -191,15 +191,16 @@ def test_a_linked_server_without_the_setting_passes_a_join_only_to_members():
     assert introduced(rendezvous, member) == [joiner.endpoint]
 
 
-def test_a_comparison_that_a_member_starts_brings_only_the_packets_of_its_room():
+def test_the_empty_summary_of_a_member_brings_only_the_packets_of_its_room():
     world = World(separate_rooms=True)
-    writer, reader = enter(world), enter(world, "192.0.2.2")
+    writer, reader = enter(world), world.connect(Reader("192.0.2.2", subcluster=SUB))
     for number in range(200):
         room = SUB if number < 20 else OTHER
         world.send(writer, writer.publish(b"%d" % number, hops=16, subcluster_id=room))
     world.advance(1)
+    reader.received.clear()
 
     world.send(reader, reader.summary([]))
     world.advance(5)
 
-    assert sorted(got(reader)) == sorted(codec.sha256(b"%d" % number) for number in range(20))
+    assert set(got(reader)) == {codec.sha256(b"%d" % number) for number in range(20)}

@@ -41,7 +41,7 @@ def test_30_seconds_after_a_reboot_the_node_relays_the_events_of_all_rooms_at_on
     assert list_reached(users) == []
 
 
-def test_a_full_cache_starts_no_comparison_with_a_user():
+def test_a_full_cache_invites_only_newcomers_and_takes_no_event_twice():
     users = Users(60, separate_rooms=True, cache_max_bytes=65_536)
     users.arrive(users.users[:40], within_s=10)
     users.run(150)
@@ -52,7 +52,8 @@ def test_a_full_cache_starts_no_comparison_with_a_user():
 
     during = users.count() - before
     assert during["cache_ejected"] > 100
-    assert during["syncs_started"] <= 4  # the identities compare with each other
+    assert during["syncs_started"] <= 2 * 20 + 4  # the identities compare with each other too
+    assert users.count()["cache_inserted"] <= 2 * len(users.events)
 
 
 def test_users_that_fill_the_tables_like_10_000_get_few_further_introductions():

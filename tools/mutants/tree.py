@@ -12,9 +12,12 @@ from tools.mutants.switches import Condition
 CORE = Path("srpnode/core")
 GUARDS = [
     "access/*.pxd",
-    "cache/backlog.pxd",
     "cache/missed.pxd",
+    "cache/push.pxd",
     "cache/query.pxd",
+    "cache/summary.pxd",
+    "cache/sync.pxd",
+    "cache/uploads.pxd",
     "contact/validation.pxd",
     "meeting/join.pxd",
     "meeting/lookup.pxd",

@@ -71,6 +71,7 @@ query     CONTROL
 sync      CONTROL
           the CPU budget for summaries, pages and digests     drop_sync_work
           sync_jobs                                           drop_sync_jobs
+          the pace of uploads.pxd, which only postpones
           sync_summaries_per_minute, then SEND                drop_sync_summaries
           STORED for packets of the peer's rooms, else CARRY
           only SEND for a page, and for the room of a join

@@ -53,7 +53,7 @@ cdef inline void note_surplus(State *s, int surplus) noexcept nogil:
         srp.store_note_forgotten(&s.cache, started_s(s))
 
 cdef inline bint is_returned(const State *s, const Packet *packet) noexcept nogil:
-    """Whether a peer sends a copy from our cache back. It may have got it just before its expiry."""
+    """Whether a peer sends back a copy from our cache, which may have expired here since."""
     return packet.frame.hops >= srp.HOPS_MAX and not is_refilling(s) \
         and summary.is_served_by_room(s, packet.sender)
 

@@ -1,0 +1,159 @@
+"""A node, and a reference peer that keeps to its rooms. Its cache responds as the real one does."""
+
+import io
+from dataclasses import replace
+
+from srpnode.core import codec
+from srpnode.core.access_settings import AccessSettings
+from srpnode.daemon.state.handover import read_cache, write_cache
+from tests.core.private import SHOP, Holder, configure, mint
+from tests.core.syncing import Reader
+from tests.support.core.world import CLUSTER, SUB, Peer, World, named, only
+from tests.support.wire import summaries
+
+OTHER = named("another room")
+HOPS_MAX = 16
+STEP_S = 0.25
+PLAIN, CONFINED, OLD_MODULE, MODULE = "plain", "confined", "old module", "module"
+
+
+class Device(Reader):
+    """`cache` has the datagram of each packet ID. `losses` counts the copies that will be lost."""
+
+    def __init__(self, kind, address="198.51.100.1"):
+        super().__init__(address, subcluster=SUB)
+        self.kind = kind
+        self.cache = {}
+        self.losses = {}
+
+    @property
+    def ids(self):
+        return list(self.cache)
+
+    def pong(self, ping):
+        fields = {"message": codec.decode(super().pong(ping))["message"]}
+        if self.kind == CONFINED:
+            proof = codec.decode(Holder(self.address, token=mint()).pong(ping))
+            fields |= {"sig": proof["sig"], "usr1": proof["usr1"]}
+        if self.kind in (OLD_MODULE, MODULE):
+            fields["usr4"] = b"\2"
+        if self.kind == MODULE:
+            fields["usr2"] = b"\1"
+        return codec.encode(codec.PONG, **fields)
+
+    def keep(self, name, count, **fields):
+        """Caches packets that the node has not sent it."""
+        texts = [f"{name} {number}".encode() for number in range(count)]
+        self.cache |= {codec.sha256(text): self.publish(text, **fields) for text in texts}
+        return [codec.sha256(text) for text in texts]
+
+    def take(self, item):
+        packet_id = item.frame["packet_id"]
+        if self.losses.get(packet_id):
+            self.losses[packet_id] -= 1
+        else:
+            self.cache.setdefault(packet_id, item.data)
+
+    def respond(self, prefix, buckets):
+        """Returns its packets of the empty buckets, and its summaries of the others."""
+        ids = [each for each in self.cache if each.hex().startswith(prefix)]
+        if summaries.summarize(ids, prefix)[1] == buckets:
+            return []
+        packets = [self.cache[each] for each in ids if not buckets[digit(each, len(prefix))]]
+        below = [f"{prefix}{number:x}" for number in range(16) if buckets[number]]
+        return packets + [self.summary(ids, each) for each in below]
+
+
+def digit(packet_id, place):
+    return int(packet_id.hex()[place], 16)
+
+
+class Scene:
+    """One identity with `cached` packets of the room, and one of another. The device can start.
+
+    `packets`, `asked` and `invited` have what the device has got in the last `run()`.
+    """
+
+    def __init__(self, kind=MODULE, cached=20, **limits):
+        self._limits = {"separate_rooms": kind == PLAIN, "replicated_per_minute": 0, **limits}
+        self._boot()
+        self.publish("another room", 1, OTHER)
+        self.ids = self.publish("cached", cached)
+        self.device = Device(kind)
+        self.world.advance(5)
+
+    def _boot(self, **clocks):
+        self.world = World(checks_access=1, **self._limits, **clocks)
+        shop = replace(SHOP, clusters=frozenset([CLUSTER]))
+        configure(self.world, AccessSettings(issuers=(shop,)))
+        self.writer = Peer("192.0.2.1", subcluster=SUB)
+
+    def restart(self, keeps_cache):
+        """The device has to start again too."""
+        file = io.BytesIO()
+        write_cache(self.world.node, file)
+        self._boot(mono_us=self.world.mono_us + 1_000_000, wall_ms=self.world.wall_ms + 1000)
+        if keeps_cache:
+            read_cache(self.world.node, io.BytesIO(file.getvalue()))
+
+    def publish(self, name, count, room=SUB):
+        self.world.prove(self.writer)
+        texts = [f"{name} {number}".encode() for number in range(count)]
+        for text in texts:
+            self.world.send(self.writer, self.writer.publish(text, subcluster_id=room))
+        return [codec.sha256(text) for text in texts]
+
+    def start(self):
+        self.world.prove(self.device)
+        self.send(self.device.connection_ping(cacheSize=len(self.device.ids)))
+        self.join()
+        return self
+
+    def join(self, room=SUB):
+        self.device.subcluster = room
+        self.send(self.device.join())
+
+    def send(self, data):
+        return self.world.send(self.device, data)
+
+    def miss(self, name, count, room=SUB):
+        """Publishes packets whose relayed copies are lost."""
+        ids = self.publish(name, count, room)
+        self.device.received.clear()
+        return ids
+
+    def leave(self, seconds):
+        """The device is away, and the node forgets it."""
+        self.device.alive = self.writer.alive = False
+        self.world.advance(seconds)
+        self.device.alive = self.writer.alive = True
+        self.device.received.clear()
+
+    def run(self, seconds):
+        """Returns the IDs of the packets that the node sends, also of those that are lost."""
+        self.packets, self.asked, self.invited, self.pings = [], [], [], 0
+        for _ in range(round(seconds / STEP_S)):
+            self.world.advance(STEP_S)
+            while self.device.received:
+                self._read_input()
+        return self.packets
+
+    def _read_input(self):
+        received = self.device.received[:]
+        self.device.received.clear()
+        self.pings += len(only(received, codec.PING))
+        for item in only(received, codec.PUBLISH):
+            self.packets.append(item.frame["packet_id"])
+            self.device.take(item)
+        for item in only(received, codec.SYNC):
+            prefix, _, buckets = summaries.decode(item.frame["message"])
+            assert len(prefix) >= 8 or (len(prefix) == 1 and not any(buckets)), "a comparison"
+            (self.asked if len(prefix) > 1 else self.invited).append(prefix)
+            for data in self.device.respond(prefix, buckets):
+                self.send(data)
+
+    def count_new(self, seconds):
+        """Runs, and returns the number of packets that the node takes as new."""
+        before = self.world.count("cache_inserted")
+        self.run(seconds)
+        return self.world.count("cache_inserted") - before

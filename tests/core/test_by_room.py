@@ -1,0 +1,281 @@
+"""A reference peer that keeps to its rooms gets their packets, and never a comparison.
+
+`Scene.run()` fails at any summary that would start one.
+"""
+
+import pytest
+
+from srpnode.core import codec
+from tests.core.by_room import CONFINED, HOPS_MAX, MODULE, OLD_MODULE, OTHER, PLAIN, Scene
+from tests.core.syncing import Reader, below, got
+from tests.support.core.world import KEEP_ALIVE, SUB, named, only
+
+KINDS = PLAIN, CONFINED, OLD_MODULE, MODULE
+FULL = 6604
+ROOT = ""
+
+
+def settled(*arguments, **limits):
+    """A scene whose device has its room, just after a heartbeat."""
+    scene = Scene(*arguments, **limits).start()
+    scene.run(KEEP_ALIVE + 3)
+    return scene
+
+
+# --- a new room
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_new_member_gets_its_room_at_once_and_then_only_heartbeats(kind):
+    scene = Scene(kind).start()
+
+    assert scene.run(0.25) == scene.ids
+    assert {codec.decode(data)["hops"] for data in scene.device.cache.values()} == {HOPS_MAX}
+    assert scene.run(4 * KEEP_ALIVE) == scene.invited == scene.asked == []
+    assert scene.pings <= 6
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("losses", [1, 2, 3])
+def test_a_lost_packet_of_a_new_room_comes_again_within_seconds(kind, losses):
+    scene = Scene(kind)
+    scene.device.losses[scene.ids[7]] = losses
+
+    assert scene.start().run(5) == scene.ids * (1 + losses)
+    assert scene.ids[7] in scene.device.cache
+
+
+def test_a_member_that_keeps_too_few_gets_its_room_only_four_times():
+    scene = Scene()
+    scene.device.losses[scene.ids[7]] = 100
+
+    assert scene.start().run(4 * KEEP_ALIVE) == scene.ids * 4
+
+
+def test_a_live_packet_hides_no_lost_one():
+    scene = Scene()
+    scene.device.losses[scene.ids[0]] = 1
+    scene.start().run(0.25)
+
+    scene.publish("live", 1)
+
+    assert scene.ids[0] in scene.run(4)
+
+
+def test_a_lost_packet_of_a_further_room_comes_again():
+    scene = settled()
+    further = scene.miss("further", 3, named("further"))
+    scene.device.losses[further[1]] = 1
+
+    scene.join(named("further"))
+
+    assert scene.run(4).count(further[1]) == 2
+
+
+def test_a_further_room_arrives_in_order_however_large_it_is():
+    scene = settled()
+    further = scene.miss("further", 400, named("further"))
+    scene.run(1)
+
+    scene.join(named("further"))
+
+    assert scene.run(5) == further
+
+
+def test_a_room_that_no_cache_can_hold_is_sent_once():
+    scene = Scene(cached=FULL, cache_max_bytes=8_000_000, sync_per_minute=0)
+    scene.device.losses[scene.ids[0]] = 1
+
+    assert scene.start().run(25) == scene.ids
+
+
+def test_a_heartbeat_during_a_long_room_does_not_start_it_again():
+    scene = Scene(cached=50, sync_per_minute=30).start()
+
+    assert scene.run(4 * KEEP_ALIVE) == scene.ids
+
+
+@pytest.mark.parametrize("earlier", [0, FULL])
+def test_a_room_that_finds_no_free_job_comes_after_the_next_pong(earlier):
+    scene = Scene(OLD_MODULE, sync_jobs=1)
+    scene.device.cache = dict.fromkeys(named(str(number)) for number in range(earlier))
+    scene.publish("long", 400, named("long"))
+    other = scene.world.connect(Reader("203.0.114.1", subcluster=named("long")))
+    other.alive = False
+    scene.start()
+
+    assert scene.run(0.5) == []
+    assert scene.run(KEEP_ALIVE + 1) == scene.ids
+
+
+@pytest.mark.parametrize("after_s", [0, 0.25])
+def test_an_empty_summary_after_the_join_brings_no_second_copy(after_s):
+    scene = Scene().start()
+    packets = scene.run(after_s)
+
+    scene.send(scene.device.summary([]))
+
+    assert packets + scene.run(5) == scene.ids
+
+
+@pytest.mark.parametrize("has_summary", [False, True])
+def test_a_restart_at_the_same_endpoint_brings_the_room_again(has_summary):
+    scene = settled()
+    scene.device.cache = {}
+
+    device = scene.device
+    scene.send(device.summary([]) if has_summary else device.connection_ping(cacheSize=0))
+
+    assert scene.run(2) == scene.ids
+
+
+@pytest.mark.parametrize(
+    ("reader", "separate_rooms"), [({"traits": 0}, True), ({}, False)], ids=["ours", "plain"]
+)
+def test_our_early_client_and_a_peer_that_meets_strangers_still_get_a_comparison(
+    reader, separate_rooms
+):
+    scene = Scene(separate_rooms=separate_rooms)
+    scene.device = Reader("198.51.100.1", subcluster=SUB, **reader)
+
+    scene.start().world.advance(0.5)
+
+    assert got(scene.device) == scene.ids
+    assert below(scene.device.received).count(ROOT) == 1
+
+
+# --- lost packets
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_packet_whose_repair_is_lost_too_is_asked_about_once_more(kind):
+    scene = settled(kind)
+    (lost,) = scene.miss("lost", 1)
+    scene.device.losses[lost] = 1
+
+    assert scene.run(4 * KEEP_ALIVE) == [lost, lost]
+    assert scene.invited == []
+
+
+def test_a_packet_that_a_member_never_keeps_is_asked_about_only_twice():
+    scene = settled()
+    (lost,) = scene.miss("lost", 1)
+    scene.device.losses[lost] = 100
+
+    assert scene.run(5 * KEEP_ALIVE) == [lost, lost]
+
+
+def test_many_packets_that_have_arrived_are_not_sent_again():
+    scene = settled()
+    live = scene.publish("live", 100)
+
+    assert scene.run(3 * KEEP_ALIVE) == live
+
+
+@pytest.mark.parametrize("lost", [1, 50, 100])
+def test_a_gap_among_many_packets_brings_those_since_the_last_pong_again(lost):
+    scene = settled()
+    live = scene.publish("live", 100)
+    scene.device.losses = dict.fromkeys(live[:lost], 1)
+
+    packets = scene.run(KEEP_ALIVE + 3)
+
+    assert set(packets) == set(live)
+    assert set(live) <= set(scene.device.cache)
+
+
+def test_a_gap_is_filled_although_the_member_has_just_evicted_packets():
+    scene = settled(cached=200)
+    scene.device.cache = {each: scene.device.cache[each] for each in scene.ids[150:]}
+    live = scene.miss("live", 100)
+
+    packets = scene.run(3 * KEEP_ALIVE)
+
+    assert set(packets) == set(live)
+    assert packets.count(live[0]) == 1
+
+
+def test_packets_that_another_member_uploads_are_not_sent_a_second_time():
+    scene = Scene()
+    scene.device.keep("old", 100)
+    scene.publish("old", 100)
+    scene.start().run(KEEP_ALIVE + 3)
+    uploaded = scene.device.keep("older", 100)
+    scene.device.cache = {each: scene.device.cache[each] for each in scene.device.ids[100:]}
+
+    scene.publish("older", 100)
+
+    assert scene.run(3 * KEEP_ALIVE) == uploaded
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_asked"), [(PLAIN, False), (OLD_MODULE, False), (MODULE, True)]
+)
+def test_a_full_cache_is_asked_only_if_it_remembers_what_it_evicts(kind, is_asked):
+    scene = settled(kind, cache_ttl=KEEP_ALIVE + 10)
+    scene.device.cache |= dict.fromkeys(named(str(number)) for number in range(FULL))
+    lost = scene.miss("lost", 1)
+
+    assert scene.run(KEEP_ALIVE) == lost * is_asked
+
+
+# --- outages
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_root_summary_brings_the_last_five_minutes_of_the_peers_own_rooms(kind):
+    scene = settled(kind)
+    scene.run(200)
+    scene.join()
+    scene.run(100)
+    recent = scene.miss("recent", 5)
+    scene.miss("foreign", 5, OTHER)
+    scene.run(1)
+
+    scene.send(scene.device.summary(scene.device.ids))
+
+    assert scene.run(5) == recent
+
+
+def test_packets_that_a_pong_has_just_repaired_do_not_bring_the_whole_room():
+    scene = settled()
+    lost = scene.miss("lost", 3)
+
+    scene.send(scene.device.connection_ping(cacheSize=20))
+
+    assert sorted(scene.run(2 * KEEP_ALIVE)) == sorted(lost)
+
+
+def test_a_shorter_summary_gets_no_answer():
+    scene = settled()
+
+    sent = scene.send(scene.device.summary([], scene.ids[0].hex()[:7]))
+
+    assert only(sent, codec.SYNC, codec.PUBLISH) == scene.run(5) == []
+    assert scene.pings == 0
+
+
+def test_a_member_that_returns_gets_the_newest_packets_of_all_rooms_first():
+    scene = Scene(cached=1200, cache_max_bytes=1_000_000)
+    further = scene.publish("further", 300, named("further"))
+    scene.device.keep("cached", 1190)
+    scene.device.keep("further", 290)
+    scene.leave(400)
+    scene.start().join(named("further"))
+    first = scene.run(0.5)
+
+    scene.send(scene.device.summary(scene.device.ids))
+
+    newest = scene.ids[-256:] + further[-256:]
+    assert scene.run(6 * KEEP_ALIVE) == newest + scene.ids[len(first) :] + further
+
+
+def test_a_member_that_returns_to_a_small_room_gets_it_once_and_in_order():
+    scene = Scene()
+    scene.device.keep("cached", 5)
+    scene.leave(400)
+    scene.start()
+
+    scene.send(scene.device.summary(scene.device.ids))
+
+    assert scene.run(KEEP_ALIVE) == scene.ids

@@ -1,0 +1,275 @@
+"""A peer that keeps to its rooms hands in what the node lacks, and never what it has forgotten."""
+
+import pytest
+
+from srpnode.core import codec
+from tests.core.by_room import (
+    CONFINED,
+    HOPS_MAX,
+    MODULE,
+    OLD_MODULE,
+    OTHER,
+    PLAIN,
+    Device,
+    Scene,
+)
+from tests.core.syncing import got
+from tests.support.core.world import KEEP_ALIVE, SUB, Peer, named
+
+WITHOUT_OUTBOX = PLAIN, CONFINED, OLD_MODULE
+HOUR = 3600
+DIGITS = 16
+SMALL_SURPLUS = 32
+SMALL_CACHE = 100_000  # bytes; it holds 313 packets of `Scene`, and the IDs of 391
+FILLING, FORGETTING = 310, 400  # further packets, which evict 60 of the room, and then their IDs
+
+
+def aged(kind, further, **limits):
+    """The device has 60 packets of its room, which `further` ones have evicted from the node."""
+    scene = Scene(kind, cached=60, cache_max_bytes=SMALL_CACHE, **limits)
+    scene.device.keep("cached", 60)
+    for number in range(further):
+        scene.publish(f"further {number}", 1, named(str(number)))
+    scene.leave(200)  # until then, the node recognises any copy
+    return scene
+
+
+@pytest.mark.parametrize("kind", [*WITHOUT_OUTBOX, MODULE])
+def test_after_a_reboot_a_member_brings_back_its_packets_also_the_copies_of_a_cache(kind):
+    scene = Scene(kind, cached=60).start()
+    scene.run(1)
+    scene.restart(keeps_cache=False)
+
+    assert scene.start().count_new(3) == 60
+    assert len(scene.invited) == DIGITS
+    assert scene.count_new(4 * KEEP_ALIVE) == len(scene.invited) == 0
+
+
+@pytest.mark.parametrize("kind", WITHOUT_OUTBOX)
+@pytest.mark.parametrize("room", [SUB, named("empty")], ids=["a cached room", "an empty one"])
+def test_the_unsent_event_of_a_saved_cache_reaches_the_members(kind, room):
+    scene = Scene(kind)
+    member = scene.world.connect(Peer("192.0.2.9", subcluster=room))
+    scene.device.subcluster = room
+    unsent = scene.device.keep("unsent", 1)
+
+    scene.world.prove(scene.device)
+    scene.send(scene.device.connection_ping(cacheSize=1))
+    scene.join(room)
+    scene.run(4)
+
+    assert got(member)[-1:] == unsent
+
+
+@pytest.mark.parametrize("kind", WITHOUT_OUTBOX)
+def test_a_full_cache_that_remembers_all_ids_takes_only_the_unsent_event(kind):
+    scene = aged(kind, FILLING)
+    scene.device.keep("unsent", 1)
+
+    assert scene.start().count_new(3) == 1
+    assert scene.count_new(4 * KEEP_ALIVE) == len(scene.invited) == 0
+
+
+@pytest.mark.parametrize("kind", [*WITHOUT_OUTBOX, MODULE])
+@pytest.mark.parametrize(
+    ("further", "restarts"), [(FORGETTING, False), (FILLING, True)], ids=["full", "restarted"]
+)
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_cache_that_has_forgotten_ids_invites_nobody(kind, further, restarts, is_busy):
+    scene = aged(kind, further)
+    if restarts:
+        scene.restart(keeps_cache=True)
+    scene.publish("live", 5 * is_busy, OTHER)
+
+    scene.start().send(scene.device.summary(scene.device.ids))
+
+    assert scene.count_new(3 * KEEP_ALIVE) == len(scene.invited) == 0
+
+
+def test_six_hours_after_the_last_forgotten_packet_a_member_is_invited_again():
+    scene = aged(PLAIN, FORGETTING)
+    scene.leave(6 * HOUR)
+    scene.device = Device(PLAIN)
+    scene.device.keep("unsent", 60)
+
+    assert scene.start().count_new(3) == 60
+
+
+def test_a_cache_with_a_short_ttl_invites_nobody_to_bring_back_expired_packets():
+    scene = Scene(PLAIN, cached=60, cache_ttl=60)
+    scene.device.keep("cached", 60)
+    scene.leave(600)
+
+    assert scene.start().count_new(KEEP_ALIVE) == len(scene.invited) == 0
+
+
+@pytest.mark.parametrize(
+    ("kind", "unsent", "taken"),
+    [
+        (OLD_MODULE, SMALL_SURPLUS, SMALL_SURPLUS),
+        (OLD_MODULE, SMALL_SURPLUS + 1, 0),
+        (MODULE, 1, 0),
+    ],
+)
+def test_a_cache_that_has_forgotten_ids_still_takes_a_small_surplus(kind, unsent, taken):
+    scene = aged(kind, FORGETTING)
+    scene.device.cache = {}
+    scene.device.keep("unsent", unsent)
+
+    assert scene.start().count_new(3) == taken
+
+
+@pytest.mark.parametrize("cause", ["a restart", "an eviction", "six hours"])
+def test_a_peer_with_an_outbox_is_invited_only_while_the_node_refills(cause):
+    scene = aged(MODULE, FILLING if cause == "an eviction" else 0)
+    if cause == "a restart":
+        scene.restart(keeps_cache=True)
+    if cause == "six hours":
+        scene.leave(6 * HOUR)
+    scene.device.keep("expired", 5)
+
+    scene.start().run(KEEP_ALIVE)
+
+    assert scene.invited == []
+
+
+@pytest.mark.parametrize("kind", [PLAIN, MODULE])
+def test_uploads_after_a_reboot_end_before_they_evict_fresh_events(kind):
+    scene = Scene(kind, cache_max_bytes=SMALL_CACHE)
+    for number in range(6):
+        scene.device = Device(kind, f"198.51.100.{number + 1}")
+        scene.device.subcluster = room = named(str(number))
+        scene.device.keep(f"old {number}", 60)
+        scene.world.prove(scene.device)
+        scene.join(room)
+        scene.run(KEEP_ALIVE + 1)
+
+    assert scene.world.cached() == 21 + 4 * 60
+    assert scene.world.count("cache_ejected") == 0
+
+
+def test_a_copy_from_the_cache_does_not_come_back_after_its_expiry():
+    scene = Scene(OLD_MODULE)
+    scene.leave(5 * HOUR)
+    scene.start().run(3)
+    scene.leave(2 * HOUR)
+    scene.device.keep("unsent", 1)
+
+    assert scene.start().count_new(3) == 1
+
+
+@pytest.mark.parametrize(("separate_rooms", "taken"), [(True, 0), (False, 1)])
+def test_only_a_peer_that_is_served_by_room_cannot_hand_in_a_last_hop(separate_rooms, taken):
+    scene = aged(PLAIN, FILLING, separate_rooms=separate_rooms)
+    before = scene.world.count("cache_inserted")
+
+    scene.world.prove(scene.device)
+    scene.send(scene.device.publish(b"far", hops=HOPS_MAX))
+
+    assert scene.world.count("cache_inserted") == before + taken
+
+
+def test_an_upload_does_not_renew_the_packets_that_the_node_has():
+    scene = Scene(PLAIN)
+    scene.device.keep("cached", 20)
+    scene.leave(5 * HOUR)
+    scene.device.keep("unsent", 1)
+    scene.start().run(3)
+
+    scene.leave(HOUR + 200)
+
+    assert scene.world.cached() == 1
+
+
+def test_a_live_copy_still_renews_a_packet_that_came_with_little_time():
+    scene = Scene(PLAIN, cached=0).start()
+    scene.send(scene.device.publish(b"event", ttl=1000))
+
+    scene.send(scene.device.publish(b"event", ttl=codec.TTL_MS))
+    scene.leave(5 * HOUR)
+
+    assert scene.world.cached() == 2
+
+
+@pytest.mark.parametrize(("kind", "taken"), [(PLAIN, 1), (CONFINED, 0), (MODULE, 0)])
+def test_a_cache_that_grows_beyond_the_arrivals_is_invited_only_with_separate_rooms(kind, taken):
+    scene = Scene(kind, separate_rooms=kind != CONFINED).start()
+    scene.run(KEEP_ALIVE + 3)
+    scene.miss("missed in the outage", 3)
+    scene.device.keep("emitted in the outage", 1)
+
+    assert scene.count_new(2 * KEEP_ALIVE + 3) == taken
+
+
+def test_a_packet_that_reaches_a_member_before_the_node_is_no_surplus():
+    scene = aged(PLAIN, FILLING).start()
+    scene.run(KEEP_ALIVE - 1)
+    scene.device.keep("direct", 1)
+    while scene.run(0.25) == [] and scene.pings == 0:
+        pass
+
+    scene.publish("direct", 1)
+    scene.run(2 * KEEP_ALIVE)
+
+    assert scene.invited == []
+
+
+def test_an_upload_is_repeated_while_that_helps():
+    scene = Scene(MODULE, cached=0)
+    late = scene.device.keep("old", 40)[:5]
+    datagrams = dict(scene.device.cache)
+    scene.device.cache |= dict.fromkeys(late, b"lost")
+    scene.device.cache[named("never sent")] = b"lost"
+    assert scene.start().count_new(3) == 35
+
+    scene.device.cache |= datagrams
+
+    assert scene.count_new(KEEP_ALIVE) == 5
+    scene.run(8 * KEEP_ALIVE)
+    assert len(scene.invited) == DIGITS
+
+
+def test_the_pause_between_the_uploads_of_a_peer_grows():
+    scene = Scene(PLAIN).start()
+    uploads = 0
+    for number in range(12):
+        scene.device.cache[named(str(number))] = b"of another room"
+        scene.join()
+        scene.run(KEEP_ALIVE)
+        uploads += len(scene.invited) / DIGITS
+
+    assert 3 <= uploads <= 7
+
+
+def test_a_large_cache_is_uploaded_within_the_limit_on_its_sender():
+    scene = Scene(MODULE, cached=0, replicated_per_minute=1024, cache_max_bytes=2_000_000)
+    scene.device.keep("old", 1500)
+
+    assert 400 < scene.start().count_new(KEEP_ALIVE + 1) < 800
+    scene.run(5 * KEEP_ALIVE)
+    assert scene.world.cached() == 1 + 1500
+
+
+def test_all_peers_together_upload_about_a_thousand_unknown_packets_a_minute():
+    scene = Scene(MODULE, cached=0, cache_max_bytes=2_000_000)
+    for number in range(5):
+        scene.device = Device(MODULE, f"198.51.100.{number + 1}")
+        scene.device.subcluster = room = named(str(number))
+        scene.device.keep(f"old {number}", 400)
+        scene.world.prove(scene.device)
+        scene.send(scene.device.connection_ping(cacheSize=400))
+        scene.join(room)
+        scene.run(2)
+
+    assert 900 < scene.world.cached() < 1300
+
+
+def test_a_peer_without_a_room_is_not_invited():
+    scene = Scene(PLAIN)
+    scene.device.keep("its own", 1)
+
+    scene.world.prove(scene.device)
+    scene.send(scene.device.ping(isConnection=True, natType=31, cacheSize=1))
+    scene.run(2 * KEEP_ALIVE)
+
+    assert scene.invited == []
