@@ -12,7 +12,7 @@ from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.socket_runtime import WHOLE_FIRST_PROGRAM, fill_in_sample
 from tests.support.wire.reference import VERSIONS
 from tools.node import node, reference_dir, web_dir
-from tools.socket_module import MODULE, make_files
+from tools.socket_module import MODULE, SOURCE, make_files
 
 TYPES = MODULE.with_suffix(".d.ts")
 VITE = ROOT / "build/socket/node_modules/vite/bin/vite.js"
@@ -119,3 +119,16 @@ def test_vite_6_builds_the_first_program(tmp_path):
 
     (bundle,) = tmp_path.glob("dist/assets/*.js")
     assert f"From srpnode {__version__}" in bundle.read_text()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", ["Entry", "Core"])
+def test_the_type_check_of_the_source_finds_a_wrong_member(tmp_path, name):
+    """The check fails if the expected error is missing, as it is for the type `any`."""
+    wrong = f"/** @param {{{name}}} part */\nexport function use(part) {{\n"
+    (tmp_path / "wrong.js").write_text(wrong + "  // @ts-expect-error\n  part.pingg()\n}\n")
+    options = {"noEmit": True, "emitDeclarationOnly": False, "rootDir": "/"}
+    config = {"extends": f"{SOURCE}/tsconfig.json", "include": [str(SOURCE), "wrong.js"]}
+    (tmp_path / "tsconfig.json").write_text(json.dumps(config | {"compilerOptions": options}))
+
+    run(tmp_path, web_dir() / "node_modules/.bin/tsc")
