@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.socket.scenes import MODULE
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import MIXED, POPULATIONS, Disruption, Outage
 from tests.support.lab.model.runner import RELEASES, Cores
@@ -71,7 +72,7 @@ class Reinstalled(Cores):
 @pytest.mark.parametrize("case", STARTS)
 def test_peers_start_and_meet_through_any_server_that_responds(model, case, module):
     """With about one seed in a hundred, a lossy line spoils three NAT discoveries in a row."""
-    run = model.run(replace(PAIR, length_s=10, **STARTS[case]), 2, module=module)
+    run = model.run(replace(PAIR, length_s=10, **STARTS[case]), SEED, module=module)
 
     assert all(0 < each.ready_ms - each.started_ms < READY_MS for each in run.journals)
     assert all(each.joins for each in run.journals)
@@ -234,3 +235,32 @@ def test_a_peer_without_a_network_does_not_try_more_and_more_often(model):
 
     assert ["(unreachable)" in warning for warning in run.errors] == [True]
     assert all(each.joins for each in run.journals)
+
+
+@pytest.mark.parametrize("opened_s", [0, 10], ids=["at the start", "later"])
+def test_a_pair_meets_within_three_seconds_although_its_first_joins_are_lost(model, opened_s):
+    """The line drops the first join that it sees for each room and entry."""
+    habit = f"""
+    const {{ Packet }} = await import('socket:network')
+    const send = device.send.bind(device)
+    const seen = new Set()
+    device.send = (data, ownPort, port, address) => {{
+      const key = data[4] === 4 && [Packet.decode(data).subclusterId.toString('hex'), port, address]
+      if (!key || seen.has(String(key))) send(data, ownPort, port, address)
+      seen.add(String(key))
+    }}
+    setTimeout(async () => {{
+      const sharedKey = await Encryption.createSharedKey('other')
+      const other = await peer.subcluster({{ sharedKey }})
+      watchMembers(other)
+      other.on('#join', () => note('met'))
+    }}, {1000 * opened_s})"""
+    members = [replace(PAIR.members[0], rooms=[name]) for name in "ab"]
+    population = replace(
+        PAIR, members=members, is_idle=True, length_s=40, **STARTS["the first is down"]
+    )
+
+    run = model.run(population, SEED, module=MODULE, habit=habit)
+
+    opened_ms = max(max(each.ready_ms, each.started_ms + 1000 * opened_s) for each in run.journals)
+    assert all(each.notes[0][0] < opened_ms + 3000 for each in run.journals)

@@ -145,3 +145,20 @@ def test_a_program_without_an_outage_fetches_nothing(model):
     run = play(model, NOTE_FETCHES, members=[PHONE], is_idle=True, length_s=200)
 
     assert run.journals[0].notes == []
+
+
+def test_a_laptop_that_wakes_gets_its_missed_events_within_four_seconds(model):
+    """It sleeps for 100 seconds. `navigator.onLine` stays true, and no heartbeat is due."""
+    habit = """
+    if (device.address === '198.18.100.100') setTimeout(() => {
+      device.wakesMs = device.clock.ms + 100_000
+      core._clearInterval(core.mainLoopTimer)
+      note('asleep')
+    }, 20_000)
+    else setTimeout(() => room.emit('said', 'missed'), 70_000)"""
+
+    laptop, _ = play(model, habit, is_idle=True, length_s=150).journals
+
+    ((asleep_ms, _),) = laptop.notes
+    (arrived_ms,) = laptop.received_ms
+    assert arrived_ms - asleep_ms < 100_000 + 4000
