@@ -27,6 +27,7 @@ from tests.support.lab.model.populations import (
     Member,
     Outage,
 )
+from tests.support.lab.model.runner import Model
 from tests.support.lab.nat import NAT_TYPE, NatKind
 
 pytestmark = pytest.mark.full
@@ -236,3 +237,36 @@ def test_a_pair_whose_punches_fail_repeats_them_seldom_and_stays_connected(model
 
     assert_no_loss(run)
     assert max(member.sent_datagrams for member in run.journals) < 4000  # a punch takes 1024
+
+
+def test_an_idle_home_stops_punching_towards_a_nat_with_an_address_for_each_flow(model):
+    members = [HOME, Member(ADDRESS_PER_FLOW)]
+
+    run = play(model, members=members, is_idle=True, length_s=10, rest_s=1500)
+
+    assert run.journals[0].sent_datagrams < 400  # in twelve minutes; a punch takes 1024
+
+
+@pytest.mark.parametrize("mover", [0, 1], ids=["the home", "the phone"])
+def test_a_pair_that_has_paused_its_punches_tries_again_after_a_move(mover):
+    """Only 0.5.4 removes an idle relayed partner, and punches at its next introduction."""
+    habit = """
+    const send = device.send.bind(device)
+    let notedMs = 0
+    device.send = (data, ownPort, port, address) => {
+      const isDirect = !address.startsWith('198.51.')
+      const isPunch = isDirect && (data.length === 1 || data.includes('isConnection'))
+      if (isPunch && Date.now() > notedMs + 15_000) note((notedMs = Date.now()))
+      if (!isDirect) send(data, ownPort, port, address)
+    }"""
+    moves = [move([PORT, SYMMETRIC][mover], 500, mover)]
+
+    with Model("0.5.4") as model:
+        run = play(
+            model, habit, members=[HOME, PHONE], disruptions=moves, is_idle=True, length_s=600
+        )
+
+    for member in run.journals:
+        seconds = [(at_ms - run.start_ms) / 1000 for at_ms, _ in member.notes]
+        assert not any(300 < each < 500 for each in seconds)
+        assert any(each > 500 for each in seconds)
