@@ -935,6 +935,7 @@ function composeOwnEvents(core) {
 
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const COMPARISON_MS = 30_000 // a member needs that long to send a full cache
 const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
 const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
 const STRANGER_CLAIM = 1
@@ -948,6 +949,8 @@ class Gossip {
   #entries
   #roomsOf = new Map() // sets by peer ID, in the order of the last news
   #sampledUntilMs = new Map() // by room
+  #comparedMs = new WeakMap() // by member
+  #oldEvents = new WeakSet()
 
   /**
    * @param {Core} core
@@ -967,6 +970,8 @@ class Gossip {
     /** @type {Partner} */
     const sender = findAt(this.#core.peers, from)
     const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
+    const isCompared = !isFromServer && steadyMs() < this.#comparedMs.get(sender) + COMPARISON_MS
+    if (packet.type === PUBLISH && isCompared) this.#oldEvents.add(packet)
     const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
     if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
     const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
@@ -993,6 +998,15 @@ class Gossip {
     }
   }
 
+  /**
+   * A comparison brings old events, which look like new ones. A server that has evicted them would
+   * take them again, so we do not pass on what this member sends next.
+   * @param {Partner | undefined} other
+   */
+  noteComparison(other) {
+    if (other) this.#comparedMs.set(other, steadyMs())
+  }
+
   /** @param {Decoded} join our own */
   mark(join) {
     const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
@@ -1014,6 +1028,7 @@ class Gossip {
    * @type {(packet: Decoded, others: Partner[]) => Partner[]}
    */
   listReceivers(packet, others) {
+    if (this.#oldEvents.has(packet)) return others.filter(each => !each.indexed && !this.isLimited)
     if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
     const isOwn = packet.hops === 0
     const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
@@ -1059,6 +1074,7 @@ function limitGossip(peer, core, entries, gossip) {
 function compareCommonRooms(core, entries, gossip) {
   const { sync, _onSync: onSync } = core
   const callFor = (other, method, values) => {
+    gossip.noteComparison(other)
     if (!other || other.indexed || !gossip.isLimited) return method.apply(core, values)
     const isRelayed = findAt(entries, other.proxy ?? other)
     if (gossip.isStranger(other) || (isRelayed && method === sync)) return
@@ -1068,6 +1084,7 @@ function compareCommonRooms(core, entries, gossip) {
   }
   core.sync = async (to, sinceMs) => {
     const isRequested = sinceMs === undefined // by the program, or by us
+    if (isRequested) gossip.noteComparison(typeof to === 'string' ? core.getPeer(to) : to)
     return isRequested ? sync.call(core, to) : callFor(core.getPeer(to), sync, [to, sinceMs])
   }
   core._onSync = async (packet, port, address) =>
