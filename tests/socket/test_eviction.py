@@ -74,7 +74,7 @@ def test_a_program_that_keeps_only_the_config_of_its_state_gets_all_events_again
 
 
 def test_a_full_state_without_our_keys_opens_and_its_unsent_event_arrives(model):
-    """Earlier releases saved such states. The unsent event is the oldest, and the rest are fakes."""
+    """Earlier releases saved such states. The oldest event is unsent, and the rest are fakes."""
     fill = f"""
     delete state.config.srpEvicted
     delete state.config.srpOutbox

@@ -53,11 +53,15 @@ def test_a_shared_member_does_not_merge_two_rooms(model):
 
 
 def test_the_strangers_of_an_outage_leave_again(model):
+    """rc.8 fires `#join` for them, so the habit sends them direct messages until the final rest.
+
+    Each of those lists its sender again, until the receiver's next heartbeat.
+    """
     rooms = [["a"]] * 2 + [["a", "b"]] + [["b"]] * 2
     members = [Member(PORT, each) for each in rooms]
-    population = replace(make_users(5), members=members, outages=[Outage(0, 30, 330)], length_s=660)
+    population = replace(make_users(5), members=members, outages=[Outage(0, 30, 330)], length_s=600)
 
-    run = serve(model, population, COUNT_PARTNERS)
+    run = serve(model, replace(population, rest_s=60), COUNT_PARTNERS)
 
     assert [list_notes(journal)[-1] for journal in run.journals] == [2, 2, 4, 2, 2]
     assert_no_loss(run)
@@ -79,7 +83,7 @@ def test_members_complete_a_room_that_is_too_large_for_the_server(model):
     assert max(count([run]).meetings_s) < 90
 
 
-@pytest.mark.parametrize("other", [False, "0.13.0", "0.16.0"])
+@pytest.mark.parametrize("other", [False, "0.13.0", "0.16.0", "0.17.0"])
 def test_a_room_may_have_older_copies_and_plain_peers(model, other):
     members = [Member(PORT, ["a"], module=other), Member(PORT, ["a", "b"]), Member(PORT, ["b"])]
 
