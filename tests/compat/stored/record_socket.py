@@ -1,0 +1,52 @@
+"""Records the saved state of a Socket program, for test_stored_socket.py:
+
+python -m tests.compat.stored.record_socket [RELEASE]
+
+Without a release, today's socket-relay.js writes it. Run this when the state's format changes.
+"""
+
+import json
+import sys
+from pathlib import Path
+
+from srpnode import __version__
+from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
+from tests.support.lab.model.runner import Model
+from tests.support.wire.reference import VERSIONS
+
+FOLDER = Path(__file__).with_name("socket")
+# The first member gets six events, emits one on a dead line and one offline, and saves its state.
+HABIT = """
+const at = (second, action) => setTimeout(action, 1000 * second)
+if (device.address === '198.18.100.100') {
+  const received = new Map()
+  peer.on('#data', ({ type, packetId }, _port, _address, data) => {
+    if (type === 5) received.set(packetId.toString('hex'), data.toString('base64'))
+  })
+  if (EVICTS) core.cache.maxSize = 5
+  at(15, () => room.emit('said', 'dead line'))
+  at(30, () => room.emit('said', 'offline'))
+  at(35, async () => {
+    const { peers, ...state } = await (peer.getState ?? peer.state)()
+    const config = { ...state.config, signingKeys: undefined, sharedKey: undefined }
+    note(JSON.stringify({ state: { ...state, config }, received: [...received.values()] }))
+  })
+} else for (let number = 0; number < 6; number++) at(3, () => room.emit('said', `old ${number}`))
+"""
+OUTAGES = [Disruption("cut", 0, 10, 10, 60), Disruption("disconnect", 0, 20, 20, 60)]
+PAIR = Population([Member(SYMMETRIC)] * 2, OUTAGES, arrival_s=1, is_idle=True, length_s=40)
+
+
+def main(release: str = "") -> None:
+    habit = HABIT.replace("EVICTS", json.dumps(not release)) + WATCH_MEMBERS
+    FOLDER.mkdir(exist_ok=True)
+    for version in VERSIONS:
+        with Model(version) as model:
+            run = model.run(PAIR, seed=1, module=release or True, habit=habit)
+        ((_, text),) = run.journals[0].notes
+        (FOLDER / f"{release or __version__}_{version}.json").write_text(text + "\n")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,43 @@
+"""Today's socket-relay.js opens the states that Socket programs have saved, in virtual time."""
+
+import json
+
+import pytest
+
+from tests.compat.stored.record_socket import FOLDER
+from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.populations import SYMMETRIC, Member, Population
+from tests.support.lab.model.runner import Model
+
+pytestmark = pytest.mark.full
+
+OPEN = """
+const peer = await connect({ ...STATE, signingKeys: options.signingKeys }, entries)
+device.isReopened = true
+return peer"""
+# The program ignores short summaries, so only the outbox can bring its events to the server.
+HABIT = """
+if (device.isReopened) core.firewall = ({ type, message }) => type !== 7 || message[0] >= 8
+else setTimeout(() => {
+  const [{ port, address }] = core.peers
+  for (const text of RECEIVED) core.send(Buffer.from(text, 'base64'), port, address)
+}, 5000)
+"""
+
+
+@pytest.mark.parametrize("path", sorted(FOLDER.glob("*.json")), ids=lambda path: path.stem)
+def test_a_saved_state_sends_its_waiting_events_and_knows_the_old_ones(path):
+    """Another member gives the server the events that the program had received."""
+    release, version = path.stem.split("_")
+    recording = json.loads(path.read_text())
+    reopened = Member(SYMMETRIC, start=OPEN.replace("STATE", json.dumps(recording["state"])))
+    population = Population([reopened, Member(SYMMETRIC)], arrival_s=1, is_idle=True, length_s=20)
+    habit = HABIT.replace("RECEIVED", json.dumps(recording["received"])) + WATCH_MEMBERS
+
+    with Model(version) as model:
+        run = model.run(population, seed=2, module=True, habit=habit)
+
+    own, other = (journal.received for journal in run.journals)
+    waiting = ["offline"] if release == "0.17.0" else ["dead line", "offline"]
+    assert sorted(other) == [*waiting, *(f"old {number}" for number in range(6))]
+    assert (own, run.errors) == ([], [])
