@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { after, test } from 'node:test'
-import { randomBytes, toHex } from '../src/base/bytes.js'
+import { fromHex, randomBytes, toBytes, toHex, toText } from '../src/base/bytes.js'
 import { Clock } from '../src/base/clock.js'
 import { Core } from '../src/core/core.js'
+import { SERVES_ROOMS } from '../src/core/pages.js'
 import { INTRO, PING, PONG, PUBLISH, SYNC, decode, encode } from '../src/wire/packet.js'
 import { decodeSummary, encodeSummary, summarize } from '../src/wire/summary.js'
 
@@ -244,3 +245,47 @@ for (const { reason, members, strangers, copies } of ROOMS.lastCopies) {
     assert.ok(receivers.every(([to]) => peers.slice(members).includes(core.peers.at(to))))
   })
 }
+
+/** Plays the vectors' times in steps of ten seconds. Returns the packets that the node then gets. */
+function resupply({ fullness, outagesS }, prepare = () => {}) {
+  const { arrivalsS, nowS } = ROOMS.resupplies
+  const page = start({ ready() {}, left() {} })
+  const { core, sent } = page
+  const startMs = core.clock.now()
+  for (let s = 0; s <= nowS; s += 10) {
+    core.clock.now = () => startMs + 1000 * s
+    if (!outagesS.some(([from, to]) => from <= s && s < to)) prove(page, NODE, NODE.peerId)
+    const packet = { type: PUBLISH, packetId: randomBytes(32), message: toBytes(`${s}`) }
+    if (arrivalsS.includes(s)) core.cache.add(decode(encode(packet)), true, core.clock.now())
+    prepare(core, s)
+  }
+  core.peers.at(NODE).traits = SERVES_ROOMS
+  core.sync.beginResupply()
+  sent.length = 0
+  hear(page, NODE, { type: SYNC, usr2: fromHex(fullness), message: encodeSummary(summarize([])) })
+  while (core.sync.jobs.size) core.sync.work()
+  const packets = sent.map(([, data]) => decode(data)).filter(({ type }) => type === PUBLISH)
+  return packets.map(({ message }) => Number(toText(message))).sort((a, b) => a - b)
+}
+
+for (const row of ROOMS.resupplies.cases) {
+  test(`a resupply follows the vectors: ${row.name}`, () => {
+    assert.deepEqual(resupply(row), row.sent)
+  })
+}
+
+test('a full node gets an old event that a member has confirmed in its place', () => {
+  const publish = (core, s) => {
+    if (s !== 500) return
+    const subclusterId = randomBytes(32)
+    core.subscribe(subclusterId)
+    const member = prove({ core }, { address: '198.51.100.9', port: 9000 }, 'b'.repeat(64))
+    member.cookie = 77_777
+    member.subclusters.add([...core.subclusters.keys()][0])
+    const { clusterId } = core
+    const packet = { clusterId, subclusterId, packetId: randomBytes(32), message: toBytes('500') }
+    core.relay.publish(encode({ type: PUBLISH, ...packet }), 4)
+  }
+
+  assert.deepEqual(resupply(ROOMS.resupplies.cases[1], publish), [500, 2950])
+})

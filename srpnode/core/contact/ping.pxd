@@ -7,7 +7,7 @@ from libc.string cimport memmove
 
 from srpnode.core cimport counters, dedup, ipv6, membership, output, peers, srp, state
 from srpnode.core.access cimport rate, token_check, token_proof, verdicts
-from srpnode.core.cache cimport missed, summary, sync
+from srpnode.core.cache cimport evicted, missed, summary, sync
 from srpnode.core.client cimport parting, paths, punch, routes, subscriptions
 from srpnode.core.contact cimport bootstrap, keepalive, mtu, pong_form, reflection, traits
 from srpnode.core.contact cimport validation
@@ -275,6 +275,7 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
             and (was_restarted
                  or s.now.us - p.last_proof_us > FORGOTTEN_KEEP_ALIVES * s.keep_alive_us):
         subscriptions.join_again(s, VALIDATED_US if p.traits & traits.SHORT_KEEP_ALIVES else 0)
+    evicted.note_pong(s, p)
     if was_restarted:
         rate.of_endpoint(s, p.endpoint, rate.REPAIRS)[0] = 0  # its cache is empty
     if s.is_client:

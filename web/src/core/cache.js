@@ -22,7 +22,9 @@ export const START = '0'.repeat(16) // the cursor before a room's first packet
  * @property {string} id  packetId, hex
  * @property {Uint8Array} datagram
  * @property {number} hops
+ * @property {number} arrivedMs
  * @property {number} expiresMs
+ * @property {boolean} [bypassedNodes]  it is ours, and a member was asked to confirm it
  * @property {number} serial  order of arrival, from 1
  * @property {Room} room
  */
@@ -145,7 +147,8 @@ export class Cache {
     const key = roomOf(packet)
     const room = this.rooms.get(key) ?? new Room(key, isOurs ? this.own : this.foreign)
     const datagram = packet.datagram.slice()
-    const entry = { id, datagram, hops: packet.hops, expiresMs, serial: ++this.serial, room }
+    const { hops } = packet
+    const entry = { id, datagram, hops, arrivedMs: now, expiresMs, serial: ++this.serial, room }
     this.rooms.set(key, room)
     room.entries.push(entry)
     room.count(entry, 1)

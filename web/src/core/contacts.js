@@ -300,6 +300,7 @@ export class Contacts {
     const hasMissed = peer.missed > 0
     const wasSilent = now - peer.provenMs > 2 * core.keepAliveMs
     const hasRestarted = json.uptime < peer.uptime - REORDERING_MS
+    if (wasSilent) core.sync.noteOutage(peer)
     this.noteProof(peer, packet)
     const isStranger = wasSilent || hasRestarted || (hasMissed && !core.liveness.isCongested)
     core.paths.update(id)

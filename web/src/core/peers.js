@@ -52,6 +52,9 @@ export class Known {
     this.summaries = new Bucket(SUMMARIES_PER_SECOND, 2 * SUMMARIES_PER_SECOND)
     this.nextSyncMs = -Infinity
     this.syncPauseMs = 0
+    this.fullAgeMs = 0 // the age of a node's full cache; 0: it gets all packets (sync.js)
+    this.partedMs = -Infinity // a node's last answer before an outage …
+    this.repairUntilMs = -Infinity // … which is repaired until then
   }
 }
 

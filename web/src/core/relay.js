@@ -87,6 +87,9 @@ export class Relay {
     const witnesses = chooseWitnesses([...receivers], subcluster, tries).slice(0, tries ? 2 : 1)
     this.remember(packet)
     core.cache.add(packet, true, core.clock.now())
+    for (const entry of core.cache.byId.get(toHex(packet.packetId)) ?? []) {
+      entry.bypassedNodes ||= witnesses.some(peer => !peer.isIndexed)
+    }
     for (const peer of receivers) core.send(peer, forward(packet))
     if (tries) core.nodes.check()
     for (const peer of witnesses) {

@@ -3,7 +3,7 @@
  * other sends its packets; where hashes differ, it sends its summary one level down.
  */
 
-import { toBytes, toHex } from '../base/bytes.js'
+import { readUint, toBytes, toHex } from '../base/bytes.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { KEEP_ALIVE, KEPT_ALIVE } from '../wire/keepalive.js'
 import { SYNC, TTL_MS, decode, withTtl } from '../wire/packet.js'
@@ -23,6 +23,8 @@ const SAME_MS = 1000 // the same summary of the same peer is compared again afte
 const GIVEN_PER_MINUTE = 2048 // packets of the cache that all peers together get
 const GIVE_MS = 1000 // in which the first node sends us all its packets
 const RESUPPLY_KEEP_ALIVES = 6 // we offer our cache to the nodes so long after an outage
+const OUTAGE_REPAIRS = 2 // an outage is repaired for so many times as long
+const FULLNESS_BYTES = 8 // usr2 of a full node's summary
 const DIGITS = '0123456789abcdef'
 
 /** @typedef {import('./peers.js').Known} Known */
@@ -60,6 +62,29 @@ export class Sync {
     if (!cache.entries.size) return
     this.resupplyUntilMs = clock.now() + RESUPPLY_KEEP_ALIVES * keepAliveMs
     for (const node of nodes.all) Object.assign(node, { nextSyncMs: -Infinity, syncPauseMs: 0 })
+  }
+
+  /**
+   * A peer answers, for the first time or again. An outage extends one under repair.
+   * @param {Known} peer
+   */
+  noteOutage(peer) {
+    const { clock, keepAliveMs } = this.core
+    if (peer.provenMs >= peer.repairUntilMs) peer.partedMs = peer.provenMs
+    peer.repairUntilMs = clock.now() + OUTAGE_REPAIRS * RESUPPLY_KEEP_ALIVES * keepAliveMs
+  }
+
+  /**
+   * Whether a node is full, and lacks a packet only because it has evicted it. The packet would
+   * push out a fresh one. srpnode/core/cache/evicted.pxd explains the rule.
+   * @param {Known} peer
+   * @param {import('./cache.js').Entry} entry
+   */
+  hasHad(peer, { arrivedMs, bypassedNodes }) {
+    const { clock, keepAliveMs } = this.core
+    if (bypassedNodes || clock.now() - arrivedMs >= peer.fullAgeMs) return false
+    const sinceMs = clock.now() < peer.repairUntilMs ? peer.partedMs : clock.now()
+    return arrivedMs < sinceMs - RESUPPLY_KEEP_ALIVES * keepAliveMs
   }
 
   /** @param {import('./core.js').Received} packet */
@@ -151,7 +176,7 @@ export class Sync {
   /** @param {import('./core.js').Received} packet */
   onSummary(packet) {
     const { message, packetId, sender } = packet
-    const { cache, clock, contacts } = this.core
+    const { clock, contacts } = this.core
     const key = `${sender.id} ${toHex(packetId)}`
     const theirs = decodeSummary(message)
     if (
@@ -161,15 +186,29 @@ export class Sync {
     )
       return
     this.compared.set(key, clock.now())
+    const isFull = sender.isIndexed && packet.usr2.length === FULLNESS_BYTES
+    sender.fullAgeMs = isFull ? 1000 * readUint(packet.usr2, 4, 4) : 0
     const ours = this.summarizeFor(sender, theirs.prefix)
     if (ours.hash === theirs.hash) return
     const onlyGives = sender.isIndexed && sender.traits & SERVES_ROOMS // our rooms come in pages
     for (const [i, digit] of [...DIGITS].entries()) {
       const prefix = theirs.prefix + digit
       if (onlyGives && ours.buckets[i] === null) continue
-      if (theirs.buckets[i] === null) this.sendLater(sender, cache.idsBelow(prefix, JOB_MAX))
+      if (theirs.buckets[i] === null) this.sendLater(sender, this.findLacking(sender, prefix))
       else if (theirs.buckets[i] !== ours.buckets[i]) this.sendSummary(sender, prefix)
     }
+  }
+
+  /**
+   * The next packetIds for a peer that has none below a prefix.
+   * @param {Known} peer
+   * @param {string} prefix
+   */
+  findLacking(peer, prefix) {
+    const { cache } = this.core
+    if (!peer.fullAgeMs) return cache.idsBelow(prefix, JOB_MAX)
+    const isNew = id => cache.byId.get(id)?.some(entry => !this.hasHad(peer, entry))
+    return cache.idsBelow(prefix).filter(isNew).slice(0, JOB_MAX)
   }
 
   /**

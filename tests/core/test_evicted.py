@@ -1,0 +1,110 @@
+"""A comparison of summaries brings a full node nothing that it has evicted."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from srpnode.core import codec
+from tests.support.core.linked import Network
+from tests.support.core.world import SUB, Peer, World, client, only
+from tests.support.wire import summaries
+
+VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
+RESUPPLIES = VECTORS["resupplies"]
+SERVES_ROOMS = 4
+SMALL_BYTES = 200_000  # 250 packets and 780 IDs
+EVERY_S = 4
+
+
+class Server(Peer):
+    """Also answers the connection pings of a client."""
+
+    def pong(self, ping, **message):
+        ping.message.setdefault("pingId", "")
+        return super().pong(ping, **message)
+
+
+@pytest.mark.parametrize("row", RESUPPLIES["cases"], ids=lambda row: row["name"])
+def test_a_resupply_follows_the_vectors(row):
+    server = Server("203.0.113.1", 3511, traits=SERVES_ROOMS)
+    member = Peer("198.51.100.7", subcluster=SUB)
+    world = client(nat_type=0, siblings=(server,))
+    for s in range(0, RESUPPLIES["nowS"], 10):
+        server.alive = not any(start <= s < end for start, end in row["outagesS"])
+        server.uptime_ms = 1000 * (s + 10_000 if s < 2940 else s - 2940)  # it restarts
+        if s in RESUPPLIES["arrivalsS"]:
+            world.send(world.prove(member), member.publish(b"%d" % s))
+        world.advance(10)
+
+    message = summaries.encode("", *summaries.summarize([]))
+    summary = codec.encode(codec.SYNC, usr2=bytes.fromhex(row["fullness"]) or None, message=message)
+    sent = only(world.send(server, summary) + world.advance(1), codec.PUBLISH)
+
+    assert sorted(int(item.frame["message"]) for item in sent) == row["sent"]
+
+
+@pytest.mark.parametrize(
+    ("packets", "traits", "fullness"),
+    [(50, SERVES_ROOMS, "00"), (300, SERVES_ROOMS, "0000030e00000064"), (300, None, "00")],
+)
+def test_only_a_full_node_tells_its_fullness_and_only_to_our_peers(packets, traits, fullness):
+    world = World(cache_max_bytes=SMALL_BYTES, replicated_per_minute=0)
+    world.advance(100)
+    peer = world.prove(Peer("198.51.100.7", traits=traits))
+    for i in range(packets):
+        world.send(peer, peer.publish(b"%600d" % i))
+
+    sent = only(world.send(peer, peer.summary([bytes(32)])), codec.SYNC)
+
+    assert {item.frame["usr2"].hex() for item in sent} == {fullness}
+
+
+def aged_servers(large_bytes=4 * SMALL_BYTES):
+    """The small server has forgotten packets that the large one holds."""
+    net = Network()
+    small = net.add_server(cache_max_bytes=SMALL_BYTES)
+    large = net.add_server(cache_max_bytes=large_bytes)
+    ids = []
+    net.link_all()
+    net.every(EVERY_S, lambda: ids.extend(net.publish(large.endpoints[:1], size=554)))
+    net.run(1100 * EVERY_S)
+    return net, small, large, ids
+
+
+def count_old_arrivals(net, server, ids, seconds):
+    before = server.count("cache_inserted") - 2 * len(ids)
+    net.run(seconds)
+    return server.count("cache_inserted") - 2 * len(ids) - before
+
+
+def test_a_large_server_sends_a_small_one_no_packet_twice():
+    net, small, _, ids = aged_servers()
+
+    assert count_old_arrivals(net, small, ids, 600) <= 2  # a repair may be late
+    assert small.missing(ids[-220:-100]) == [0, 0]
+
+
+@pytest.mark.full
+def test_a_small_server_gets_the_packets_of_a_long_outage():
+    net, small, _, ids = aged_servers()
+    first = len(ids)
+    net.loss = 1
+    net.run(800)
+    outage = ids[first:]
+    net.loss = 0.01
+
+    net.run(150)
+
+    assert small.missing(outage) == [0, 0]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("restarted", [0, 1], ids=["small", "large"])
+def test_unequal_servers_are_calm_again_after_a_restart(restarted):
+    net, *servers, ids = aged_servers()
+
+    servers[restarted].restart()
+    net.run(2000)
+
+    assert count_old_arrivals(net, servers[0], ids, 600) <= 2
