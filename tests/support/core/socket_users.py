@@ -22,7 +22,7 @@ from srpnode.config.schema import Limits
 from srpnode.core import codec
 from srpnode.core.node import EXPORT_CACHE, GREET, Node, pack_endpoint
 from srpnode.daemon.state import cache_records, handover
-from srpnode.daemon.state.known_peers import LEAST_PER_SECOND
+from srpnode.daemon.state.known_peers import LEAST_PER_SECOND, SPAN_MAX_S
 from srpnode.net.stepper import Stepper
 from tests.support.core.old_packets import TTL_S, fill_caches
 from tests.support.core.world import (
@@ -54,7 +54,6 @@ FULL_PACKETS = 6604
 DROPPED_PACKETS = FULL_PACKETS // 8  # by the module, before the cache is full
 IMPORTED_EVENTS = 100_000  # the default cache remembers fewer IDs
 ROOM_DIGITS = 8  # the ID of an old event ends with the number of its room
-GREETING_S = 15  # a node spreads the pings to its saved peers over this time
 
 
 class User:
@@ -222,7 +221,7 @@ class Users:
 
         present = [user for user in self.users if user.is_present]
         saved = self.random.sample(present, min(len(present), Limits().saved_peers))
-        each_second = max(math.ceil(len(saved) / GREETING_S), LEAST_PER_SECOND)
+        each_second = max(math.ceil(len(saved) / SPAN_MAX_S), LEAST_PER_SECOND)
         for index, user in enumerate(saved):
             self._plan(1 + index // each_second * STEPS_PER_S, greet, user)
 

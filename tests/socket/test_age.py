@@ -1,0 +1,144 @@
+"""Programs outlive their caches and the server's. Both are scaled down."""
+
+import itertools
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from srpnode.core.access_settings import AccessSettings
+from tests.socket.days import AgedServers, judge_age, shrink_cache
+from tests.socket.scenes import FROM_SAVED_STATE, MODULE, RESTART, disrupt, play
+from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.outcome import count
+from tests.support.lab.model.populations import PORT, Member, Outage, Population
+from tests.support.lab.model.runner import RELEASES
+from tests.support.lab.model.watched import Watched
+
+pytestmark = pytest.mark.full
+
+DEVICE_PACKETS = 24  # the events of four minutes
+SERVER_BYTES = 16_384  # it remembers 64 IDs, which are those of five minutes
+AGED_MINUTES = 15
+AGED_S = 60 * AGED_MINUTES
+# With only one room, a device's summary could equal the server's.
+MEMBERS = [Member(PORT, [room]) for room in "aabb"]
+AGED = Population(MEMBERS, every_s=20, turns_per_publish=1, arrival_s=1, length_s=AGED_S + 120)
+OUTAGE = disrupt("disconnect", AGED_S, 45)
+
+
+def in_long_tier(value):
+    return pytest.param(value, marks=pytest.mark.long)
+
+
+def make_servers(changes=None, **options):
+    return AgedServers(AccessSettings(), changes, SERVER_BYTES, **options)
+
+
+def play_aged(model, cores, device_packets=DEVICE_PACKETS, module=MODULE, **changes):
+    habit = shrink_cache(device_packets) + (WATCH_MEMBERS if module else "")
+    return model.run(replace(AGED, **changes), 1, module=module, habit=habit, cores=cores)
+
+
+def list_wrong_copies(run):
+    """Returns each event that a member of its room has not got exactly once, with its copies."""
+    wrong = []
+    for sender, receiver in itertools.permutations(run.journals, 2):
+        copies = Counter(receiver.received)
+        for at_ms, way, room, text in sender.sent:
+            if way == "publish" and room in receiver.rooms and copies[text] != 1:
+                wrong.append((round((at_ms - run.start_ms) / 1000), text, copies[text]))
+    return wrong
+
+
+def assert_calm(run, until_minute=AGED_MINUTES):
+    assert list_wrong_copies(run) == []
+    assert list(judge_age(run, until_minute)) == []
+
+
+def test_no_event_goes_round_when_the_caches_are_full(model):
+    run = play_aged(model, make_servers(), disruptions=[OUTAGE])
+
+    assert_calm(run)
+    assert min(each["cache_ejected"] for each in run.counters) > 150
+
+
+@pytest.mark.parametrize("module", [RELEASES[-1], *map(in_long_tier, [False, *RELEASES[:-1]])])
+def test_the_server_takes_no_old_event_from_a_plain_peer_or_a_released_module(model, module):
+    """Their caches have the real size, because no server can calm them once they are full."""
+    cores = make_servers(separate_rooms=not module)
+    mishaps = [disrupt("changePorts", AGED_S - 360)]
+
+    run = play_aged(model, cores, None, module, disruptions=mishaps, length_s=AGED_S)
+
+    assert count([run]).repeats == 0
+    assert list(judge_age(run, AGED_MINUTES)) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("keeps_cache", [True, False], ids=["restart", "reboot"])
+def test_the_traffic_is_normal_three_minutes_after_the_server_has_started_again(model, keeps_cache):
+    cores = make_servers({AGED_S: RESTART}, keeps_cache=keeps_cache)
+
+    run = play_aged(model, cores, length_s=AGED_S + 480)
+
+    assert_calm(run, AGED_MINUTES + 8)
+
+
+def test_a_full_device_that_opens_its_saved_state_gets_no_event_again(model):
+    saver = replace(MEMBERS[0], start=FROM_SAVED_STATE)
+    closing = [disrupt("cut", AGED_S, 45), disrupt("restart", AGED_S + 40, 30)]
+
+    run = play_aged(model, make_servers(), 16, members=[saver, *MEMBERS[1:]], disruptions=closing)
+
+    assert_calm(run)
+
+
+@pytest.mark.parametrize("outages", [[], in_long_tier([Outage(0, AGED_S + 20, AGED_S + 80)])])
+def test_a_new_member_passes_none_of_its_partners_old_events_to_the_server(model, outages):
+    """rc.8 compares caches with each new partner."""
+    newcomer = replace(MEMBERS[0], mistakes={"peerId": "ab" * 32, "secret": "another room"})
+    changes = {"disruptions": [disrupt("restart", AGED_S)], "outages": outages}
+
+    run = play_aged(model, make_servers(), None, members=[newcomer, *MEMBERS], **changes)
+
+    assert run.old_events == []
+
+
+@pytest.mark.long
+def test_members_who_each_list_one_of_two_linked_servers_stay_calm(model):
+    starts = [f"return connect(options, entries.slice({n}, {n + 2}))" for n in (0, 2, 0, 2)]
+    members = [replace(member, start=start) for member, start in zip(MEMBERS, starts, strict=True)]
+
+    run = play_aged(model, make_servers(), members=members, servers=2, disruptions=[OUTAGE])
+
+    assert_calm(run)
+
+
+def count_incomplete_starts(model, seed):
+    """Four programs talk for a minute, and then start anew. Each line loses 5 %."""
+    starts_s = [60, 63, 66, 69]
+    run = play(
+        model,
+        seed=seed,
+        members=[Member(PORT)] * len(starts_s),
+        disruptions=[disrupt("restart", at_s, member=n) for n, at_s in enumerate(starts_s)],
+        every_s=5,
+        turns_per_publish=1,
+        length_s=50,
+        rest_s=20,
+        loss=0.05,
+        cores=Watched({}),
+    )
+    incomplete = 0
+    for journal, at_s in zip(run.journals, starts_s, strict=True):
+        start_ms = run.start_ms + 1000 * at_s
+        arrivals = zip(journal.received, journal.received_ms, strict=True)
+        fetched = {text for text, at_ms in arrivals if start_ms < at_ms <= start_ms + 5000}
+        assert len(run.stays) > 30
+        incomplete += not run.stays.keys() <= fetched
+    return incomplete
+
+
+def test_a_start_on_a_lossy_line_has_the_cached_events_within_five_seconds(model):
+    assert sum(count_incomplete_starts(model, seed) for seed in range(3)) <= 1
