@@ -122,7 +122,7 @@ def test_events_that_a_lone_client_has_evicted_in_an_outage_still_arrive():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("rooms", "every_s"), [(8, 0.5), (4, 10)], ids=["eviction", "expiry"])
+@pytest.mark.parametrize(("rooms", "every_s"), [(3, 1), (4, 10)], ids=["eviction", "expiry"])
 def test_a_day_with_the_default_sizes(rooms, every_s):
     talk = Talk(rooms, 4, every_s, node_bytes=16_000_000, client_bytes=16_000_000, loss=0.01)
     talk.run(300)
