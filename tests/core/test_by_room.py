@@ -6,7 +6,7 @@
 import pytest
 
 from srpnode.core import codec
-from tests.core.by_room import CONFINED, HOPS_MAX, MODULE, OLD_MODULE, OTHER, PLAIN, Scene
+from tests.core.by_room import CONFINED, HOPS_MAX, MODULE, OLD_MODULE, OTHER, PLAIN, Device, Scene
 from tests.core.syncing import Reader, below, got
 from tests.support.core.world import KEEP_ALIVE, SUB, named, only
 
@@ -82,11 +82,73 @@ def test_a_further_room_arrives_in_order_however_large_it_is():
     assert scene.run(5) == further
 
 
-def test_a_room_that_no_cache_can_hold_is_sent_once():
-    scene = Scene(cached=FULL, cache_max_bytes=8_000_000, sync_per_minute=0)
-    scene.device.losses[scene.ids[0]] = 1
+def test_a_room_that_fills_a_cache_is_sent_only_twice():
+    scene = Scene(cached=FULL - 500, cache_max_bytes=8_000_000, sync_per_minute=0)
+    scene.device.losses = {scene.ids[0]: 100, scene.ids[1]: 1}
 
-    assert scene.start().run(25) == scene.ids
+    assert scene.start().run(60) == scene.ids * 2
+
+
+def test_a_busy_room_does_not_postpone_the_repair_for_ever():
+    scene = Scene()
+    scene.device.losses[scene.ids[0]] = 1
+    scene.start()
+
+    for number in range(4):
+        scene.publish(f"live {number}", 2)
+        scene.run(1)
+
+    assert scene.ids[0] in scene.device.cache
+
+
+def test_a_packet_that_arrives_during_a_long_room_is_sent_once():
+    scene = Scene(cached=50, sync_per_minute=30).start()
+    scene.run(1)
+
+    live = scene.publish("live", 1)
+
+    assert scene.run(4 * KEEP_ALIVE).count(live[0]) == 1
+
+
+def test_a_room_whose_job_gives_way_is_sent_later_although_the_count_shows_no_loss():
+    scene = Scene(cached=50, sync_per_minute=30, sync_jobs=1)
+    scene.device.keep("expired", 100, hops=HOPS_MAX)
+    scene.restart(keeps_cache=True)
+    scene.start().run(5)
+    newcomer = scene.world.prove(Device(MODULE, "203.0.114.1"))
+    newcomer.subcluster = OTHER
+
+    scene.world.send(newcomer, newcomer.join())
+    for _ in range(6):
+        scene.run(KEEP_ALIVE)
+        scene.join()
+
+    assert got(newcomer)
+    assert set(scene.ids) <= set(scene.device.cache)
+
+
+def test_two_long_rooms_do_not_keep_taking_one_job_from_each_other():
+    scene = Scene(cached=50, sync_per_minute=30, sync_jobs=1)
+    other = scene.world.prove(Device(MODULE, "203.0.114.1"))
+    scene.world.send(other, other.join())
+    scene.world.advance(5)
+
+    scene.start()
+
+    assert scene.run(2 * KEEP_ALIVE) == scene.ids
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_surplus_hides_no_lost_packet_of_a_member_that_returns(kind):
+    scene = Scene(kind)
+    scene.device.keep("cached", 20)
+    scene.device.keep("expired", 50, hops=HOPS_MAX)
+    away = scene.publish("away", 5)
+    scene.restart(keeps_cache=True)
+    scene.device.losses[away[0]] = 1
+    scene.world.advance(5)
+
+    assert scene.start().run(KEEP_ALIVE) == scene.ids + away + (scene.ids + away)[-8:]
 
 
 def test_a_heartbeat_during_a_long_room_does_not_start_it_again():
@@ -184,6 +246,17 @@ def test_a_gap_among_many_packets_brings_those_since_the_last_pong_again(lost):
     assert set(live) <= set(scene.device.cache)
 
 
+def test_the_events_of_a_plain_peer_hide_no_gap():
+    scene = settled(PLAIN)
+    missed = scene.miss("missed", 5)
+    scene.device.keep("emitted in the outage", 8)
+    scene.publish("live", 35)
+
+    scene.run(KEEP_ALIVE + 3)
+
+    assert set(missed) <= set(scene.device.cache)
+
+
 def test_a_gap_is_filled_although_the_member_has_just_evicted_packets():
     scene = settled(cached=200)
     scene.device.cache = {each: scene.device.cache[each] for each in scene.ids[150:]}
@@ -253,6 +326,31 @@ def test_a_shorter_summary_gets_no_answer():
 
     assert only(sent, codec.SYNC, codec.PUBLISH) == scene.run(5) == []
     assert scene.pings == 0
+
+
+def test_a_summary_of_a_packet_of_another_room_does_not_bring_it():
+    scene = settled()
+    (foreign,) = scene.miss("foreign", 1, OTHER)
+
+    scene.send(scene.device.summary([], foreign.hex()[:8]))
+
+    assert scene.run(5) == []
+
+
+def test_a_second_root_summary_does_not_bring_the_whole_room():
+    scene = Scene(cached=20, sync_per_minute=30)
+    scene.device.keep("cached", 20)
+    scene.leave(400)
+    recent = scene.publish("recent", 40)
+    scene.device.keep("recent", 40)
+    scene.world.prove(scene.device)
+    scene.world.connect(scene.device)
+    scene.send(scene.device.summary(scene.device.ids))
+    scene.run(2)
+
+    scene.send(scene.device.summary(scene.device.ids))
+
+    assert set(scene.run(4 * KEEP_ALIVE)) == set(recent)
 
 
 def test_a_member_that_returns_gets_the_newest_packets_of_all_rooms_first():

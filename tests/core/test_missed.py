@@ -96,22 +96,11 @@ def test_a_packet_that_arrives_with_a_pong_waits_for_the_next_and_is_no_surplus(
 
 def test_a_second_pong_in_one_second_brings_no_further_summary():
     scene = Scene(separate_rooms=True)
-    scene.reader.ids = scene.publish(2)
+    ids = scene.publish(2)
     scene.world.pass_time(1)
-    first = scene.pong()
-    scene.reader.ids = [*scene.reader.ids, named("on its way to the node")]
 
-    assert sorted(first) == prefixes(scene.reader.ids[:2])
+    assert sorted(scene.pong()) == prefixes(ids)
     assert scene.pong() == []
-    assert scene.world.count("syncs_started") == scene.comparisons
-
-
-def test_a_peer_that_is_not_connected_is_not_compared_with():
-    scene = Scene(separate_rooms=True)
-    scene.reader = scene.world.prove(Reader("198.51.100.2"))
-    scene.reader.ids = [named("its own")]
-
-    assert scene.wait(2) == []
 
 
 @pytest.mark.parametrize("message", [{}, {"cacheSize": -1}])

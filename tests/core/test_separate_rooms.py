@@ -204,3 +204,18 @@ def test_the_empty_summary_of_a_member_brings_only_the_packets_of_its_room():
     world.advance(5)
 
     assert set(got(reader)) == {codec.sha256(b"%d" % number) for number in range(20)}
+
+
+def test_a_comparison_that_our_early_client_starts_brings_only_the_packets_of_its_room():
+    world = World(separate_rooms=True)
+    writer = enter(world)
+    for number in range(200):
+        room = SUB if number < 20 else OTHER
+        world.send(writer, writer.publish(b"%d" % number, subcluster_id=room))
+    reader = world.connect(Peer("192.0.2.2", subcluster=SUB, traits=0))
+    world.advance(1)
+
+    world.send(reader, reader.summary([]))
+    world.advance(5)
+
+    assert sorted(got(reader)) == sorted(codec.sha256(b"%d" % number) for number in range(20))

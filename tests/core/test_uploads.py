@@ -2,7 +2,9 @@
 
 import pytest
 
-from srpnode.core import codec
+from srpnode.config.schema import Application
+from srpnode.core import codec, node
+from srpnode.daemon.node.applications import pack_settings
 from tests.core.by_room import (
     CONFINED,
     HOPS_MAX,
@@ -198,7 +200,7 @@ def test_a_cache_that_grows_beyond_the_arrivals_is_invited_only_with_separate_ro
     scene.miss("missed in the outage", 3)
     scene.device.keep("emitted in the outage", 1)
 
-    assert scene.count_new(2 * KEEP_ALIVE + 3) == taken
+    assert scene.count_new(2 * KEEP_ALIVE) == taken
 
 
 def test_a_packet_that_reaches_a_member_before_the_node_is_no_surplus():
@@ -214,31 +216,119 @@ def test_a_packet_that_reaches_a_member_before_the_node_is_no_surplus():
     assert scene.invited == []
 
 
-def test_an_upload_is_repeated_while_that_helps():
+@pytest.mark.parametrize(
+    ("unsent", "lost", "rounds"), [(1, 1, 2), (100, 68, 2), (100, 69, 1)], ids=str
+)
+def test_an_upload_is_repeated_once_if_the_surplus_is_small_or_has_fallen(unsent, lost, rounds):
     scene = Scene(MODULE, cached=0)
-    late = scene.device.keep("old", 40)[:5]
-    datagrams = dict(scene.device.cache)
-    scene.device.cache |= dict.fromkeys(late, b"lost")
-    scene.device.cache[named("never sent")] = b"lost"
-    assert scene.start().count_new(3) == 35
+    ids = scene.device.keep("unsent", unsent)
+    scene.device.cache |= dict.fromkeys(ids[:lost], b"lost")
+    scene.start().run(3)
+    invited = scene.invited
 
-    scene.device.cache |= datagrams
+    scene.run(4 * KEEP_ALIVE)
 
-    assert scene.count_new(KEEP_ALIVE) == 5
-    scene.run(8 * KEEP_ALIVE)
-    assert len(scene.invited) == DIGITS
+    assert len(invited + scene.invited) == rounds * DIGITS
 
 
-def test_the_pause_between_the_uploads_of_a_peer_grows():
-    scene = Scene(PLAIN).start()
-    uploads = 0
-    for number in range(12):
-        scene.device.cache[named(str(number))] = b"of another room"
+def count_uploads(scene, heartbeats, grows):
+    """grows: the device gets a packet of another room before each heartbeat"""
+    summaries = 0
+    for _ in range(heartbeats):
+        if grows:
+            scene.device.cache[named(str(scene.world.mono_us))] = b"of another room"
         scene.join()
         scene.run(KEEP_ALIVE)
-        uploads += len(scene.invited) / DIGITS
+        summaries += len(scene.invited)
+    return summaries / DIGITS
 
-    assert 3 <= uploads <= 7
+
+def test_the_pause_between_uploads_grows_to_more_than_an_hour_and_ends_in_a_calm():
+    scene = Scene(PLAIN, cached=0)
+    scene.device.cache = dict.fromkeys((named(str(number)) for number in range(50)), b"expired")
+    scene.start()
+
+    assert count_uploads(scene, 120, grows=True) == 6
+    assert count_uploads(scene, 120, grows=True) == 0
+    assert count_uploads(scene, 300, grows=False) == 1
+    assert count_uploads(scene, 3, grows=True) >= 2
+
+
+def test_the_events_of_a_second_outage_follow_a_long_upload():
+    scene = Scene(PLAIN, cached=0)
+    scene.device.keep("old", 800)
+    scene.device.cache |= dict.fromkeys((named(str(number)) for number in range(500)), b"expired")
+    scene.start().run(3)
+
+    scene.device.keep("own", 20)
+    count_uploads(scene, 12, grows=False)
+
+    assert scene.world.cached() == 1 + 800 + 20
+
+
+def test_a_new_room_hides_no_event_of_an_outage():
+    scene = Scene(PLAIN).start()
+    scene.run(KEEP_ALIVE + 3)
+
+    scene.join(named("empty"))
+    scene.device.keep("emitted in the outage", 3)
+
+    assert scene.count_new(KEEP_ALIVE) == 3
+
+
+def test_a_packet_in_flight_hides_no_unsent_event():
+    scene = Scene(OLD_MODULE, cached=0)
+    scene.device.keep("unsent", 1)
+    scene.start().run(0.75)
+    scene.world.advance(0.26)  # until the node has sent its ping
+    live = scene.publish("in flight", 1)
+
+    assert scene.count_new(KEEP_ALIVE + 1) == 1
+    assert live[0] in scene.device.cache
+
+
+def test_a_new_cache_with_little_room_still_takes_what_fits():
+    scene = Scene(PLAIN, cache_max_bytes=1_000_000)
+    scene.publish("further", 2500, OTHER)
+    scene.device.keep("unsent", 40)
+
+    assert scene.start().count_new(3) == 40
+
+
+def test_a_small_surplus_at_an_almost_full_cache_ends_no_later_invitation():
+    scene = Scene(PLAIN, cached=0, cache_max_bytes=SMALL_CACHE)
+    scene.publish("further", 300, OTHER)
+    scene.device.keep("unsent", 5)
+    scene.start().run(3)
+    scene.publish("evicting", 20, OTHER)
+
+    scene.device.keep("emitted in the outage", 40)
+
+    assert scene.count_new(2 * KEEP_ALIVE) == 40
+
+
+@pytest.mark.parametrize(("has_retained", "unsent"), [(True, 0), (True, 1), (False, 1)])
+def test_retained_packets_are_no_surplus_and_hide_none(has_retained, unsent):
+    scene = Scene(PLAIN, cached=0)
+    settings = pack_settings([Application("cluster", cache_retention="7d")])
+    scene.world.node.run_command(node.APPLICATIONS, bytearray(settings))
+    retained = scene.publish("retained", 5)
+    scene.leave(7 * HOUR)
+    scene.device.keep("unsent", unsent)
+    scene.device.losses = dict.fromkeys(retained, int(not has_retained))
+
+    assert scene.start().count_new(5) == unsent
+    assert set(retained) <= set(scene.packets)
+    assert bool(scene.invited) == bool(unsent)
+
+
+def test_an_invitation_that_the_limit_on_summaries_interrupts_goes_on():
+    scene = Scene(MODULE, cached=0, sync_summaries_per_minute=12)
+    scene.device.keep("old", 200)
+
+    assert scene.start().count_new(3) < 200
+    scene.run(4 * KEEP_ALIVE)
+    assert scene.world.cached() == 1 + 200
 
 
 def test_a_large_cache_is_uploaded_within_the_limit_on_its_sender():

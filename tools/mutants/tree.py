@@ -12,6 +12,7 @@ from tools.mutants.switches import Condition
 CORE = Path("srpnode/core")
 GUARDS = [
     "access/*.pxd",
+    "cache/jobs.pxd",
     "cache/missed.pxd",
     "cache/push.pxd",
     "cache/query.pxd",

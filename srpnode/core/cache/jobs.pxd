@@ -1,8 +1,8 @@
 """The table of sync jobs. A peer has at most one, which may have to give way to a newcomer."""
 from libc.stdint cimport uint16_t, uint32_t
 
-from srpnode.core cimport counters, srp, state
-from srpnode.core.cache cimport id_sets
+from srpnode.core cimport counters, membership, srp, state
+from srpnode.core.cache cimport id_sets, summary
 from srpnode.core.state cimport State, SyncJob
 
 cdef enum:
@@ -18,6 +18,13 @@ cdef inline void end_job(State *s, SyncJob *job) noexcept nogil:
         p.sync_job = 0
     job.peer = 0
     s.sync.active -= 1
+
+cdef inline void give_back_room(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
+    """Stops sending the current room, whose packets the peer is still owed."""
+    cdef srp.Member *m = membership.find(s, p, job.room)
+    if m != NULL:
+        m.owed |= job.owed
+    job.owed = 0
 
 cdef inline bint awaits_rooms(State *s, const SyncJob *job, const srp.Peer *p) noexcept nogil:
     """Whether a job may still send packets of its peer's own rooms. Looks at a few of them."""
@@ -50,10 +57,14 @@ cdef inline bint gives_way(State *s, const SyncJob *job, const SyncJob *next_job
 cdef inline void make_room(State *s, const srp.Peer *newcomer) noexcept nogil:
     """Ends a job for a newcomer. Looks at some jobs, and continues there the next time."""
     cdef uint32_t i, at
+    cdef const srp.Peer *p
     for i in range(min(s.sync.capacity, <uint32_t>SEARCH)):
         at = (s.sync.next + i) % s.sync.capacity
         if gives_way(s, &s.sync.job[at], &s.sync.job[(at + 1) % s.sync.capacity], newcomer):
             s.sync.next = at
+            p = srp.peer_of(&s.peers, s.sync.job[at].peer)
+            if p != NULL and summary.is_served_by_room(s, p):
+                give_back_room(s, &s.sync.job[at], p)  # no comparison would bring the rest
             end_job(s, &s.sync.job[at])
             return
     s.sync.next = (s.sync.next + SEARCH) % s.sync.capacity

@@ -9,10 +9,13 @@ would come back as new ones, evict others, and never stop. So a surplus gets an 
     if it is small              Few old packets can come back.
 
 A peer with an outbox delivers its own events, so it is invited only while we refill.
-"""
-from libc.stdint cimport INT32_MAX, int64_t, uint32_t
 
-from srpnode.core cimport srp, state
+An invitation is a round of one summary for each first digit of packet IDs. Packets may be lost, so
+a second round follows if the surplus is then small, or has clearly fallen.
+"""
+from libc.stdint cimport int64_t, uint32_t
+
+from srpnode.core cimport counters, srp, state
 from srpnode.core.access cimport permissions, rate
 from srpnode.core.cache cimport summary
 from srpnode.core.state cimport Packet, State, Upload
@@ -21,7 +24,11 @@ cdef enum:
     OFFERED_S = 21600           # a reference peer offers a packet for so long after it has got it
     HAS_OUTBOX = 1              # in usr2 of a pong of socket-relay.js
     SMALL_SURPLUS = 32
-    DIGITS = 16                 # an invitation has one summary for each first digit of packet IDs
+    DIGITS = 16
+    PAUSE_US = 6000000          # between two invitations of a peer; it grows fourfold …
+    PAUSES = 5                  # … so often, because packets of other rooms are a surplus for ever
+    CALM_US = 600000000         # it starts anew if the peer has needed none for so long after it
+    PACKET_BLOCKS = 9           # of the cache, for the largest packet
     PEER_PER_MINUTE = 512       # packets; half of the default of replicated_per_minute
     ALL_PER_MINUTE = 6000
     UNKNOWN_WEIGHT = 5          # a packet that we lack costs so much more, because it is relayed
@@ -39,8 +46,9 @@ cdef inline bint is_refilling(const State *s) noexcept nogil:
 cdef inline bint remembers_all(const State *s) noexcept nogil:
     return s.publish.ttl_s >= OFFERED_S and <int>(s.now.s - s.cache.forgotten_until_s) >= 0
 
-cdef inline bint has_room(const State *s) noexcept nogil:
-    return s.cache.blocks_used < s.cache.blocks // 4 * 3
+cdef inline bint has_room(const State *s, int surplus) noexcept nogil:
+    return s.cache.blocks_used < s.cache.blocks // 4 * 3 \
+        or s.cache.blocks_used + PACKET_BLOCKS * surplus <= s.cache.blocks
 
 cdef inline void note_first_eviction(State *s, const srp.Entry *victim) noexcept nogil:
     """A restart hands over no IDs, so we lack those that the last process had evicted."""
@@ -48,8 +56,8 @@ cdef inline void note_first_eviction(State *s, const srp.Entry *victim) noexcept
         srp.store_note_forgotten(&s.cache, victim.arrived_s)
 
 cdef inline void note_surplus(State *s, int surplus) noexcept nogil:
-    """Until the first eviction, a surplus without room is packets whose IDs we will never have."""
-    if surplus > SMALL_SURPLUS and not has_room(s) and s.publish.evicted_age_s == 0:
+    """If we have evicted nothing, a large surplus is from before our start, and unknown to us."""
+    if s.publish.evicted_age_s == 0 and surplus > SMALL_SURPLUS and not has_room(s, surplus):
         srp.store_note_forgotten(&s.cache, started_s(s))
 
 cdef inline bint is_returned(const State *s, const Packet *packet) noexcept nogil:
@@ -63,14 +71,12 @@ cdef inline bint has_outbox(const Packet *pong) noexcept nogil:
     cdef srp.Span mark = pong.frame.field[srp.USR2]
     return mark.len == 1 and pong.data[mark.at] == HAS_OUTBOX
 
-cdef inline void expect(Upload *upload) noexcept nogil:
-    upload.surplus_max = INT32_MAX
-
-cdef inline bint is_expected(const Upload *upload) noexcept nogil:
-    return upload.surplus_max != 0
+cdef inline bint is_pending(const State *s, const srp.Peer *p, const Upload *upload) noexcept nogil:
+    return upload.digits != 0 or upload.repeat_max != 0 \
+        or (upload.is_due and s.now.us >= p.next_sync_us)
 
 cdef inline bint is_welcome(const State *s, int surplus, bint has_own_outbox) noexcept nogil:
-    if is_refilling(s) and has_room(s):
+    if is_refilling(s) and has_room(s, surplus):
         return True
     return not has_own_outbox and (surplus <= SMALL_SURPLUS or remembers_all(s))
 
@@ -84,23 +90,33 @@ cdef inline bint allow_digit(State *s, const srp.Peer *p, int packets, int surpl
         and rate.take(s, &s.sync.uploads, &common,
                       (packets + UNKNOWN_WEIGHT * unknown) // DIGITS + 1, rate.ALL)
 
+cdef inline void choose_round(State *s, srp.Peer *p, Upload *upload, int surplus) noexcept nogil:
+    """Begins the second round of an invitation, or a new invitation, or nothing."""
+    cdef bint is_repeated = surplus <= upload.repeat_max
+    upload.repeat_max = 0
+    if is_repeated:
+        upload.digits = DIGITS
+    elif is_pending(s, p, upload):
+        upload[0] = Upload(max(surplus - SMALL_SURPLUS, <int>SMALL_SURPLUS), DIGITS, False)
+        if s.now.us - p.next_sync_us > CALM_US:
+            p.sync_pauses = 0
+        p.sync_pauses = min(p.sync_pauses, PAUSES)
+        p.next_sync_us = s.now.us + (<int64_t>PAUSE_US << 2 * p.sync_pauses)
+        p.sync_pauses += 1
+
 cdef inline void invite(State *s, srp.Peer *p, Upload *upload, int packets, int surplus,
                         bint has_own_outbox) noexcept nogil:
-    """Begins, continues or ends an upload that is expected.
+    """Begins, continues or ends an upload that is pending.
 
     packets: the size of the peer's cache. surplus: by how many it exceeds its rooms here
     """
     note_surplus(s, surplus)
-    if not 0 < surplus <= upload.surplus_max or not is_welcome(s, surplus, has_own_outbox):
-        upload[0] = Upload(0, 0)
+    if surplus <= 0 or not is_welcome(s, surplus, has_own_outbox) or permissions.is_shut_out(s, p):
+        upload[0] = Upload(0, 0, False)
         return
-    if permissions.is_shut_out(s, p) or (upload.digit == 0 and s.now.us < p.next_sync_us):
-        return
-    while upload.digit < DIGITS:
-        if not allow_digit(s, p, packets, surplus) or not summary.send_empty(s, p, upload.digit):
-            return
-        if upload.digit == 0:
-            summary.note_start(s, p)
-        upload.digit += 1
-    # Packets may be lost, so it is invited again. But expired ones are a surplus for ever.
-    upload[0] = Upload(surplus // 2, 0)
+    if upload.digits == 0:
+        choose_round(s, p, upload, surplus)
+    while upload.digits != 0 and allow_digit(s, p, packets, surplus) \
+            and summary.send_empty(s, p, DIGITS - upload.digits):
+        s.counter[counters.SYNCS_STARTED] += upload.digits == DIGITS
+        upload.digits -= 1
