@@ -261,6 +261,19 @@ def test_the_full_cache_of_a_client_holds_the_newest_and_the_nearest() -> None:
     inside.check(world.node)
 
 
+def test_an_ejected_packet_is_refused_while_other_peers_let_it_expire() -> None:
+    world = World(cache_max_bytes=16_384, replicated_per_minute=0)
+    sender = world.connect(Peer("198.51.100.7"))
+    world.send(sender, sender.publish(b"first" + bytes(900), ttl=600_000))
+    fill(world, sender)
+    world.advance(660)
+    before = world.count("cache_inserted")
+
+    world.send(sender, sender.publish(b"first" + bytes(900), ttl=1))
+
+    assert world.count("cache_inserted") == before
+
+
 def test_what_was_ejected_does_not_come_back() -> None:
     """Its id is known as long as it would have lived: sent again by whomever, it is no news."""
     world = World(cache_max_bytes=16_384, replicated_per_minute=0)
