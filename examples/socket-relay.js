@@ -2,52 +2,66 @@
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
 /*! From srpnode 0.18.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
-// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8, and replaces these parts of the peer:
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
+// wrapMethods() replaces its methods, readPacket() sees each packet first, and startChecks() runs
+// the timers. These are all the parts of the peer that we change:
 //
-// what it replaces       in            the fault behind it
-// ---------------------  ------------  ------------------------------------------------------------
-// peers                  start.js      The peer contacts Socket's public servers.
-// _listen, a socket's    start.js      rc.8 hides its core. The start hangs if a port is taken.
-//   bind                               Two overlapping starts of 0.5.4 create two peers.
-// clusterId, cache.data  start.js      Stored buffers lose their type, and `#join` never fires.
-// an entry's address,    entry.js      Any packet with the entry's ID changes them, and its sender
-//   port, natType,                     would get our proofs.
+// what we change         in              the fault behind it
+// ---------------------  --------------  ----------------------------------------------------------
+// At the start:
+// peers                  start.js        The peer contacts Socket's public servers.
+// _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
+//   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
+// clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
+// config                 saved.js        A saved state lacks the outbox and the evicted IDs.
+// getMetrics             index.js        rc.8 has this method only with its worker.
+//
+// In wrapMethods():
+// send                   punches.js      All messages wait behind 1024 datagrams for each punch.
+//                        outgoing.js     The peer cannot prove a token, and often chooses a socket
+//                                        that the receiver does not know.
+// mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
+//                        outgoing.js     Events go to random peers, which may all be dead.
+// getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
+//                                        joins and events.
+// join                   rooms.js        Events of a room in another cluster come only by gossip.
+// stream                 partners.js     rc.8 cannot send to a member that it has removed.
+// _message2packets       moves.js        Only the next heartbeat shows a new endpoint.
+//                        fragments.js    Large messages of one size and millisecond share an ID.
+// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
+// cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
+//   _onPublish
+// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
+// _onSync                outbox.js       The peer never learns whether a server has its event.
+// _onIntro               retries.js      An idle pair repeats a failing punch every minute.
+// _onConnection          pool.js         A partner that returns to a punch socket gets another one.
+//                        servers.js      A server's ping from a new address keeps its old one.
+// onInterval             partners.js     If two partners expire at once, a live one is removed.
+// requestReflection      discovery.js    A NAT discovery hangs amid other traffic, and it asks
+//                                        relayed members.
+//
+// While it runs:
+// an entry's address,    entry.js        Any packet with the entry's ID changes them, and its
+//   port, natType,                       sender would get our proofs.
 //   proxy and socket
-// an entry's peerId      entry.js      The peer does not use a server that has new keys.
-// an entry's lastUpdate  servers.js    The peer sends to a dead server for two minutes.
-// _onConnection          servers.js    A server's ping from a new address keeps its old one alive.
-// each lastUpdate        servers.js    After the clock is set back, nobody seems to be silent.
-// reflectionId, probed,  discovery.js  A NAT discovery hangs if a server dies or a pong is lost.
-//   reflectionStage
-// requestReflection,     discovery.js  It also hangs amid other traffic, or if the NAT has several
-//   address, onReady                   addresses. It asks relayed members, and does not run again
-//                                      on a new network.
-// address, port, a       moves.js      Only the next heartbeat shows a new endpoint, and members
-//   member's proxy                     keep their dead paths.
-// send                   outgoing.js   The peer cannot prove a token, and often chooses a socket
-//                                      that the receiver does not know.
-// mcast                  outgoing.js   Events go to random peers, which may all be dead.
-// _onSync                outgoing.js   The peer never learns whether a server has its event.
-// cache.insert, mcast,   eviction.js   A full cache sends its newest packet round for ever, and an
-//   _onPublish                         expired packet goes to everybody again.
-// getPeers, ping, sync,  gossip.js     The peer meets the users of all rooms, and carries their
-//   _onSync                            joins and events.
-// join                   rooms.js      The events of a room in another cluster come only by gossip.
-// _message2packets       fragments.js  Large messages of one size and millisecond share their ID.
-// streamBuffer.clear     fragments.js  rc.8 drops a large direct message when another one begins.
-// onPacket               fragments.js  0.5.4 hands each part of a large event to its own handlers.
-// socketPool             pool.js       The runtime does not read from the sockets that punch holes.
-//                                      The peer never closes them, and ignores their errors.
-// _onConnection          pool.js       A partner that returns to such a socket gets another one.
-// send                   punches.js    All messages wait behind 1024 datagrams for each punch.
-// _onIntro               retries.js    An idle pair repeats a failing punch every minute.
-// a member's write and   partners.js   A member keeps its relay, even a dead one.
-//   proxy
-// stream                 partners.js   rc.8 cannot send to a member that it has removed.
-// onInterval             partners.js   If two partners expire at once, the peer removes a live one.
-// a member's lastUpdate  partners.js   rc.8 keeps a dead direct path while joins arrive.
-// room.peers             index.js      0.5.4 encrypts an event once more for each member there.
-// getMetrics             index.js      rc.8 has this method only with its worker.
+// an entry's peerId      entry.js        The peer does not use a server that has new keys.
+// an entry's lastUpdate  servers.js      The peer sends to a dead server for two minutes.
+// each lastUpdate        servers.js      After the clock is set back, nobody seems to be silent.
+// peers                  names.js        The peer cannot look up a server's name.
+// reflectionId, probed,  discovery.js    A NAT discovery hangs if a server dies, a pong is lost or
+//   reflectionStage,                     the NAT has several addresses. It does not run again on
+//   address, onReady                     a new network.
+// address, port          moves.js        The peer's joins keep its old endpoint.
+// socketPool and its     pool.js         The runtime does not read from these sockets. The peer
+//   sockets                              never closes them, and ignores their errors.
+// gate                   retries.js      The peer does not remember a failed punch.
+// peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
+//   write and proxy                      peer drops the messages of a member that it has removed.
+// a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
+// rates, connections,    leftovers.js    These tables only grow.
+//   syncs, streamBuffer
+// room.peers             index.js        0.5.4 encrypts an event once more for each member there.
 
 import { Buffer } from 'socket:buffer'
 import { randomBytes } from 'socket:crypto'
@@ -55,7 +69,6 @@ import { lookup } from 'socket:dns/promises'
 import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
-const OWN_LISTENERS = 16 // of `#data`; they must not cause the emitter's warning about a leak
 
 const credentials = new WeakMap() // by peer, and by core
 
@@ -145,49 +158,91 @@ function reuseFirstPeer(peer, options, token) {
 
 /** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
 function attachParts(peer, core, entries, credential) {
-  peer.setMaxListeners(peer.getMaxListeners() + OWN_LISTENERS)
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, entries, probe)
+  const eviction = new Eviction(core, outbox)
   const prover = new Prover(core, entries, credential)
   const gossip = new Gossip(core, entries)
-  wrapSend(core, prover)
-  wrapMcast(core, gossip, outbox)
-  limitGossip(peer, core, entries, gossip)
-  compareCommonRooms(core, entries, gossip)
-  readConfirmations(core, outbox)
-  keepCacheQuiet(core, new Eviction(core, outbox))
-  composeOwnEvents(core)
-  makeHeadsUnique(core)
-  keepRecentFragments(core)
-  creditEntriesByAddress(core, entries)
-  listenOnPool(core)
-  queuePunchesApart(core)
-  pauseFailingPunches(core, entries)
+  const partners = new Partners(core, entries, probe)
+  const moves = new Moves(core, entries, partners)
+  const parts = { core, entries, credential, outbox, eviction, prover, gossip, partners, moves }
 
+  wrapMethods(parts)
+  peer.setMaxListeners(peer.getMaxListeners() + 1) // ours must not cause the warning about a leak
+  peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
+  peer.on('#join', (_packet, partner) => partners.add(partner))
+  startChecks(parts)
+}
+
+/**
+ * A call passes through the wrappers from left to right, and then reaches the peer's own method.
+ * @param {Parts} parts
+ */
+function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners, moves }) {
+  wrap(core, 'send', queuePunchesApart(core), proveAndRoute(core, prover))
+  wrap(core, 'mcast', skipExpired(eviction), noteOwnPackets(gossip, outbox))
+  wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
+  wrap(core, 'ping', skipStrangers(core, gossip))
+  wrap(core, 'join', joinInOwnCluster(core))
+  wrap(core, 'stream', partners.streamToRemoved)
+  wrap(core, '_message2packets', moves.noteSent, makeHeadsUnique)
+  wrap(core, 'onPacket', composeOwnEvents(core))
+  wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
+  wrap(core.cache, 'insert', evictFirst(eviction))
+  wrap(core, '_onPublish', skipEvicted(eviction))
+  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
+  wrap(core, '_onSync', takeConfirmations(outbox), compareCommonRooms(core, gossip))
+  wrap(core, '_onIntro', pauseFailingPunches(core, entries))
+  wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
+  wrap(core, 'onInterval', sortExpiredLast(core))
+  wrap(core, 'requestReflection', correctDiscovery(core, entries))
+}
+
+/**
+ * Runs for each received packet, before the peer handles it.
+ * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
+ */
+function readPacket(peer, { core, entries, outbox, gossip, partners, moves }, packet, from) {
+  const { type } = packet
+  gossip.read(packet, from)
   // One pong may move an entry, then admit us there, and then release the outbox, in this order.
-  followNames(peer, core, entries)
-  onServerPong(peer, entries, (entry, pong) => entry.readPong(pong))
-  onServerPong(peer, entries, (entry, pong) => outbox.readPong(entry, pong))
+  if (type === PONG && !findAt(entries, from)) moveEntry(core, entries, packet, from)
+  const entry = findAt(entries, from)
+  if (type === PONG) {
+    // A relay sends connection pongs in the names of our partners.
+    if (entry && !packet.message.isConnection) {
+      entry.readPong(packet)
+      outbox.readPong(entry, packet)
+      moves.readPong(entry, packet)
+    }
+    acceptReflection(core, packet)
+  } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
+    partners.readMessage(packet, from)
+    moves.readMessage(packet)
+  } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
+    moves.noteEvent()
+  } else if (type === JOIN) {
+    partners.expireDeadPath(packet)
+  }
+  partners.noteHeard(from)
+  if (entry) meetInEveryRoom(peer, core, packet)
+}
 
-  keepPartners(peer, core, entries, probe)
-  expireDeadPaths(peer, core)
-  sortExpiredLast(core)
-  meetInEveryRoom(peer, core, entries)
-  joinInOwnCluster(core)
-
+/** @param {Parts} parts */
+function startChecks({ core, entries, credential, outbox, moves }) {
+  followNames(core, entries)
   runEachTick(core, [
     () => correctFutureTimes(core),
     () => dropLeftovers(core),
     fetchAfterOutages(core, entries),
     () => outbox.check(),
-    followMoves(peer, core, entries),
+    () => moves.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
     reportRefusals(core, entries, credential),
     reportFailedStart(core, entries)
   ])
-  correctDiscovery(peer, core, entries)
   superviseDiscovery(core, entries)
 }
 
@@ -323,6 +378,16 @@ function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
 }
 
+/**
+ * Replaces a method. A call runs the first wrapper, which gets the next one before the arguments.
+ * The last wrapper gets the method itself.
+ * @type {<T>(owner: T, name: keyof T, ...wrappers: Wrapper[]) => void}
+ */
+function wrap(owner, name, ...wrappers) {
+  const method = /** @type {any} */ (owner[name])?.bind(owner)
+  owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
+}
+
 /** @type {(core: Core) => Promise<void>} */
 function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
@@ -357,6 +422,54 @@ function warnOnce(text, ...details) {
 async function reportError(core, text, fields) {
   warnOnce(text)
   core.onError(Object.assign(new Error(text), fields))
+}
+
+// --- comparisons.js ---
+// Limits a comparison of caches with a member to the rooms that the two have in common.
+//
+// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+function offerCommonRooms(core, entries, gossip) {
+  return async (sync, to, sinceMs) => {
+    const other = typeof to === 'string' ? core.getPeer(to) : to
+    gossip.noteComparison(other)
+    const isRequested = sinceMs === undefined // by the program, or by us
+    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
+    // For a relayed partner, the peer would compare its cache with the server, again and again.
+    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
+    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
+  }
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} */
+function compareCommonRooms(core, gossip) {
+  return async (onSync, packet, port, address) => {
+    const other = findAt(core.peers, { address, port })
+    gossip.noteComparison(other)
+    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
+    if (gossip.isStranger(other)) return
+    const restricted = restrictTo(other, core, gossip)
+    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
+  }
+}
+
+/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
+function isLimitedFor(other, gossip) {
+  return Boolean(other) && !other.indexed && gossip.isLimited
+}
+
+/**
+ * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
+ * Several comparisons may run at once, so the core keeps its own.
+ * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
+ */
+function restrictTo(other, core, gossip) {
+  const restrict = isCurrent => packet => isCurrent(packet) && gossip.isMember(other, packet)
+  const predicate = core.dgram
+    ? ms => restrict(core.cachePredicate(ms))
+    : restrict(core.cachePredicate)
+  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
 }
 
 // --- credential.js ---
@@ -522,27 +635,29 @@ function superviseDiscovery(core, entries) {
   runEachTick(core, [check])
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[]) => void} */
-function correctDiscovery(peer, core, entries) {
+/** @type {(core: Core, entries: Entry[]) => Wrapper} */
+function correctDiscovery(core, entries) {
   // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
   // endpoint would hide a symmetric NAT.
   const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
-  const { requestReflection } = core
-  core.requestReflection = () => {
+  return requestReflection => {
     // A peer that knows its NAT type drops the second step if it has just heard from anybody.
     if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
     const { peers } = core
     core.peers = peers.filter(canReflect)
-    const request = requestReflection.call(core) // it chooses before it first waits
+    const request = requestReflection() // it chooses before it first waits
     core.peers = peers
     return request
   }
+}
 
-  // A router with two lines shows each entry another address. The peer would wait for a match.
-  peer.on('#data', ({ type, message }) => {
-    const isReflection = type === PONG && message.isReflection
-    if (isReflection && message.reflectionId === core.reflectionId) core.address = message.address
-  })
+/**
+ * A router with two lines shows each entry another address. The peer would wait for a match.
+ * @type {(core: Core, pong: Decoded) => void}
+ */
+function acceptReflection(core, { message }) {
+  const isAwaited = message.isReflection && message.reflectionId === core.reflectionId
+  if (isAwaited) core.address = message.address
 }
 
 /**
@@ -834,22 +949,27 @@ class Eviction {
   }
 }
 
-/** @type {(core: Core, eviction: Eviction) => void} */
-function keepCacheQuiet(core, eviction) {
-  const insert = core.cache.insert.bind(core.cache)
-  core.cache.insert = (id, packet) => {
+/** @type {(eviction: Eviction) => Wrapper} */
+function evictFirst(eviction) {
+  return (insert, id, packet) => {
     eviction.makeRoom()
     return insert(id, packet)
   }
+}
 
-  const accept = core._onPublish.bind(core)
-  core._onPublish = async (packet, ...rest) => {
-    if (!eviction.hasDropped(packet)) await accept(packet, ...rest)
+/** @type {(eviction: Eviction) => Wrapper} */
+function skipEvicted(eviction) {
+  return async (onPublish, packet, ...rest) => {
+    if (!eviction.hasDropped(packet)) await onPublish(packet, ...rest)
   }
+}
 
-  // After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
-  const mcast = core.mcast.bind(core)
-  core.mcast = async (packet, ...rest) => {
+/**
+ * After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
+ * @type {(eviction: Eviction) => Wrapper}
+ */
+function skipExpired(eviction) {
+  return async (mcast, packet, ...rest) => {
     const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
     if (hasExpired && packet.hops > 0) eviction.remember(packet)
     else await mcast(packet, ...rest)
@@ -866,15 +986,11 @@ const INCOMPLETE_MS = 2000 // after the newest fragment of a message
 /**
  * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
  * mix the fragments of two messages with one ID, also those of different senders.
- * @param {Core} core
+ * @type {Wrapper}
  */
-function makeHeadsUnique(core) {
-  const split = core._message2packets
-  core._message2packets = (type, message, fields) => {
-    const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
-    const meta = isLarge ? addNonce(fields.meta) : fields.meta
-    return split.call(core, type, message, { ...fields, meta })
-  }
+function makeHeadsUnique(split, type, message, fields) {
+  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
 /** @type {(meta: any) => object} */
@@ -889,10 +1005,10 @@ function addNonce(meta) {
 
 /**
  * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
- * @param {Core} core
+ * @type {(core: Core) => Wrapper}
  */
 function keepRecentFragments({ streamBuffer }) {
-  streamBuffer.clear = () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
+  return () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
 }
 
 /**
@@ -909,12 +1025,11 @@ function dropStaleFragments(fragments, ageMs) {
 
 /**
  * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @param {Core} core
+ * @type {(core: Core) => Wrapper}
  */
 function composeOwnEvents(core) {
-  const { onPacket } = core
   let parts
-  core.onPacket = async (packet, ...rest) => {
+  return async (onPacket, packet, ...rest) => {
     if (packet.index < 0) return onPacket(packet, ...rest)
     // compose() changes the head's `meta`, which mcast() is still encoding.
     const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
@@ -943,7 +1058,11 @@ const STRANGER_CLAIM = 1
 // In a join, it says that the servers introduce the sender, so that nobody has to pass it on.
 const KEEPS_TO_ROOMS = 2
 
-/** Who is in our rooms, and in which of them the servers introduce only some members. */
+/**
+ * Decides who gets a packet from us. It learns the members of our rooms from joins and
+ * introductions. It also notes the rooms that still need gossip, because a server introduces only a
+ * sample of their members.
+ */
 class Gossip {
   #core
   #entries
@@ -1045,50 +1164,26 @@ function roomOf(packet) {
   return Buffer.from(packet.subclusterId).toString('base64')
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[], gossip: Gossip) => void} */
-function limitGossip(peer, core, entries, gossip) {
-  peer.on('#data', (packet, port, address) => gossip.read(packet, { address, port }))
-
-  const getPeers = core.getPeers.bind(core)
-  core.getPeers = (packet, others, ...rest) => {
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+function limitReceivers(core, entries, gossip) {
+  return (getPeers, packet, others, ...rest) => {
     const chosen = new Set(getPeers(packet, gossip.listReceivers(packet, others), ...rest))
     // The choice is random, so the members of a room might seldom reach the same server.
     const isOwnJoin = packet.type === JOIN && packet.hops === 0
     if (isOwnJoin) chosen.add(findLive(core, entries))
     return [...chosen].filter(Boolean)
   }
-
-  // A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
-  const ping = core.ping.bind(core)
-  core.ping = async (to, withRetry, fields, socket) => {
-    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
-    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
-  }
 }
 
 /**
- * rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
- * For a relayed partner, it would compare that cache with the server, again and again.
- * @type {(core: Core, entries: Entry[], gossip: Gossip) => void}
+ * A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
+ * @type {(core: Core, gossip: Gossip) => Wrapper}
  */
-function compareCommonRooms(core, entries, gossip) {
-  const { sync, _onSync: onSync } = core
-  const callFor = (other, method, values) => {
-    gossip.noteComparison(other)
-    if (!other || other.indexed || !gossip.isLimited) return method.apply(core, values)
-    const isRelayed = findAt(entries, other.proxy ?? other)
-    if (gossip.isStranger(other) || (isRelayed && method === sync)) return
-    const data = new Map([...core.cache.data].filter(([, each]) => gossip.isMember(other, each)))
-    const cache = Object.create(core.cache, { data: { value: data } })
-    return method.apply(Object.create(core, { cache: { value: cache } }), values)
+function skipStrangers(core, gossip) {
+  return async (ping, to, withRetry, fields, socket) => {
+    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
+    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
   }
-  core.sync = async (to, sinceMs) => {
-    const isRequested = sinceMs === undefined // by the program, or by us
-    if (isRequested) gossip.noteComparison(typeof to === 'string' ? core.getPeer(to) : to)
-    return isRequested ? sync.call(core, to) : callFor(core.getPeer(to), sync, [to, sinceMs])
-  }
-  core._onSync = async (packet, port, address) =>
-    callFor(findAt(core.peers, { address, port }), onSync, [packet, port, address])
 }
 
 // --- leftovers.js ---
@@ -1133,46 +1228,90 @@ const LISTENER_PING_TICKS = [2, 5, 8] // after the last of those messages
 const ACTIVE_TICKS = 60 // after a message in either direction
 const NUDGES = 3 // one a tick, because a restarted server first needs the joins of both ends
 
-/**
- * Returns a check that pings a server when a conversation has fallen silent.
- * @type {(peer: Bus, core: Core, entries: Entry[]) => () => void}
- */
-function followMoves(peer, core, entries) {
-  const conversation = new Conversation()
-  const lastMessages = new WeakMap() // the last direct message of each partner
-  const split = core._message2packets
-  core._message2packets = (...message) => {
-    conversation.noteSent()
-    return split.apply(core, message)
+class Moves {
+  #core
+  #entries
+  #partners
+  #conversation = new Conversation()
+  #endpoints
+  #lastMessages = new WeakMap() // the last direct message of each partner
+  #echoedMs = new Map() // by entry
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Partners} partners
+   */
+  constructor(core, entries, partners) {
+    this.#core = core
+    this.#entries = entries
+    this.#partners = partners
+    this.#endpoints = new Endpoints(core, this.#conversation, endpoint => this.#moveTo(endpoint))
   }
-  peer.on('#data', packet => {
-    const isDirect = packet.type === STREAM && packet.usr3.toString('hex') === core.peerId
-    const sender = isDirect && core.getPeer(packet.usr4.toString('hex'))
-    if (sender) lastMessages.set(sender, packet)
-    if (isDirect || (packet.type === PUBLISH && isOurs(peer, packet))) conversation.noteReceived()
-  })
 
-  const endpoints = new Endpoints(core, conversation, ({ address, port }) => {
-    if (address !== core.address) discoverAgain(core)
-    Object.assign(core, { address, port })
-    for (const entry of entries) entry.verdict.needsJoin = true
-    useRelay(core, findLive(core, entries), lastMessages)
-  })
-  onServerPong(peer, entries, (entry, pong) => endpoints.readPong(entry, pong))
-  rejoinAfterRestarts(peer, entries)
-
-  return () => {
-    endpoints.mayChallenge = true
-    conversation.tick()
-    if (!conversation.needsPing || !isOnline()) return
-    conversation.notePing()
-    findLive(core, entries)?.ping(core)
+  /** Runs once a tick, and pings a server when a conversation has fallen silent. */
+  check() {
+    this.#endpoints.mayChallenge = true
+    this.#conversation.tick()
+    if (!this.#conversation.needsPing || !isOnline()) return
+    this.#conversation.notePing()
+    findLive(this.#core, this.#entries)?.ping(this.#core)
   }
-}
 
-/** @type {(peer: Bus, packet: Decoded) => boolean} */
-function isOurs(peer, { subclusterId }) {
-  return peer.subclusters.has(subclusterId.toString('base64'))
+  /** @type {Wrapper} */
+  noteSent = (split, ...message) => {
+    this.#conversation.noteSent()
+    return split(...message)
+  }
+
+  /** An event of one of our rooms has arrived. */
+  noteEvent() {
+    this.#conversation.noteReceived()
+  }
+
+  /** @param {Decoded} message a direct one */
+  readMessage(message) {
+    const sender = this.#core.getPeer(message.usr4.toString('hex'))
+    if (sender) this.#lastMessages.set(sender, message)
+    this.#conversation.noteReceived()
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    this.#endpoints.readPong(entry, pong)
+    if (!entry.isEchoedIn(pong)) return
+    // A server connects a pair through its relay only if it has the joins of both.
+    const hasRestarted = pong.message.uptime < steadyMs() - this.#echoedMs.get(entry)
+    if (hasRestarted) entry.verdict.needsJoin = true
+    this.#echoedMs.set(entry, steadyMs())
+  }
+
+  /** @param {Endpoint} endpoint our new one */
+  #moveTo({ address, port }) {
+    if (address !== this.#core.address) discoverAgain(this.#core)
+    Object.assign(this.#core, { address, port })
+    for (const entry of this.#entries) entry.verdict.needsJoin = true
+    this.#useRelay()
+  }
+
+  /**
+   * No partner's NAT is open for our new endpoint. A partner turns to the relay when the server
+   * relays a packet of ours, so each one that has been sending gets a nudge.
+   */
+  async #useRelay() {
+    const core = this.#core
+    const relay = findLive(core, this.#entries)
+    if (!relay) return
+    const cutOff = core.peers.filter(other => !other.indexed && !other.proxy?.indexed)
+    for (const partner of cutOff) this.#partners.updatePath(partner, { isBroken: true })
+    const messages = cutOff.map(partner => this.#lastMessages.get(partner)).filter(Boolean)
+    const nudges = await Promise.all(messages.map(encodeNudge))
+    for (let round = 0; round < NUDGES; round++) {
+      await waitOneTick(core)
+      if (core.closing) return
+      for (const data of nudges) core.send(data, relay.port, relay.address)
+    }
+  }
 }
 
 /** Decides when a silence is worth a ping. That is at most once for each message. */
@@ -1268,43 +1407,12 @@ function isSame(one, other) {
 }
 
 /**
- * No partner's NAT is open for our new endpoint. A partner turns to the relay when the server
- * relays a packet of ours, so each one that has been sending gets a nudge.
- * @type {(core: Core, relay: Entry, lastMessages: WeakMap<Partner, Decoded>) => Promise<void>}
- */
-async function useRelay(core, relay, lastMessages) {
-  if (!relay) return
-  const partners = core.peers.filter(other => !other.indexed && !other.proxy?.indexed)
-  for (const partner of partners) partner.proxy = relay
-  const messages = partners.map(partner => lastMessages.get(partner)).filter(Boolean)
-  const nudges = await Promise.all(messages.map(encodeNudge))
-  for (let round = 0; round < NUDGES; round++) {
-    await waitOneTick(core)
-    if (core.closing) return
-    for (const data of nudges) core.send(data, relay.port, relay.address)
-  }
-}
-
-/**
  * A nudge is a reply that no application sees: a fragment of a message that has no head.
  * @type {(message: Decoded) => Promise<Uint8Array>}
  */
 function encodeNudge({ clusterId, subclusterId, usr3, usr4 }) {
   const fields = { clusterId, subclusterId, usr3: usr4, usr4: usr3, index: 1, message: usr3 }
   return Packet.encode(new Packet({ type: STREAM, ...fields }))
-}
-
-/**
- * A server connects a pair through its relay only if it has the joins of both.
- * @type {(peer: Bus, entries: Entry[]) => void}
- */
-function rejoinAfterRestarts(peer, entries) {
-  const echoedMs = new Map() // by entry
-  onServerPong(peer, entries, (entry, pong) => {
-    if (!entry.isEchoedIn(pong)) return
-    if (pong.message.uptime < steadyMs() - echoedMs.get(entry)) entry.verdict.needsJoin = true
-    echoedMs.set(entry, steadyMs())
-  })
 }
 
 // --- names.js ---
@@ -1317,22 +1425,24 @@ const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
 
 /**
  * An answer of the resolver is only a candidate. An entry moves when its server responds there.
- * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ * @type {(core: Core, entries: Entry[], pong: Decoded, from: Endpoint) => void}
  */
-function followNames(peer, core, entries) {
-  peer.on('#data', (packet, port, address) => {
-    if (packet.type !== PONG || findAt(entries, { address, port })) return
-    const isCandidate = each => each.port === port && each.candidates.includes(address)
-    const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
-    if (!entry) return
-    // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
-    if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
-    // The peer credits a datagram to the first item with its source, which must not be a member.
-    if (!entry.address) core.peers.unshift(entry)
-    entry.moveTo(address)
-  })
+function moveEntry(core, entries, pong, { address, port }) {
+  const isCandidate = each => each.port === port && each.candidates.includes(address)
+  const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(pong))
+  if (!entry) return
+  // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
+  if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
+  // The peer credits a datagram to the first item with its source, which must not be a member.
+  if (!entry.address) core.peers.unshift(entry)
+  entry.moveTo(address)
+}
 
-  // Each name has a loop of its own, because a lookup can take many seconds.
+/**
+ * Each name has a loop of its own, because a lookup can take many seconds.
+ * @type {(core: Core, entries: Entry[]) => void}
+ */
+function followNames(core, entries) {
   for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
     runEachTick(core, [searchName(core, entries, name)])
   }
@@ -1413,7 +1523,7 @@ function fetchAfterOutages(core, entries) {
     }
     if (!core.natType) return // a server offers its cache to a new peer at once
     const areSilent = entries.every(entry => isSilent(core, entry))
-    // The doubt makes us join again first. A server that has forgotten our rooms would send nothing.
+    // The doubt makes us join again first, because the server may have forgotten our rooms.
     if (areSilent && !isDue) for (const entry of entries) entry.verdict.doubt()
     if (hasReturned || areSilent) isDue = true
 
@@ -1570,6 +1680,13 @@ class Outbox {
   }
 }
 
+/** @type {(outbox: Outbox) => Wrapper} */
+function takeConfirmations(outbox) {
+  return async (onSync, packet, port, address) => {
+    if (!outbox.readSummary(packet, { address, port })) await onSync(packet, port, address)
+  }
+}
+
 /**
  * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
  * @type {(id: string) => Promise<Uint8Array>}
@@ -1589,10 +1706,9 @@ function describeWaiting({ data, addedMs }) {
 // --- outgoing.js ---
 // Wraps the two methods through which the peer sends.
 
-/** @type {(core: Core, prover: Prover) => void} */
-function wrapSend(core, prover) {
-  const send = core.send.bind(core)
-  core.send = (data, port, address, given) => {
+/** @type {(core: Core, prover: Prover) => Wrapper} */
+function proveAndRoute(core, prover) {
+  return (send, data, port, address, given) => {
     const socket = chooseSocket(core, { address, port }, given)
     const proven = prover.prove(data, { address, port })
     if (proven) proven.then(proof => send(proof, port, address, socket))
@@ -1612,18 +1728,9 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
-/** @type {(core: Core, outbox: Outbox) => void} */
-function readConfirmations(core, outbox) {
-  const compare = core._onSync.bind(core)
-  core._onSync = async (packet, port, address) => {
-    if (!outbox.readSummary(packet, { address, port })) await compare(packet, port, address)
-  }
-}
-
-/** @type {(core: Core, gossip: Gossip, outbox: Outbox) => void} */
-function wrapMcast(core, gossip, outbox) {
-  const mcast = core.mcast.bind(core)
-  core.mcast = (packet, ...rest) => {
+/** @type {(gossip: Gossip, outbox: Outbox) => Wrapper} */
+function noteOwnPackets(gossip, outbox) {
+  return (mcast, packet, ...rest) => {
     const isOwn = packet.hops === 0
     if (isOwn && packet.type === PUBLISH) outbox.add(packet)
     if (isOwn && packet.type === JOIN) gossip.mark(packet)
@@ -1638,99 +1745,139 @@ const KNOWN_PARTNERS = 1024 // the peer itself means to list at most 256
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
-/** @type {(peer: Bus, core: Core, entries: Entry[], probe: (entry: Entry) => unknown) => void} */
-function keepPartners(peer, core, entries, probe) {
-  const known = new Map() // by peer ID, in the order of their last `#join`
-  const elsewhere = new WeakSet() // their last message has not come on their path
+class Partners {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #probe
+  #known = new Map() // by peer ID, in the order of their last `#join`
+  #elsewhere = new WeakSet() // their last message has not come on their path
+  #heardMs = new WeakMap() // by item of `core.peers`
 
-  peer.on('#join', (_packet, partner) => {
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#probe = probe
+  }
+
+  /** @param {Partner} partner one that has fired `#join` */
+  add(partner) {
     if (!partner?.write) return
-    Object.defineProperty(partner, 'write', { value: write })
-    known.delete(partner.peerId)
-    known.set(partner.peerId, partner)
-    if (known.size > KNOWN_PARTNERS) known.delete(known.keys().next().value)
-  })
+    const value = (...message) => this.#write(partner, message)
+    if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
+    this.#known.delete(partner.peerId)
+    this.#known.set(partner.peerId, partner)
+    if (this.#known.size > KNOWN_PARTNERS) this.#known.delete(this.#known.keys().next().value)
+  }
 
-  // The peer drops the messages of a member that it has removed, often a live one. Anybody can
-  // forge a message, so only a known member is listed again, and only with the path that it had.
-  peer.on('#data', (packet, port, address) => {
-    if (packet.type !== STREAM || packet.usr3.toString('hex') !== core.peerId) return
-    const partner = known.get(packet.usr4.toString('hex'))
-    if (!partner) return
-    if (!core.getPeer(partner.peerId)) core.peers.push(partner)
-    if (findAt([partner], { address, port })) elsewhere.delete(partner)
-    else elsewhere.add(partner)
-  })
+  /**
+   * This is the only place where we change a member's path. A broken path gives way to the
+   * preferred entry, and so does a bad relay.
+   * @type {(partner: Partner, state: {isBroken: boolean}) => void}
+   */
+  updatePath(partner, { isBroken }) {
+    const live = findLive(this.#core, this.#entries)
+    const relay = isBroken && live ? live : findBetterRelay(this.#core, this.#entries, partner)
+    if (relay) partner.proxy = relay
+  }
 
-  // rc.8 also drops our own messages to such a member. Its path has probably died.
-  const { stream } = core
-  core.stream = async (peerId, sharedKey, fields) => {
+  /**
+   * The check precedes each message, because 0.5.4 also sends to partners that it has removed.
+   * @type {(partner: Partner, message: unknown[]) => Promise<Decoded[]>}
+   */
+  #write(partner, message) {
+    // A partner that is only silent may have fallen asleep.
+    const hasMoved = this.#isOverdue(partner.lastUpdate) && this.#elsewhere.has(partner)
+    this.updatePath(partner, { isBroken: hasMoved && !partner.proxy })
+    const entry = findAt(this.#entries, partner.proxy ?? partner)
+    if (entry && Date.now() - entry.lastUpdate > TICK_MS) this.#probe(entry)
+    return Object.getPrototypeOf(partner).write.apply(partner, message)
+  }
+
+  /** @param {number} heardMs */
+  #isOverdue(heardMs) {
+    return Date.now() - heardMs > DEAD_PATH_HEARTBEATS * this.#core.config.keepalive
+  }
+
+  /**
+   * rc.8 drops our messages to a member that it has removed. Its path has probably died.
+   * @type {Wrapper}
+   */
+  streamToRemoved = async (stream, peerId, sharedKey, fields) => {
     const copy = { ...fields } // write() encrypts in place, once for each receiver
-    const removed = !core.getPeer(peerId) && known.get(peerId)
-    if (!removed) return stream.call(core, peerId, sharedKey, copy)
-    removed.proxy = findLive(core, entries) ?? removed.proxy
+    const removed = !this.#core.getPeer(peerId) && this.#known.get(peerId)
+    if (!removed) return stream(peerId, sharedKey, copy)
+    this.updatePath(removed, { isBroken: true })
     return removed.write(sharedKey, copy)
   }
 
-  // The check precedes each message, because 0.5.4 also sends to partners that it has removed.
-  function write(...message) {
-    const isSilent = Date.now() - this.lastUpdate > DEAD_PATH_HEARTBEATS * core.config.keepalive
-    const hasMoved = isSilent && elsewhere.has(this) // and not just fallen asleep
-    if (hasMoved) this.proxy ??= findLive(core, entries)
-    replaceRelay(core, entries, this)
-    const entry = findAt(entries, this.proxy ?? this)
-    if (entry && Date.now() - entry.lastUpdate > TICK_MS) probe(entry)
-    return Object.getPrototypeOf(this).write.apply(this, message)
+  /**
+   * The peer drops the messages of a member that it has removed, often a live one. Anybody can
+   * forge a message, so only a known member is listed again, and only with the path that it had.
+   * @type {(message: Decoded, from: Endpoint) => void}
+   */
+  readMessage(message, from) {
+    const partner = this.#known.get(message.usr4.toString('hex'))
+    if (!partner) return
+    if (!this.#core.getPeer(partner.peerId)) this.#core.peers.push(partner)
+    if (findAt([partner], from)) this.#elsewhere.delete(partner)
+    else this.#elsewhere.add(partner)
+  }
+
+  /** @param {Endpoint} from the source of any packet */
+  noteHeard(from) {
+    const sender = findAt(this.#core.peers, from)
+    if (sender) this.#heardMs.set(sender, Date.now())
+  }
+
+  /**
+   * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
+   * a dead direct path for ever, because it ignores introductions to a listed member.
+   * @param {Decoded} join
+   */
+  async expireDeadPath(join) {
+    const partner = this.#core.getPeer(join.message?.requesterPeerId)
+    const isDirect =
+      partner?.write && findAt(this.#core.peers, partner.proxy ?? partner) === partner
+    if (!isDirect) return
+    await Promise.resolve() // the peer handles the join first
+    const heardMs = this.#heardMs.get(partner)
+    if (this.#isOverdue(heardMs)) partner.lastUpdate = heardMs
   }
 }
 
 /**
- * A heartbeat removes expired partners by their positions from before its first removal. With two
- * of them, it would remove a live partner, unless they are the last ones.
- * @param {Core} core
+ * A heartbeat removes each expired partner by its index, but each removal shifts the later ones.
+ * So the second removal would hit a live partner. At the end of the list, it hits none.
+ * @type {(core: Core) => Wrapper}
  */
 function sortExpiredLast(core) {
   const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
-  const { onInterval } = core // from the program's options
-  core.onInterval = () => {
-    onInterval?.call(core)
+  return onInterval => {
+    onInterval?.() // from the program's options
     core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
   }
 }
 
 /**
- * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
- * a dead direct path for ever, because it ignores introductions to a listed member.
- * @type {(peer: Bus, core: Core) => void}
- */
-function expireDeadPaths(peer, core) {
-  const heardMs = new WeakMap() // by item of `core.peers`
-  peer.on('#data', async (packet, port, address) => {
-    const sender = findAt(core.peers, { address, port })
-    if (sender) heardMs.set(sender, Date.now())
-    const partner = packet.type === JOIN && core.getPeer(packet.message?.requesterPeerId)
-    const isDirect = partner?.write && findAt(core.peers, partner.proxy ?? partner) === partner
-    if (!isDirect) return
-    await Promise.resolve() // the peer handles the join first
-    const isDead = Date.now() - heardMs.get(partner) > DEAD_PATH_HEARTBEATS * core.config.keepalive
-    if (isDead) partner.lastUpdate = heardMs.get(partner)
-  })
-}
-
-/**
  * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
  * or have moved, or it is a member that has introduced the two and may not reach both.
- * @type {(core: Core, entries: Entry[], partner: Partner) => void}
+ * @type {(core: Core, entries: Entry[], partner: Partner) => Entry | undefined}
  */
-function replaceRelay(core, entries, partner) {
+function findBetterRelay(core, entries, partner) {
   const way = partner.proxy ?? partner
   const entry = findAt(entries, way) ?? entries.find(each => each.hasBeenAt(way))
   const isDirect = !entry && way.peerId === partner.peerId
-  if (isDirect) return
+  if (isDirect) return undefined
   const isMember = !entry && isMemberOfRoom(way)
   const live = findLive(core, entries)
-  if (live && (isMember || isLost(core, entry ?? way))) partner.proxy = live
-  else if (entry && entry.address !== way.address) partner.proxy = entry
+  if (live && (isMember || isLost(core, entry ?? way))) return live
+  return entry?.address === way.address ? undefined : entry
 }
 
 /**
@@ -1753,6 +1900,7 @@ const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
  * attempt, and replaces each socket that it keeps for a partner. It never closes one.
  *
  * @param {Core} core
+ * @returns {Wrapper} for `_onConnection`
  */
 function listenOnPool(core) {
   /** @type {Map<UdpSocket, PunchSocket>} */
@@ -1773,15 +1921,6 @@ function listenOnPool(core) {
 
   const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
 
-  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
-  const accept = core._onConnection.bind(core)
-  core._onConnection = (packet, peerId, port, address, ...path) => {
-    const [proxy, given] = path
-    const isNew = !proxy && !core.getPeer(peerId)
-    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
-    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
-  }
-
   const closeSilent = () => {
     const kept = listKept()
     for (const each of kept) each.silentTicks += 1
@@ -1796,6 +1935,14 @@ function listenOnPool(core) {
     await waitOneTick(core) // the program's last messages may still be in the send queue
     open.forEach(each => each.close())
   })
+
+  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
+  return (accept, packet, peerId, port, address, ...path) => {
+    const [proxy, given] = path
+    const isNew = !proxy && !core.getPeer(peerId)
+    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
+    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
+  }
 }
 
 /**
@@ -1931,13 +2078,12 @@ const PUNCH_MS = 10_240 // the member gives up after that long
 /**
  * The peer has one send queue, from which a timer takes one datagram at a time. It adds 1024 for
  * each member behind a symmetric NAT. These get a queue of their own, with the same pace.
- * @param {Core} core
+ * @type {(core: Core) => Wrapper}
  */
 function queuePunchesApart(core) {
-  const send = core.send.bind(core)
   let waiting = []
 
-  core.send = (data, port, address, socket) => {
+  return (send, data, port, address, socket) => {
     if (data.length !== PUNCH_BYTES) return send(data, port, address, socket)
     if (waiting.length === 0) core._setTimeout(sendNext, 0)
     waiting.push({ data, port, address, untilMs: Date.now() + PUNCH_MS })
@@ -1968,7 +2114,7 @@ const PAUSE_HEARTBEATS = 60
  *
  * A NAT may show each entry another address. The end behind it then pauses first, and takes the
  * relay at once. So our punch has also failed if the partner arrives through the relay meanwhile.
- * @type {(core: Core, entries: Entry[]) => void}
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
  */
 function pauseFailingPunches(core, entries) {
   const countFailure = (peerId, key) => {
@@ -1977,8 +2123,7 @@ function pauseFailingPunches(core, entries) {
     if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
   }
 
-  const introduce = core._onIntro.bind(core)
-  core._onIntro = (packet, port, address, data, progress) => {
+  return (introduce, packet, port, address, data, progress) => {
     const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
     const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
     const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
@@ -2007,36 +2152,33 @@ const watchedRooms = new WeakMap() // with their members
 /**
  * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
  * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
- * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet from an entry
  */
-function meetInEveryRoom(peer, core, entries) {
+async function meetInEveryRoom(peer, core, packet) {
   const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
-  const namesMember = ({ type, usr3 }) =>
+  const { type, usr3 } = packet
+  const namesMember =
     type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
-
-  peer.on('#data', async (packet, port, address) => {
-    if (!namesMember(packet) || !findAt(entries, { address, port })) return
-    const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
-    // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-    const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
-    if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
-    const peerId = packet.message?.requesterPeerId
-    for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
-    const partner = core.getPeer(peerId)
-    const isNew = partner?.write && members.get(peerId)?._peer !== partner
-    if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
-  })
+  if (!namesMember) return
+  const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
+  // In 0.5.4, a further item of `room.peers` would spoil the room's events.
+  const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
+  if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
+  const peerId = packet.message?.requesterPeerId
+  for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
+  const partner = core.getPeer(peerId)
+  const isNew = partner?.write && members.get(peerId)?._peer !== partner
+  if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
 }
 
 /**
  * A room may name another cluster, but its events still carry that of the peer. A server sends them
  * only to those who have joined the room there.
- * @param {Core} core
+ * @type {(core: Core) => Wrapper}
  */
 function joinInOwnCluster(core) {
-  const join = core.join.bind(core)
   const own = Buffer.from(core.clusterId ?? '')
-  core.join = (sharedKey, room) => {
+  return (join, sharedKey, room) => {
     const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
     if (isElsewhere) join(sharedKey)
     return join(sharedKey, room)
@@ -2133,25 +2275,14 @@ function canSpare(entries, isDead) {
 /**
  * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
  * server pings us from a new address, and we would never look that address up.
- * @type {(core: Core, entries: Entry[]) => void}
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
  */
 function creditEntriesByAddress(core, entries) {
-  const accept = core._onConnection.bind(core)
-  core._onConnection = async (packet, peerId, port, address, ...rest) => {
+  return async (accept, packet, peerId, port, address, ...rest) => {
     const named = core.getPeer(peerId)
     const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
     if (!isElsewhere) await accept(packet, peerId, port, address, ...rest)
   }
-}
-
-/** @type {(peer: Bus, entries: Entry[], on: (entry: Entry, pong: Decoded) => void) => void} */
-function onServerPong(peer, entries, listener) {
-  peer.on('#data', (packet, port, address) => {
-    // A relay sends connection pongs in the names of our partners.
-    if (packet.type !== PONG || packet.message.isConnection) return
-    const entry = findAt(entries, { address, port })
-    if (entry) listener(entry, packet)
-  })
 }
 
 // --- start.js ---

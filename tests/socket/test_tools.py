@@ -1,6 +1,7 @@
 """The module in an application's build: TypeScript, bundlers and the npm package."""
 
 import json
+import re
 import shutil
 import subprocess
 
@@ -132,3 +133,14 @@ def test_the_type_check_of_the_source_finds_a_wrong_member(tmp_path, name):
     (tmp_path / "tsconfig.json").write_text(json.dumps(config | {"compilerOptions": options}))
 
     run(tmp_path, web_dir() / "node_modules/.bin/tsc")
+
+
+def test_only_the_index_wraps_methods_and_its_head_lists_each():
+    head, _, code = (SOURCE / "index.js").read_text().partition("\n\n")
+    listed = re.findall(r"\w+", " ".join(line[:26] for line in head.splitlines()))
+    wrapped = re.findall(r"wrap\([\w.]+, '(\w+)'", code)
+    others = [part for part in SOURCE.glob("*.js") if part.name != "index.js"]
+
+    assert len(wrapped) == len(set(wrapped)) > 0
+    assert set(wrapped) <= set(listed)
+    assert not [part.name for part in others if re.search(r"wrap\(core|'#data'", part.read_text())]

@@ -34,6 +34,16 @@ export function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
 }
 
+/**
+ * Replaces a method. A call runs the first wrapper, which gets the next one before the arguments.
+ * The last wrapper gets the method itself.
+ * @type {<T>(owner: T, name: keyof T, ...wrappers: Wrapper[]) => void}
+ */
+export function wrap(owner, name, ...wrappers) {
+  const method = /** @type {any} */ (owner[name])?.bind(owner)
+  owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
+}
+
 /** @type {(core: Core) => Promise<void>} */
 export function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))

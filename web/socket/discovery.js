@@ -1,6 +1,6 @@
 // Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
 
-import { PONG, findAt, isOnline, reportError, runEachTick, waitOneTick } from './base.js'
+import { findAt, isOnline, reportError, runEachTick, waitOneTick } from './base.js'
 import { canSpare, isSilent, skipEntries } from './servers.js'
 
 const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
@@ -25,27 +25,29 @@ export function superviseDiscovery(core, entries) {
   runEachTick(core, [check])
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[]) => void} */
-export function correctDiscovery(peer, core, entries) {
+/** @type {(core: Core, entries: Entry[]) => Wrapper} */
+export function correctDiscovery(core, entries) {
   // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
   // endpoint would hide a symmetric NAT.
   const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
-  const { requestReflection } = core
-  core.requestReflection = () => {
+  return requestReflection => {
     // A peer that knows its NAT type drops the second step if it has just heard from anybody.
     if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
     const { peers } = core
     core.peers = peers.filter(canReflect)
-    const request = requestReflection.call(core) // it chooses before it first waits
+    const request = requestReflection() // it chooses before it first waits
     core.peers = peers
     return request
   }
+}
 
-  // A router with two lines shows each entry another address. The peer would wait for a match.
-  peer.on('#data', ({ type, message }) => {
-    const isReflection = type === PONG && message.isReflection
-    if (isReflection && message.reflectionId === core.reflectionId) core.address = message.address
-  })
+/**
+ * A router with two lines shows each entry another address. The peer would wait for a match.
+ * @type {(core: Core, pong: Decoded) => void}
+ */
+export function acceptReflection(core, { message }) {
+  const isAwaited = message.isReflection && message.reflectionId === core.reflectionId
+  if (isAwaited) core.address = message.address
 }
 
 /**

@@ -10,15 +10,11 @@ const INCOMPLETE_MS = 2000 // after the newest fragment of a message
 /**
  * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
  * mix the fragments of two messages with one ID, also those of different senders.
- * @param {Core} core
+ * @type {Wrapper}
  */
-export function makeHeadsUnique(core) {
-  const split = core._message2packets
-  core._message2packets = (type, message, fields) => {
-    const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
-    const meta = isLarge ? addNonce(fields.meta) : fields.meta
-    return split.call(core, type, message, { ...fields, meta })
-  }
+export function makeHeadsUnique(split, type, message, fields) {
+  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
 /** @type {(meta: any) => object} */
@@ -33,10 +29,10 @@ function addNonce(meta) {
 
 /**
  * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
- * @param {Core} core
+ * @type {(core: Core) => Wrapper}
  */
 export function keepRecentFragments({ streamBuffer }) {
-  streamBuffer.clear = () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
+  return () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
 }
 
 /**
@@ -53,12 +49,11 @@ export function dropStaleFragments(fragments, ageMs) {
 
 /**
  * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @param {Core} core
+ * @type {(core: Core) => Wrapper}
  */
 export function composeOwnEvents(core) {
-  const { onPacket } = core
   let parts
-  core.onPacket = async (packet, ...rest) => {
+  return async (onPacket, packet, ...rest) => {
     if (packet.index < 0) return onPacket(packet, ...rest)
     // compose() changes the head's `meta`, which mcast() is still encoding.
     const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message

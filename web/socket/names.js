@@ -1,7 +1,7 @@
 // Follows the servers that have a name to their current addresses.
 
 import { lookup } from 'socket:dns/promises'
-import { PONG, TICK_MS, findAt, isOnline, runEachTick, steadyMs } from './base.js'
+import { TICK_MS, isOnline, runEachTick, steadyMs } from './base.js'
 import { findLive, isLost, isSilent } from './servers.js'
 
 const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
@@ -11,22 +11,24 @@ const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
 
 /**
  * An answer of the resolver is only a candidate. An entry moves when its server responds there.
- * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ * @type {(core: Core, entries: Entry[], pong: Decoded, from: Endpoint) => void}
  */
-export function followNames(peer, core, entries) {
-  peer.on('#data', (packet, port, address) => {
-    if (packet.type !== PONG || findAt(entries, { address, port })) return
-    const isCandidate = each => each.port === port && each.candidates.includes(address)
-    const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(packet))
-    if (!entry) return
-    // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
-    if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
-    // The peer credits a datagram to the first item with its source, which must not be a member.
-    if (!entry.address) core.peers.unshift(entry)
-    entry.moveTo(address)
-  })
+export function moveEntry(core, entries, pong, { address, port }) {
+  const isCandidate = each => each.port === port && each.candidates.includes(address)
+  const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(pong))
+  if (!entry) return
+  // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
+  if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
+  // The peer credits a datagram to the first item with its source, which must not be a member.
+  if (!entry.address) core.peers.unshift(entry)
+  entry.moveTo(address)
+}
 
-  // Each name has a loop of its own, because a lookup can take many seconds.
+/**
+ * Each name has a loop of its own, because a lookup can take many seconds.
+ * @type {(core: Core, entries: Entry[]) => void}
+ */
+export function followNames(core, entries) {
   for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
     runEachTick(core, [searchName(core, entries, name)])
   }

@@ -2,10 +2,9 @@
 
 import { JOIN, PUBLISH, findAt } from './base.js'
 
-/** @type {(core: Core, prover: Prover) => void} */
-export function wrapSend(core, prover) {
-  const send = core.send.bind(core)
-  core.send = (data, port, address, given) => {
+/** @type {(core: Core, prover: Prover) => Wrapper} */
+export function proveAndRoute(core, prover) {
+  return (send, data, port, address, given) => {
     const socket = chooseSocket(core, { address, port }, given)
     const proven = prover.prove(data, { address, port })
     if (proven) proven.then(proof => send(proof, port, address, socket))
@@ -25,18 +24,9 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
-/** @type {(core: Core, outbox: Outbox) => void} */
-export function readConfirmations(core, outbox) {
-  const compare = core._onSync.bind(core)
-  core._onSync = async (packet, port, address) => {
-    if (!outbox.readSummary(packet, { address, port })) await compare(packet, port, address)
-  }
-}
-
-/** @type {(core: Core, gossip: Gossip, outbox: Outbox) => void} */
-export function wrapMcast(core, gossip, outbox) {
-  const mcast = core.mcast.bind(core)
-  core.mcast = (packet, ...rest) => {
+/** @type {(gossip: Gossip, outbox: Outbox) => Wrapper} */
+export function noteOwnPackets(gossip, outbox) {
+  return (mcast, packet, ...rest) => {
     const isOwn = packet.hops === 0
     if (isOwn && packet.type === PUBLISH) outbox.add(packet)
     if (isOwn && packet.type === JOIN) gossip.mark(packet)

@@ -11,6 +11,7 @@ const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
  * attempt, and replaces each socket that it keeps for a partner. It never closes one.
  *
  * @param {Core} core
+ * @returns {Wrapper} for `_onConnection`
  */
 export function listenOnPool(core) {
   /** @type {Map<UdpSocket, PunchSocket>} */
@@ -31,15 +32,6 @@ export function listenOnPool(core) {
 
   const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
 
-  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
-  const accept = core._onConnection.bind(core)
-  core._onConnection = (packet, peerId, port, address, ...path) => {
-    const [proxy, given] = path
-    const isNew = !proxy && !core.getPeer(peerId)
-    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
-    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
-  }
-
   const closeSilent = () => {
     const kept = listKept()
     for (const each of kept) each.silentTicks += 1
@@ -54,6 +46,14 @@ export function listenOnPool(core) {
     await waitOneTick(core) // the program's last messages may still be in the send queue
     open.forEach(each => each.close())
   })
+
+  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
+  return (accept, packet, peerId, port, address, ...path) => {
+    const [proxy, given] = path
+    const isNew = !proxy && !core.getPeer(peerId)
+    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
+    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
+  }
 }
 
 /**

@@ -15,7 +15,7 @@ const PAUSE_HEARTBEATS = 60
  *
  * A NAT may show each entry another address. The end behind it then pauses first, and takes the
  * relay at once. So our punch has also failed if the partner arrives through the relay meanwhile.
- * @type {(core: Core, entries: Entry[]) => void}
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
  */
 export function pauseFailingPunches(core, entries) {
   const countFailure = (peerId, key) => {
@@ -24,8 +24,7 @@ export function pauseFailingPunches(core, entries) {
     if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
   }
 
-  const introduce = core._onIntro.bind(core)
-  core._onIntro = (packet, port, address, data, progress) => {
+  return (introduce, packet, port, address, data, progress) => {
     const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
     const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
     const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))

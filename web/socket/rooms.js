@@ -1,7 +1,7 @@
 // Lets the members of each room meet.
 
 import { Buffer } from 'socket:buffer'
-import { INTRO, JOIN, findAt, waitOneTick } from './base.js'
+import { INTRO, JOIN, waitOneTick } from './base.js'
 
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
 const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
@@ -11,36 +11,33 @@ export const watchedRooms = new WeakMap() // with their members
 /**
  * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
  * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
- * @type {(peer: Bus, core: Core, entries: Entry[]) => void}
+ * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet from an entry
  */
-export function meetInEveryRoom(peer, core, entries) {
+export async function meetInEveryRoom(peer, core, packet) {
   const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
-  const namesMember = ({ type, usr3 }) =>
+  const { type, usr3 } = packet
+  const namesMember =
     type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
-
-  peer.on('#data', async (packet, port, address) => {
-    if (!namesMember(packet) || !findAt(entries, { address, port })) return
-    const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
-    // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-    const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
-    if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
-    const peerId = packet.message?.requesterPeerId
-    for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
-    const partner = core.getPeer(peerId)
-    const isNew = partner?.write && members.get(peerId)?._peer !== partner
-    if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
-  })
+  if (!namesMember) return
+  const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
+  // In 0.5.4, a further item of `room.peers` would spoil the room's events.
+  const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
+  if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
+  const peerId = packet.message?.requesterPeerId
+  for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
+  const partner = core.getPeer(peerId)
+  const isNew = partner?.write && members.get(peerId)?._peer !== partner
+  if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
 }
 
 /**
  * A room may name another cluster, but its events still carry that of the peer. A server sends them
  * only to those who have joined the room there.
- * @param {Core} core
+ * @type {(core: Core) => Wrapper}
  */
 export function joinInOwnCluster(core) {
-  const join = core.join.bind(core)
   const own = Buffer.from(core.clusterId ?? '')
-  core.join = (sharedKey, room) => {
+  return (join, sharedKey, room) => {
     const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
     if (isElsewhere) join(sharedKey)
     return join(sharedKey, room)

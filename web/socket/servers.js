@@ -1,6 +1,6 @@
 // Finds the entries that respond.
 
-import { PONG, findAt, isOnline, waitOneTick } from './base.js'
+import { findAt, isOnline, waitOneTick } from './base.js'
 
 export const DISCOVERY_ENTRIES = 2
 export const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
@@ -71,23 +71,12 @@ export function canSpare(entries, isDead) {
 /**
  * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
  * server pings us from a new address, and we would never look that address up.
- * @type {(core: Core, entries: Entry[]) => void}
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
  */
 export function creditEntriesByAddress(core, entries) {
-  const accept = core._onConnection.bind(core)
-  core._onConnection = async (packet, peerId, port, address, ...rest) => {
+  return async (accept, packet, peerId, port, address, ...rest) => {
     const named = core.getPeer(peerId)
     const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
     if (!isElsewhere) await accept(packet, peerId, port, address, ...rest)
   }
-}
-
-/** @type {(peer: Bus, entries: Entry[], on: (entry: Entry, pong: Decoded) => void) => void} */
-export function onServerPong(peer, entries, listener) {
-  peer.on('#data', (packet, port, address) => {
-    // A relay sends connection pongs in the names of our partners.
-    if (packet.type !== PONG || packet.message.isConnection) return
-    const entry = findAt(entries, { address, port })
-    if (entry) listener(entry, packet)
-  })
 }

@@ -1,0 +1,48 @@
+// Limits a comparison of caches with a member to the rooms that the two have in common.
+//
+// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+
+import { findAt } from './base.js'
+
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+export function offerCommonRooms(core, entries, gossip) {
+  return async (sync, to, sinceMs) => {
+    const other = typeof to === 'string' ? core.getPeer(to) : to
+    gossip.noteComparison(other)
+    const isRequested = sinceMs === undefined // by the program, or by us
+    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
+    // For a relayed partner, the peer would compare its cache with the server, again and again.
+    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
+    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
+  }
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} */
+export function compareCommonRooms(core, gossip) {
+  return async (onSync, packet, port, address) => {
+    const other = findAt(core.peers, { address, port })
+    gossip.noteComparison(other)
+    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
+    if (gossip.isStranger(other)) return
+    const restricted = restrictTo(other, core, gossip)
+    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
+  }
+}
+
+/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
+function isLimitedFor(other, gossip) {
+  return Boolean(other) && !other.indexed && gossip.isLimited
+}
+
+/**
+ * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
+ * Several comparisons may run at once, so the core keeps its own.
+ * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
+ */
+function restrictTo(other, core, gossip) {
+  const restrict = isCurrent => packet => isCurrent(packet) && gossip.isMember(other, packet)
+  const predicate = core.dgram
+    ? ms => restrict(core.cachePredicate(ms))
+    : restrict(core.cachePredicate)
+  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
+}
