@@ -177,10 +177,13 @@ def test_a_line_that_comes_and_goes_repeats_each_packet_once(model):
 
 
 def test_a_full_queue_of_events_gets_a_warning(model):
-    """Copies of one packet fill it, because sealing as many events takes long."""
+    """Copies of one packet with other IDs fill it, because sealing as many events takes long."""
     habit = """
     const [packet] = await core.publish(sharedKey, { message: Buffer.from('hello') })
-    for (let n = 0; n < 10_000; n++) core.mcast({ ...packet, hops: 0 })"""
+    for (let n = 0; n < 10_000; n++) {
+      const packetId = Buffer.from(String(n).padEnd(32))
+      core.mcast({ ...packet, packetId, hops: 0 })
+    }"""
     population = replace(ALONE, offline_s=60, length_s=0)
 
     (warning,) = model.run(population, SEED, module=True, habit=habit).errors

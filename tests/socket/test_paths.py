@@ -66,7 +66,8 @@ def test_a_late_reply_to_another_punch_does_not_become_a_members_endpoint(model)
 
     run = play(model, habit, members=[PHONE, HOME])
 
-    assert set(list_notes(run.journals[0])) == {"198.18.101.100"}
+    server = "198.51.100.1"  # it relays if the punch takes too long
+    assert set(list_notes(run.journals[0])) - {server} == {"198.18.101.100"}
     assert_no_loss(run)
 
 
