@@ -116,29 +116,33 @@ def test_members_who_each_list_one_of_two_linked_servers_stay_calm(model):
 
 
 def count_incomplete_starts(model, seed):
-    """Four programs talk for a minute, and then start anew. Each line loses 5 %."""
+    """Four programs talk for a minute, and then start anew. Each line loses 5 %.
+
+    The time counts from `#ready`, because a loss delays the NAT discovery of 0.5.4 by 5 s.
+    """
     starts_s = [60, 63, 66, 69]
     run = play(
         model,
+        "peer.once('#ready', () => note('ready'))",
         seed=seed,
         members=[Member(PORT)] * len(starts_s),
         disruptions=[disrupt("restart", at_s, member=n) for n, at_s in enumerate(starts_s)],
         every_s=5,
         turns_per_publish=1,
         length_s=50,
-        rest_s=20,
+        rest_s=40,
         loss=0.05,
         cores=Watched({}),
     )
     incomplete = 0
-    for journal, at_s in zip(run.journals, starts_s, strict=True):
-        start_ms = run.start_ms + 1000 * at_s
+    for journal in run.journals:
+        _, (ready_ms, _) = journal.notes
         arrivals = zip(journal.received, journal.received_ms, strict=True)
-        fetched = {text for text, at_ms in arrivals if start_ms < at_ms <= start_ms + 5000}
+        fetched = {text for text, at_ms in arrivals if ready_ms <= at_ms <= ready_ms + 5000}
         assert len(run.stays) > 30
         incomplete += not run.stays.keys() <= fetched
     return incomplete
 
 
 def test_a_start_on_a_lossy_line_has_the_cached_events_within_five_seconds(model):
-    assert sum(count_incomplete_starts(model, seed) for seed in range(3)) <= 1
+    assert sum(count_incomplete_starts(model, seed) for seed in range(3)) == 0
