@@ -254,6 +254,16 @@ def test_the_pause_between_uploads_grows_to_more_than_an_hour_and_ends_in_a_calm
     assert count_uploads(scene, 3, grows=True) >= 2
 
 
+def test_the_pause_does_not_grow_while_each_upload_ends_the_surplus():
+    scene = Scene(PLAIN).start()
+    scene.run(KEEP_ALIVE + 3)
+
+    for number in range(8):
+        scene.device.keep(f"emitted in outage {number}", 2)
+        scene.join()
+        assert scene.count_new(3 * KEEP_ALIVE) == 2
+
+
 def test_the_events_of_a_second_outage_follow_a_long_upload():
     scene = Scene(PLAIN, cached=0)
     scene.device.keep("old", 800)

@@ -111,6 +111,8 @@ cdef inline void invite(State *s, srp.Peer *p, Upload *upload, int packets, int 
     packets: the size of the peer's cache. surplus: by how many it exceeds its rooms here
     """
     note_surplus(s, surplus)
+    if surplus <= 0:
+        p.sync_pauses = 0  # the pause grows only for a surplus that no upload ends
     if surplus <= 0 or not is_welcome(s, surplus, has_own_outbox) or permissions.is_shut_out(s, p):
         upload[0] = Upload(0, 0, False)
         return
