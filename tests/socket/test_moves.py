@@ -93,7 +93,8 @@ def test_a_conversation_goes_on_within_five_seconds_of_a_move(
 
     run = play(model, ROLES[role], cores=cores, **scene)
 
-    assert_recovery(run, role)
+    # After a restart, the recovery can take all five seconds, so they count from the latest move.
+    assert_recovery(run, role, move_s=MOVE_S + has_restarted)
 
 
 @pytest.mark.parametrize("every_s", [0.2, 3])
