@@ -202,3 +202,15 @@ def test_a_new_peer_at_the_same_endpoint_inherits_no_refusal():
     world.send(successor, successor.connection_ping(), follow=True)
 
     assert overhear(world, successor) == {codec.INTRO, codec.PUBLISH, codec.QUERY}
+
+
+def test_former_members_get_none_of_each_others_queries():
+    world = World()
+    asker, roommate = world.connect_many(2, cluster=named("other"), subcluster=SUB)
+    world.node.set_rules(clusters=[CLUSTER], clusters_allow=True)
+    for peer in asker, roommate:
+        world.send(peer, peer.join())
+
+    query = codec.encode(codec.QUERY, hops=1, usr3=named("question"), usr4=b"1", message=b"{}")
+
+    assert world.send(asker, query) == []
