@@ -68,3 +68,24 @@ def test_users_that_fill_the_tables_like_10_000_get_few_further_introductions():
     crowded = count_introductions(gate_entries=Limits().gate_entries // 64)
 
     assert crowded < 1.12 * count_introductions()
+
+
+def measure_output(users, seconds):
+    users.totals.clear()
+    users.run(seconds)
+    return users.totals["bytes out"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("keeps_cache", [True, False], ids=["restart", "reboot"])
+@pytest.mark.parametrize("module", [True, False], ids=["module", "plain"])
+def test_the_output_for_1000_aged_users_is_normal_three_minutes_after_a_start(module, keeps_cache):
+    users = Users(1000, aged_hours=12, module=module, separate_rooms=not module)
+    users.arrive(users.users, within_s=30)
+    users.run(90)
+    normal = measure_output(users, 60)
+
+    users.restart_node(keeps_cache=keeps_cache, keeps_peers=True)
+    users.run(180)
+
+    assert measure_output(users, 60) < 1.25 * normal
