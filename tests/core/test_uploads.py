@@ -16,6 +16,7 @@ from tests.core.by_room import (
     Scene,
 )
 from tests.core.syncing import got
+from tests.support.core.linked import Network
 from tests.support.core.world import KEEP_ALIVE, SUB, Peer, named
 
 WITHOUT_OUTBOX = PLAIN, CONFINED, OLD_MODULE
@@ -254,9 +255,11 @@ def test_the_pause_between_uploads_grows_to_more_than_an_hour_and_ends_in_a_calm
     assert count_uploads(scene, 3, grows=True) >= 2
 
 
-def test_the_pause_does_not_grow_while_each_upload_ends_the_surplus():
-    scene = Scene(PLAIN).start()
-    scene.run(KEEP_ALIVE + 3)
+@pytest.mark.parametrize("expired", [0, 100])
+def test_the_pause_does_not_grow_while_each_upload_brings_events(expired):
+    scene = Scene(PLAIN)
+    scene.device.cache = dict.fromkeys((named(str(n)) for n in range(expired)), b"expired")
+    scene.start().run(KEEP_ALIVE + 3)
 
     for number in range(8):
         scene.device.keep(f"emitted in outage {number}", 2)
@@ -373,3 +376,21 @@ def test_a_peer_without_a_room_is_not_invited():
     scene.run(2 * KEEP_ALIVE)
 
     assert scene.invited == []
+
+
+@pytest.mark.parametrize(("other_age_s", "lacking"), [(0, 0), (600, 3)])
+def test_only_a_linked_server_with_older_packets_ends_the_refill_from_peers(other_age_s, lacking):
+    net = Network(loss=0)
+    other = net.add_server(separate_rooms=True)
+    net.fill([other], 5 * bool(other_age_s))
+    net.run(other_age_s)
+    server = net.add_server(separate_rooms=True)
+    net.run(3)
+    ids = net.fill([other], 5)
+    net.link_all()
+    net.run(30)
+    assert server.missing(ids) == [0, 0]
+
+    returned = net.fill([server], 3)
+
+    assert server.missing(returned) == [lacking] * 2

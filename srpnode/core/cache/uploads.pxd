@@ -90,6 +90,10 @@ cdef inline bint allow_digit(State *s, const srp.Peer *p, int packets, int surpl
         and rate.take(s, &s.sync.uploads, &common,
                       (packets + UNKNOWN_WEIGHT * unknown) // DIGITS + 1, rate.ALL)
 
+cdef inline void note_success(srp.Peer *p) noexcept nogil:
+    """The peer had packets before we got them, so its pause must not hold back further ones."""
+    p.sync_pauses = 0
+
 cdef inline void choose_round(State *s, srp.Peer *p, Upload *upload, int surplus) noexcept nogil:
     """Begins the second round of an invitation, or a new invitation, or nothing."""
     cdef bint is_repeated = surplus <= upload.repeat_max
@@ -111,8 +115,6 @@ cdef inline void invite(State *s, srp.Peer *p, Upload *upload, int packets, int 
     packets: the size of the peer's cache. surplus: by how many it exceeds its rooms here
     """
     note_surplus(s, surplus)
-    if surplus <= 0:
-        p.sync_pauses = 0  # the pause grows only for a surplus that no upload ends
     if surplus <= 0 or not is_welcome(s, surplus, has_own_outbox) or permissions.is_shut_out(s, p):
         upload[0] = Upload(0, 0, False)
         return
