@@ -3,8 +3,8 @@
 /*! From srpnode 0.18.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
 // It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
-// wrapMethods() replaces its methods, readPacket() sees each packet first, and startChecks() runs
-// the timers. These are all the parts of the peer that we change:
+// wrapMethods() replaces its methods, readPacket() sees each packet first, and startChecks() starts
+// the periodic checks, except that of pool.js. These are all the parts of the peer that we change:
 //
 // what we change         in              the fault behind it
 // ---------------------  --------------  ----------------------------------------------------------
@@ -15,6 +15,7 @@
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
 // config                 saved.js        A saved state lacks the outbox and the evicted IDs.
 // getMetrics             index.js        rc.8 has this method only with its worker.
+// the limit of listeners index.js        Ours, or one for each room, cause a warning about a leak.
 //
 // In wrapMethods():
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
@@ -32,6 +33,7 @@
 // streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
+// onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
 // _onSync                outbox.js       The peer never learns whether a server has its event.
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
@@ -69,6 +71,7 @@ import { lookup } from 'socket:dns/promises'
 import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
+const FURTHER_LISTENERS = 16 // of one event
 
 const credentials = new WeakMap() // by peer, and by core
 
@@ -169,7 +172,7 @@ function attachParts(peer, core, entries, credential) {
   const parts = { core, entries, credential, outbox, eviction, prover, gossip, partners, moves }
 
   wrapMethods(parts)
-  peer.setMaxListeners(peer.getMaxListeners() + 1) // ours must not cause the warning about a leak
+  peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
   peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
   peer.on('#join', (_packet, partner) => partners.add(partner))
   startChecks(parts)
@@ -181,7 +184,7 @@ function attachParts(peer, core, entries, credential) {
  */
 function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners, moves }) {
   wrap(core, 'send', queuePunchesApart(core), proveAndRoute(core, prover))
-  wrap(core, 'mcast', skipExpired(eviction), noteOwnPackets(gossip, outbox))
+  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, outbox))
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
   wrap(core, 'join', joinInOwnCluster(core))
@@ -191,6 +194,7 @@ function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners
   wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
   wrap(core.cache, 'insert', evictFirst(eviction))
   wrap(core, '_onPublish', skipEvicted(eviction))
+  wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
   wrap(core, '_onSync', takeConfirmations(outbox), compareCommonRooms(core, gossip))
   wrap(core, '_onIntro', pauseFailingPunches(core, entries))
@@ -921,7 +925,9 @@ class Eviction {
     // A program that has kept only the `config` of its state expects all events again.
     this.#ids = new Set(core.cache.data.size > 0 ? core.config.srpEvicted : [])
     addToSavedState(core, 'srpEvicted', () => [...this.#ids])
-    this.makeRoom() // the state of an earlier release may be full
+    // The state of an earlier release may be full. A larger one is from a program that raises
+    // `maxSize`, which it can do only after this.
+    if (core.cache.data.size === core.cache.maxSize) this.makeRoom()
   }
 
   /** @param {Decoded} packet */
@@ -966,13 +972,18 @@ function skipEvicted(eviction) {
 
 /**
  * After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
- * @type {(eviction: Eviction) => Wrapper}
+ * @type {Wrapper}
  */
-function skipExpired(eviction) {
-  return async (mcast, packet, ...rest) => {
-    const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
-    if (hasExpired && packet.hops > 0) eviction.remember(packet)
-    else await mcast(packet, ...rest)
+async function skipExpired(mcast, packet, ...rest) {
+  const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
+  return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function rememberExpired(eviction) {
+  return (onDelete, packet) => {
+    eviction.remember(packet)
+    onDelete?.(packet) // from the program's options
   }
 }
 
@@ -1547,7 +1558,8 @@ function fetchAfterOutages(core, entries) {
 // 3. Without a confirmation, the next server that sends a pong gets a copy.
 // 4. After that copy we ask again, with growing pauses, and give up after a minute.
 //
-// The pauses run only while a server admits us, so an outage or a refusal uses up no questions.
+// A refusal stops the pauses, and a question counts only if we have heard from the server since the
+// last one. So neither a refusal nor an outage makes us give up.
 // The saved state has the waiting packets as `config.srpOutbox`, oldest first:
 //
 //   datagram   the encoded packet, in base64
@@ -1634,7 +1646,9 @@ class Outbox {
     const isDue = each =>
       each.questions === 0 || (each.isCopied && each.dueTick <= this.#servedTicks)
     const due = [...this.#waiting.values()].filter(isDue)
-    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(entry, each)
+    // A server that refuses one of our clusters is still live, but may never take the packet.
+    const asked = this.#entries.find(each => !isSilent(core, each) && !each.verdict.refusal)
+    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(asked ?? entry, each)
   }
 
   /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
@@ -1644,7 +1658,8 @@ class Outbox {
       return warnOnce('a server does not confirm some events, so they may be lost.')
     }
     waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
-    waiting.questions += 1
+    if (entry.lastUpdate !== waiting.heardMs) waiting.questions += 1
+    waiting.heardMs = entry.lastUpdate
     this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
   }
 
@@ -1937,8 +1952,8 @@ function listenOnPool(core) {
   })
 
   // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
-  return (accept, packet, peerId, port, address, ...path) => {
-    const [proxy, given] = path
+  return (accept, ...values) => {
+    const [packet, peerId, port, address, proxy, given] = values
     const isNew = !proxy && !core.getPeer(peerId)
     const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
     return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
@@ -2123,13 +2138,12 @@ function pauseFailingPunches(core, entries) {
     if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
   }
 
-  return (introduce, packet, port, address, data, progress) => {
+  return (introduce, ...values) => {
+    const [packet, port, address, data, progress] = values
     const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
     const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
     const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
-    if (progress || !needsPunch || core.getPeer(peerId)) {
-      return introduce(packet, port, address, data, progress)
-    }
+    if (progress || !needsPunch || core.getPeer(peerId)) return introduce(...values)
     const key = `punch ${core.address} ${itsAddress} ${peerId}`
     if (core.gate.get(key) > PAUSE_HEARTBEATS) {
       return introduce(packet, port, address, data, { attempts: FALLBACK_ATTEMPTS })
@@ -2278,10 +2292,11 @@ function canSpare(entries, isDead) {
  * @type {(core: Core, entries: Entry[]) => Wrapper}
  */
 function creditEntriesByAddress(core, entries) {
-  return async (accept, packet, peerId, port, address, ...rest) => {
+  return async (accept, ...values) => {
+    const [, peerId, port, address] = values
     const named = core.getPeer(peerId)
     const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
-    if (!isElsewhere) await accept(packet, peerId, port, address, ...rest)
+    if (!isElsewhere) await accept(...values)
   }
 }
 

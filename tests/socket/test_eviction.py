@@ -105,6 +105,23 @@ def test_a_full_state_without_our_keys_opens_and_its_unsent_event_arrives(model)
     assert max(list_notes(run.journals[0])) < FULL
 
 
+def test_the_state_of_a_program_that_enlarges_its_cache_opens_whole(model):
+    habit = f"""
+    core.cache.maxSize = {2 * FULL}
+    note(core.cache.size)
+    for (let number = core.cache.size; number < {FULL + 100}; number++) {{
+      const packetId = Buffer.from(`${{number}}`.padEnd(32))
+      const fake = {{ type: 5, packetId, clusterId: packetId, hops: 1 }}
+      core.cache.data.set(packetId.toString('hex'), fake)
+    }}"""
+    members = [replace(PHONE, start=FROM_SAVED_STATE)]
+    restarts = [disrupt("restart", 5, 1)]
+
+    run = play(model, habit, members=members, disruptions=restarts, is_idle=True, length_s=7)
+
+    assert list_notes(run.journals[0]) == [0, FULL + 100]
+
+
 def test_rc8_sends_no_expired_packet_and_does_not_take_it_again():
     """It looks for expired packets after a NAT discovery. The habit ages one."""
     habit = """
@@ -119,6 +136,21 @@ def test_rc8_sends_no_expired_packet_and_does_not_take_it_again():
         run = play(model, habit, disruptions=[disrupt("sleep", 12)], is_idle=True, length_s=130)
 
     assert (list_notes(run.journals[0]), run.journals[0].received) == ([0], ["once"])
+
+
+def test_rc8_does_not_take_an_expired_packet_again_that_came_from_a_cache():
+    """Such a packet has the last hop, so the peer deletes it without a call of mcast()."""
+    habit = """
+    if (device.address === '198.18.100.100') {
+      core.firewall = ({ type, hops }) => type !== 5 || hops === 16
+      setTimeout(() => (core.cache.data.values().next().value.timestamp = 1), 100_000)
+    } else setTimeout(() => room.emit('said', 'once'), 3000)"""
+    sleeps = [disrupt("sleep", 110), disrupt("sleep", 450)]
+
+    with Model("0.6.0-rc.8") as model:
+        run = play(model, habit, disruptions=sleeps, is_idle=True, length_s=620)
+
+    assert run.journals[0].received == ["once"]
 
 
 def test_a_linked_server_that_is_no_entry_learns_that_we_keep_to_our_rooms(model):

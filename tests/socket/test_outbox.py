@@ -171,3 +171,25 @@ def test_an_event_that_the_server_never_takes_leaves_the_outbox_with_a_warning(m
 
     assert list_notes(run.journals[0]) == [1, 0]
     assert ["does not confirm" in warning for warning in run.warnings] == [True]
+
+
+def test_two_outages_in_a_row_do_not_make_the_outbox_give_up(model):
+    """The module notices each outage only after 40 s. No copy gets through between the two."""
+    habit = """
+    at(215, () => {
+      const send = device.send
+      device.send = (data, ...rest) => data[4] !== 5 && send.call(device, data, ...rest)
+      setTimeout(() => delete device.send, 130_000)
+      room.emit('said', 'unlucky')
+    })"""
+
+    run = play(
+        model,
+        FILL_SERVER + habit,
+        cores=Cores(SMALL_SERVER),
+        disruptions=[disrupt("cut", 219, 60), disrupt("cut", 290, 70)],
+        is_idle=True,
+        length_s=450,
+    )
+
+    assert (list_received(run, "unlucky"), run.warnings) == (["unlucky"], [])

@@ -172,3 +172,15 @@ def test_a_join_that_somebody_else_sends_in_the_programs_name_causes_no_error(mo
 
     assert [core.counters()["drop_denied_cluster"] for core in cores.nodes] == [2, 2]
     assert (run.errors, list_codes(run)) == ([], [[], []])
+
+
+def test_events_reach_the_second_server_if_the_first_refuses_the_cluster(model):
+    habit = """
+    const emit = number => room.emit('said', `${device.address} ${number}`)
+    for (let number = 0; number < 10; number++) setTimeout(() => emit(number), 40_000)
+    """
+    cores = Refusing({0: "cluster"}, identities=2)
+
+    run = talk(model, cores, habit=habit, servers=2, is_idle=True, length_s=110)
+
+    assert [len(journal.received) for journal in run.journals] == [20, 20]

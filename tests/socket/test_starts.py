@@ -135,3 +135,12 @@ def test_a_call_that_fails_does_not_hold_up_the_next(model):
 
     assert list_notes(run.journals[0]) == ["TypeError"]
     assert_no_loss(run)
+
+
+def test_twenty_rooms_cause_no_warning_about_a_leak(model):
+    """The peer adds a listener of `#ready` for each room."""
+    member = replace(PHONE, rooms=[f"room {number}" for number in range(20)])
+
+    run = play(model, members=[member], is_idle=True, length_s=5)
+
+    assert run.warnings == []

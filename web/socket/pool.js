@@ -48,8 +48,8 @@ export function listenOnPool(core) {
   })
 
   // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
-  return (accept, packet, peerId, port, address, ...path) => {
-    const [proxy, given] = path
+  return (accept, ...values) => {
+    const [packet, peerId, port, address, proxy, given] = values
     const isNew = !proxy && !core.getPeer(peerId)
     const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
     return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)

@@ -24,13 +24,12 @@ export function pauseFailingPunches(core, entries) {
     if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
   }
 
-  return (introduce, packet, port, address, data, progress) => {
+  return (introduce, ...values) => {
+    const [packet, port, address, data, progress] = values
     const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
     const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
     const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
-    if (progress || !needsPunch || core.getPeer(peerId)) {
-      return introduce(packet, port, address, data, progress)
-    }
+    if (progress || !needsPunch || core.getPeer(peerId)) return introduce(...values)
     const key = `punch ${core.address} ${itsAddress} ${peerId}`
     if (core.gate.get(key) > PAUSE_HEARTBEATS) {
       return introduce(packet, port, address, data, { attempts: FALLBACK_ATTEMPTS })

@@ -74,9 +74,10 @@ export function canSpare(entries, isDead) {
  * @type {(core: Core, entries: Entry[]) => Wrapper}
  */
 export function creditEntriesByAddress(core, entries) {
-  return async (accept, packet, peerId, port, address, ...rest) => {
+  return async (accept, ...values) => {
+    const [, peerId, port, address] = values
     const named = core.getPeer(peerId)
     const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
-    if (!isElsewhere) await accept(packet, peerId, port, address, ...rest)
+    if (!isElsewhere) await accept(...values)
   }
 }
