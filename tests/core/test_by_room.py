@@ -52,6 +52,33 @@ def test_a_member_that_keeps_too_few_gets_its_room_only_four_times():
     assert scene.start().run(4 * KEEP_ALIVE) == scene.ids * 4
 
 
+@pytest.mark.parametrize("cause", ["evictions", "a small cache"])
+def test_a_renewed_token_brings_no_room_to_a_member_that_keeps_fewer_packets(cause):
+    scene = Scene()
+    if cause == "a small cache":
+        scene.device.losses[scene.ids[0]] = 100
+    scene.start().run(KEEP_ALIVE + 3)
+    scene.device.cache.pop(scene.ids[0], None)
+    scene.run(KEEP_ALIVE)
+
+    scene.send(scene.device.connection_ping(cacheSize=19))
+
+    assert scene.run(KEEP_ALIVE) == []
+
+
+@pytest.mark.parametrize(("kept", "waits_s"), [(0, 0), (0, KEEP_ALIVE), (15, 0)])
+def test_a_member_that_has_evicted_packets_still_gets_its_room_after_a_restart(kept, waits_s):
+    scene = settled()
+    del scene.device.cache[scene.ids[0]]
+    scene.run(KEEP_ALIVE)
+    scene.device.cache = {each: scene.device.cache[each] for each in scene.ids[1 : 1 + kept]}
+    scene.run(waits_s)
+
+    scene.send(scene.device.connection_ping(cacheSize=kept))
+
+    assert scene.run(3) == scene.ids
+
+
 def test_a_live_packet_hides_no_lost_one():
     scene = Scene()
     scene.device.losses[scene.ids[0]] = 1
