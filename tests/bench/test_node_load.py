@@ -18,11 +18,7 @@ pytestmark = pytest.mark.full
     [
         ("ping", [], 1),
         ("publish", [], 3),
-        (
-            "publish",
-            ["--fill", str(FILL_16_MB)],
-            6,
-        ),  # each insertion ejects one that leaves for 3 peers, too
+        ("publish", ["--fill", str(FILL_16_MB)], 3),  # an evicted packet goes to nobody
         ("stream", ["--gso-run", "20"], 1),
         ("stream", ["--gso-run", "1", "--pairs"], 1),
         ("join", [], INTRODUCTIONS),
