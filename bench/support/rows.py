@@ -113,8 +113,8 @@ def _publish_like(*options: str) -> Callable[[Path], list[Contestant]]:
 def _publish_full(program: Path) -> list[Contestant]:
     fill = ("--fill", str(FILL_16_MB))
     return [
-        Contestant("bare", _fan(program, 6), "publish", 6),
-        Contestant("srpnode", servers.node(), "publish", 6, options=fill),
+        Contestant("bare", _fan(program, 3), "publish", 3),
+        Contestant("srpnode", servers.node(), "publish", 3, options=fill),
         Contestant("reference", servers.reference(cache_full=True), "publish", 6, window=16),
     ]
 
@@ -267,7 +267,7 @@ ROWS = (
     ),
     Row(
         "publish-full",
-        "the same, cache full: each insertion ejects and multicasts another",
+        "the same, cache full: each insertion evicts another, which only the reference sends on",
         _publish_full,
         (
             Bar("srpnode", "bare", "per cpu", at_least=1.1),
