@@ -60,13 +60,14 @@ def test_a_renewed_token_brings_no_room_to_a_member_that_keeps_fewer_packets(cau
     scene.start().run(KEEP_ALIVE + 3)
     scene.device.cache.pop(scene.ids[0], None)
     scene.run(KEEP_ALIVE)
+    del scene.device.cache[scene.ids[1]]
 
-    scene.send(scene.device.connection_ping(cacheSize=19))
+    scene.send(scene.device.connection_ping(cacheSize=18))
 
     assert scene.run(KEEP_ALIVE) == []
 
 
-@pytest.mark.parametrize(("kept", "waits_s"), [(0, 0), (0, KEEP_ALIVE), (15, 0)])
+@pytest.mark.parametrize(("kept", "waits_s"), [(0, 0), (0, KEEP_ALIVE), (11, 0)])
 def test_a_member_that_has_evicted_packets_still_gets_its_room_after_a_restart(kept, waits_s):
     scene = settled()
     del scene.device.cache[scene.ids[0]]
