@@ -1,4 +1,4 @@
-"""Programs outlive their caches and the server's. Both are scaled down."""
+"""Programs outlive their caches and the server's. Both are scaled down, except in the last test."""
 
 import itertools
 from collections import Counter
@@ -9,10 +9,12 @@ import pytest
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.days import AgedServers, judge_age, shrink_cache
 from tests.socket.scenes import FROM_SAVED_STATE, MODULE, RESTART, disrupt, play
+from tests.support.core.world import Peer, named
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import PORT, Member, Outage, Population
 from tests.support.lab.model.runner import RELEASES
+from tests.support.lab.model.scripted import Scripted
 from tests.support.lab.model.watched import Watched
 
 pytestmark = pytest.mark.full
@@ -26,6 +28,7 @@ MEMBERS = [Member(PORT, [room]) for room in "aabb"]
 AGED = Population(MEMBERS, every_s=20, turns_per_publish=1, arrival_s=1, length_s=AGED_S + 120)
 UNMARKED = False, "0.13.0", "0.14.0", "0.15.0", "0.16.0"
 OUTAGE = disrupt("disconnect", AGED_S, 45)
+HOUR_S = 3600
 
 
 def in_long_tier(value):
@@ -150,3 +153,45 @@ def count_incomplete_starts(model, seed):
 
 def test_a_start_on_a_lossy_line_has_the_cached_events_within_five_seconds(model):
     assert sum(count_incomplete_starts(model, seed) for seed in range(3)) == 0
+
+
+class Crowded(Scripted, Watched):
+    """Scripted peers publish 200 events a minute in other rooms, so IDs last for five hours."""
+
+    look_every_ms = 1000 * HOUR_S
+
+    def __init__(self):
+        peers = [Peer(f"11.0.{n}.1", subcluster=named(f"room {n}")) for n in range(20)]
+        super().__init__({"separate_rooms": True}, peers, every_s=6)
+
+    def act(self, turn):
+        peers = self.peers.values()
+        if turn == 0:
+            return [(peer, peer.connection_ping()) for peer in peers]
+        return [
+            (peer, peer.publish(f"{peer.address}:{turn}".encode().ljust(380))) for peer in peers
+        ]
+
+
+@pytest.mark.long
+def test_programs_stay_calm_for_24_hours_with_the_real_sizes(model):
+    """Each device fills its cache three times, and the server's IDs turn over four times."""
+    mishaps = [
+        disrupt("disconnect", 9 * HOUR_S, 80),
+        disrupt("changeNetwork", 14 * HOUR_S, member=1),
+        disrupt("sleep", 19 * HOUR_S),
+        disrupt("cut", 23 * HOUR_S, 80, member=1),
+    ]
+
+    run = play_aged(
+        model,
+        Crowded(),
+        None,
+        members=MEMBERS[:2],
+        disruptions=mishaps,
+        every_s=8,
+        length_s=24 * HOUR_S,
+    )
+
+    assert_calm(run, 24 * 60)
+    assert min(each["cache_inserted"] for each in run.counters) > 250_000
