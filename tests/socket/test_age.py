@@ -156,13 +156,27 @@ def test_a_start_on_a_lossy_line_has_the_cached_events_within_five_seconds(model
 
 
 class Crowded(Scripted, Watched):
-    """Scripted peers publish 200 events a minute in other rooms, so IDs last for five hours."""
+    """Scripted peers publish 200 events a minute in other rooms, so IDs last for five hours.
+
+    `member_bytes` has the members' traffic with the server, by hour. The run's own count includes
+    the loopback traffic of the two identities, which compare their caches once their IDs differ.
+    """
 
     look_every_ms = 1000 * HOUR_S
 
     def __init__(self):
         peers = [Peer(f"11.0.{n}.1", subcluster=named(f"room {n}")) for n in range(20)]
         super().__init__({"separate_rooms": True}, peers, every_s=6)
+        self.member_bytes = Counter()
+
+    def step(self, identity, mono_us, wall_ms, datagram):
+        due_us, output = super().step(identity, mono_us, wall_ms, datagram)
+        texts = [data for _, address, _, data in output if address not in self._addresses]
+        if datagram and datagram[1] not in self._addresses:
+            texts.append(datagram[0])
+        hour = int(mono_us - self._started_us) // (HOUR_S * 10**6)
+        self.member_bytes[hour] += sum(map(len, texts)) // 2
+        return due_us, output
 
     def act(self, turn):
         peers = self.peers.values()
@@ -182,10 +196,11 @@ def test_programs_stay_calm_for_24_hours_with_the_real_sizes(model):
         disrupt("sleep", 19 * HOUR_S),
         disrupt("cut", 23 * HOUR_S, 80, member=1),
     ]
+    cores = Crowded()
 
     run = play_aged(
         model,
-        Crowded(),
+        cores,
         None,
         members=MEMBERS[:2],
         disruptions=mishaps,
@@ -193,5 +208,7 @@ def test_programs_stay_calm_for_24_hours_with_the_real_sizes(model):
         length_s=24 * HOUR_S,
     )
 
-    assert_calm(run, 24 * 60)
+    assert list_wrong_copies(run) == run.old_events == []
+    calm_hours = set(range(24)) - {each.earliest_s // HOUR_S for each in mishaps}
+    assert max(cores.member_bytes[hour] for hour in calm_hours) < 1.25 * cores.member_bytes[0]
     assert min(each["cache_inserted"] for each in run.counters) > 250_000
