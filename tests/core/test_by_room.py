@@ -80,6 +80,19 @@ def test_a_member_that_has_evicted_packets_still_gets_its_room_after_a_restart(k
     assert scene.run(3) == scene.ids
 
 
+def test_renewed_tokens_do_not_keep_a_check_going():
+    scene = Scene(cached=50, sync_per_minute=60)
+    scene.device.losses[scene.ids[0]] = 100
+    packets = scene.start().run(2 * KEEP_ALIVE)
+
+    for _ in range(8):
+        scene.send(scene.device.connection_ping(cacheSize=49))
+        scene.join()
+        packets += scene.run(2 * KEEP_ALIVE)
+
+    assert packets.count(scene.ids[0]) == 4
+
+
 def test_a_live_packet_hides_no_lost_one():
     scene = Scene()
     scene.device.losses[scene.ids[0]] = 1
