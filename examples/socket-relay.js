@@ -165,11 +165,23 @@ function attachParts(peer, core, entries, credential) {
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, entries, probe)
   const eviction = new Eviction(core, outbox)
-  const prover = new Prover(core, entries, credential)
+  const relays = new Relays(core, entries)
+  const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
-  const partners = new Partners(core, entries, probe)
-  const moves = new Moves(core, entries, partners)
-  const parts = { core, entries, credential, outbox, eviction, prover, gossip, partners, moves }
+  const partners = new Partners(core, entries, relays, probe)
+  const moves = new Moves(core, entries, relays, partners)
+  const parts = {
+    core,
+    entries,
+    credential,
+    outbox,
+    eviction,
+    relays,
+    prover,
+    gossip,
+    partners,
+    moves
+  }
 
   wrapMethods(parts)
   peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
@@ -207,9 +219,15 @@ function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners
  * Runs for each received packet, before the peer handles it.
  * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
  */
-function readPacket(peer, { core, entries, outbox, gossip, partners, moves }, packet, from) {
+function readPacket(
+  peer,
+  { core, entries, outbox, relays, gossip, partners, moves },
+  packet,
+  from
+) {
   const { type } = packet
   gossip.read(packet, from)
+  relays.read(packet, from)
   // One pong may move an entry, then admit us there, and then release the outbox, in this order.
   if (type === PONG && !findAt(entries, from)) moveEntry(core, entries, packet, from)
   const entry = findAt(entries, from)
@@ -349,6 +367,7 @@ function reportRefusals(core, entries, credential) {
 // What all parts share.
 
 const TICK_MS = 1000
+const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 const PONG = 2
 const INTRO = 3
 const JOIN = 4
@@ -380,6 +399,16 @@ function isOnline() {
 /** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
 function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
+}
+
+/**
+ * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
+ * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}
+ */
+function setNewest(map, key, value, limit) {
+  map.delete(key)
+  map.set(key, value)
+  if (map.size > limit) map.delete(map.keys().next().value)
 }
 
 /**
@@ -1059,7 +1088,6 @@ function composeOwnEvents(core) {
 // thus merges two rooms, until all users of an application carry the events of all others.
 // Without a server that is the only way to meet, so the peer is then left alone.
 
-const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
 const COMPARISON_MS = 30_000 // a member needs that long to send a full cache
 const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
@@ -1121,11 +1149,7 @@ class Gossip {
   /** @type {(peerId: string, room: string) => void} */
   #addMember(peerId, room) {
     const rooms = this.#roomsOf.get(peerId) ?? new Set()
-    this.#roomsOf.delete(peerId)
-    this.#roomsOf.set(peerId, rooms.add(room))
-    if (this.#roomsOf.size > REMEMBERED_MEMBERS) {
-      this.#roomsOf.delete(this.#roomsOf.keys().next().value)
-    }
+    setNewest(this.#roomsOf, peerId, rooms.add(room), REMEMBERED_MEMBERS)
   }
 
   /**
@@ -1242,6 +1266,7 @@ const NUDGES = 3 // one a tick, because a restarted server first needs the joins
 class Moves {
   #core
   #entries
+  #relays
   #partners
   #conversation = new Conversation()
   #endpoints
@@ -1251,11 +1276,13 @@ class Moves {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
+   * @param {Relays} relays
    * @param {Partners} partners
    */
-  constructor(core, entries, partners) {
+  constructor(core, entries, relays, partners) {
     this.#core = core
     this.#entries = entries
+    this.#relays = relays
     this.#partners = partners
     this.#endpoints = new Endpoints(core, this.#conversation, endpoint => this.#moveTo(endpoint))
   }
@@ -1302,6 +1329,7 @@ class Moves {
     if (address !== this.#core.address) discoverAgain(this.#core)
     Object.assign(this.#core, { address, port })
     for (const entry of this.#entries) entry.verdict.needsJoin = true
+    this.#relays.forgetSigns()
     this.#useRelay()
   }
 
@@ -1756,7 +1784,6 @@ function noteOwnPackets(gossip, outbox) {
 // --- partners.js ---
 // Keeps a working path to each member, and accepts its direct messages.
 
-const KNOWN_PARTNERS = 1024 // the peer itself means to list at most 256
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
@@ -1764,6 +1791,7 @@ class Partners {
   #core
   /** @type {Entry[]} */
   #entries
+  #relays
   #probe
   #known = new Map() // by peer ID, in the order of their last `#join`
   #elsewhere = new WeakSet() // their last message has not come on their path
@@ -1772,11 +1800,13 @@ class Partners {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
+   * @param {Relays} relays
    * @param {(entry: Entry) => unknown} probe
    */
-  constructor(core, entries, probe) {
+  constructor(core, entries, relays, probe) {
     this.#core = core
     this.#entries = entries
+    this.#relays = relays
     this.#probe = probe
   }
 
@@ -1785,20 +1815,35 @@ class Partners {
     if (!partner?.write) return
     const value = (...message) => this.#write(partner, message)
     if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
-    this.#known.delete(partner.peerId)
-    this.#known.set(partner.peerId, partner)
-    if (this.#known.size > KNOWN_PARTNERS) this.#known.delete(this.#known.keys().next().value)
+    setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
   }
 
   /**
    * This is the only place where we change a member's path. A broken path gives way to the
-   * preferred entry, and so does a bad relay.
+   * preferred entry, and so does a bad relay. Any relay gives way if only another one knows both ends.
    * @type {(partner: Partner, state: {isBroken: boolean}) => void}
    */
   updatePath(partner, { isBroken }) {
     const live = findLive(this.#core, this.#entries)
-    const relay = isBroken && live ? live : findBetterRelay(this.#core, this.#entries, partner)
-    if (relay) partner.proxy = relay
+    const relay = isBroken && live ? live : this.#findRelay(partner, live)
+    if (!relay) return
+    const chosen = this.#relays.choose(partner.peerId, relay)
+    if (isBroken || !findAt([partner.proxy ?? partner], chosen)) partner.proxy = chosen
+  }
+
+  /**
+   * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
+   * or have moved, or it is a member that has introduced the two and may not reach both.
+   * @type {(partner: Partner, live: Entry | undefined) => Partner | undefined} none on a direct path
+   */
+  #findRelay(partner, live) {
+    const way = partner.proxy ?? partner
+    const entry = findAt(this.#entries, way) ?? this.#entries.find(each => each.hasBeenAt(way))
+    const server = entry ?? this.#relays.findLinked(way)
+    if (!server && way.peerId === partner.peerId) return undefined
+    const isMember = !server && isMemberOfRoom(way)
+    if (live && (isMember || isLost(this.#core, server ?? way))) return live
+    return server ?? way
   }
 
   /**
@@ -1877,22 +1922,6 @@ function sortExpiredLast(core) {
     onInterval?.() // from the program's options
     core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
   }
-}
-
-/**
- * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
- * or have moved, or it is a member that has introduced the two and may not reach both.
- * @type {(core: Core, entries: Entry[], partner: Partner) => Entry | undefined}
- */
-function findBetterRelay(core, entries, partner) {
-  const way = partner.proxy ?? partner
-  const entry = findAt(entries, way) ?? entries.find(each => each.hasBeenAt(way))
-  const isDirect = !entry && way.peerId === partner.peerId
-  if (isDirect) return undefined
-  const isMember = !entry && isMemberOfRoom(way)
-  const live = findLive(core, entries)
-  if (live && (isMember || isLost(core, entry ?? way))) return live
-  return entry?.address === way.address ? undefined : entry
 }
 
 /**
@@ -2017,22 +2046,25 @@ const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our u
 
 /**
  * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
- * linked server also serves us without being an entry. Only those to an entry have the proof.
+ * linked server also serves us without being an entry. Only those to a server have the proof.
  * We add no cookie, because the server would then stop working around the faults of this peer.
  */
 class Prover {
   /** @type {Entry[]} */
   #entries
+  #relays
   #credential
   #lastResponses = new Map() // by entry, without a proof
 
   /**
    * @param {Core} core
    * @param {Entry[]} entries
+   * @param {Relays} relays
    * @param {TokenSupply} credential
    */
-  constructor(core, entries, credential) {
+  constructor(core, entries, relays, credential) {
     this.#entries = entries
+    this.#relays = relays
     this.#credential = credential
     // A server accepts a further response to its last ping, so a new token need not wait.
     credential.onChange = () => {
@@ -2052,23 +2084,30 @@ class Prover {
     pong.usr2 = Buffer.from([HAS_OUTBOX])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     const entry = findAt(this.#entries, to)
-    if (!entry) return Packet.encode(pong)
-    this.#lastResponses.set(entry, data)
+    if (entry) this.#lastResponses.set(entry, data)
     const { token } = this.#credential
-    return token ? addProof(pong, entry, token) : Packet.encode(pong)
+    if (!token || !(entry ?? this.#relays.findLinked(to))) return Packet.encode(pong)
+    // Only a shipped entry gets a proof without its endpoint. Any other host, such as one that a
+    // false DNS answer or a join names, must not be able to pass the proof on to the real server.
+    const isShipped = entry?.isAsShipped(pong.message.requesterPeerId)
+    return addProof(pong, token, isShipped ? undefined : to)
   }
 }
 
-/** @type {(pong: Decoded, entry: Entry, token: TokenSupply['token']) => Promise<Uint8Array>} */
-async function addProof(pong, entry, { claims, key }) {
+/**
+ * @param {Decoded} pong
+ * @param {TokenSupply['token']} token
+ * @param {Endpoint | undefined} destination where alone the proof is valid
+ * @returns {Promise<Uint8Array>}
+ */
+async function addProof(pong, { claims, key }, destination) {
   const { pingId, requesterPeerId, responderPeerId } = pong.message
   const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
   const context = [Buffer.from(`srp-access1${pingId}`), ids]
-  // Neither a host that a false DNS answer names nor the next owner of an address must be able to
-  // pass the proof on to the real server.
-  if (!entry.isAsShipped(requesterPeerId)) {
-    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...entry.address.split('.')]
-    pong.usr3 = Buffer.from([...mappedAddress, entry.port >> 8, entry.port & 0xff].map(Number))
+  if (destination) {
+    const { address, port } = destination
+    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...address.split('.')]
+    pong.usr3 = Buffer.from([...mappedAddress, port >> 8, port & 0xff].map(Number))
     context.push(pong.usr3)
   }
   return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
@@ -2111,6 +2150,83 @@ function queuePunchesApart(core) {
     if (waiting.length > 0) core._setTimeout(sendNext, 0)
     // A punch that fails is no error, because the two members then use a relay.
     if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
+  }
+}
+
+// --- relays.js ---
+// Knows which servers can relay to each member. Each identity of a server relays only to its own
+// peers, and a member's program may name other servers than ours.
+
+const LINKED_SERVERS = 16
+const SIGN_HEARTBEATS = 2 // a server takes only every second join
+
+class Relays {
+  #core
+  #entries
+  #linked = new Map() // by endpoint: the servers that are no entries, but whose joins one passes on
+  #signs = new Map() // by peer ID: when each server last introduced it, or relayed its message
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    const entry = findAt(this.#entries, from)
+    const linked = this.findLinked(from)
+    if (linked) linked.lastUpdate = Date.now()
+    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
+    const server = entry ?? linked
+    if (server && packet.type === INTRO) this.#addSign(packet.message?.requesterPeerId, server)
+    if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
+  }
+
+  /** @type {(at: Endpoint) => Partner | undefined} */
+  findLinked({ address, port }) {
+    return this.#linked.get(`${address}:${port}`)
+  }
+
+  /**
+   * Returns the given relay, unless only another server is known to reach the member.
+   * @type {(peerId: string, relay: Partner) => Partner}
+   */
+  choose(peerId, relay) {
+    const known = [...this.#readSigns(peerId).keys()].filter(each => !isLost(this.#core, each))
+    return known.includes(relay) ? relay : (known[0] ?? relay)
+  }
+
+  /** After a move, only the servers that we hear from again know our endpoint. */
+  forgetSigns() {
+    this.#signs.clear()
+  }
+
+  /** @param {any} join its message, whose rendezvous peer is the joiner's server */
+  #addLinked({ rendezvousAddress: address, rendezvousPort: port }) {
+    if (!address || !port || findAt(this.#entries, { address, port })) return
+    const server = this.findLinked({ address, port }) ?? {
+      address,
+      port,
+      clusters: {},
+      lastUpdate: 0
+    }
+    setNewest(this.#linked, `${address}:${port}`, server, LINKED_SERVERS)
+  }
+
+  /** @type {(peerId: string, server: Partner) => void} */
+  #addSign(peerId, server) {
+    const signs = this.#readSigns(peerId).set(server, steadyMs())
+    setNewest(this.#signs, peerId, signs, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Map<Partner, number>} only the recent ones */
+  #readSigns(peerId) {
+    const sinceMs = steadyMs() - SIGN_HEARTBEATS * this.#core.config.keepalive
+    return new Map([...(this.#signs.get(peerId) ?? [])].filter(([, atMs]) => atMs >= sinceMs))
   }
 }
 

@@ -1,6 +1,7 @@
 // What all parts share.
 
 export const TICK_MS = 1000
+export const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 export const PONG = 2
 export const INTRO = 3
 export const JOIN = 4
@@ -32,6 +33,16 @@ export function isOnline() {
 /** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
 export function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
+}
+
+/**
+ * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
+ * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}
+ */
+export function setNewest(map, key, value, limit) {
+  map.delete(key)
+  map.set(key, value)
+  if (map.size > limit) map.delete(map.keys().next().value)
 }
 
 /**

@@ -1,9 +1,8 @@
 // Keeps a working path to each member, and accepts its direct messages.
 
-import { TICK_MS, findAt } from './base.js'
+import { REMEMBERED_MEMBERS, TICK_MS, findAt, setNewest } from './base.js'
 import { findLive, isLost } from './servers.js'
 
-const KNOWN_PARTNERS = 1024 // the peer itself means to list at most 256
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
@@ -11,6 +10,7 @@ export class Partners {
   #core
   /** @type {Entry[]} */
   #entries
+  #relays
   #probe
   #known = new Map() // by peer ID, in the order of their last `#join`
   #elsewhere = new WeakSet() // their last message has not come on their path
@@ -19,11 +19,13 @@ export class Partners {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
+   * @param {Relays} relays
    * @param {(entry: Entry) => unknown} probe
    */
-  constructor(core, entries, probe) {
+  constructor(core, entries, relays, probe) {
     this.#core = core
     this.#entries = entries
+    this.#relays = relays
     this.#probe = probe
   }
 
@@ -32,20 +34,35 @@ export class Partners {
     if (!partner?.write) return
     const value = (...message) => this.#write(partner, message)
     if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
-    this.#known.delete(partner.peerId)
-    this.#known.set(partner.peerId, partner)
-    if (this.#known.size > KNOWN_PARTNERS) this.#known.delete(this.#known.keys().next().value)
+    setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
   }
 
   /**
    * This is the only place where we change a member's path. A broken path gives way to the
-   * preferred entry, and so does a bad relay.
+   * preferred entry, and so does a bad relay. Any relay gives way if only another one knows both ends.
    * @type {(partner: Partner, state: {isBroken: boolean}) => void}
    */
   updatePath(partner, { isBroken }) {
     const live = findLive(this.#core, this.#entries)
-    const relay = isBroken && live ? live : findBetterRelay(this.#core, this.#entries, partner)
-    if (relay) partner.proxy = relay
+    const relay = isBroken && live ? live : this.#findRelay(partner, live)
+    if (!relay) return
+    const chosen = this.#relays.choose(partner.peerId, relay)
+    if (isBroken || !findAt([partner.proxy ?? partner], chosen)) partner.proxy = chosen
+  }
+
+  /**
+   * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
+   * or have moved, or it is a member that has introduced the two and may not reach both.
+   * @type {(partner: Partner, live: Entry | undefined) => Partner | undefined} none on a direct path
+   */
+  #findRelay(partner, live) {
+    const way = partner.proxy ?? partner
+    const entry = findAt(this.#entries, way) ?? this.#entries.find(each => each.hasBeenAt(way))
+    const server = entry ?? this.#relays.findLinked(way)
+    if (!server && way.peerId === partner.peerId) return undefined
+    const isMember = !server && isMemberOfRoom(way)
+    if (live && (isMember || isLost(this.#core, server ?? way))) return live
+    return server ?? way
   }
 
   /**
@@ -124,22 +141,6 @@ export function sortExpiredLast(core) {
     onInterval?.() // from the program's options
     core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
   }
-}
-
-/**
- * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
- * or have moved, or it is a member that has introduced the two and may not reach both.
- * @type {(core: Core, entries: Entry[], partner: Partner) => Entry | undefined}
- */
-function findBetterRelay(core, entries, partner) {
-  const way = partner.proxy ?? partner
-  const entry = findAt(entries, way) ?? entries.find(each => each.hasBeenAt(way))
-  const isDirect = !entry && way.peerId === partner.peerId
-  if (isDirect) return undefined
-  const isMember = !entry && isMemberOfRoom(way)
-  const live = findLive(core, entries)
-  if (live && (isMember || isLost(core, entry ?? way))) return live
-  return entry?.address === way.address ? undefined : entry
 }
 
 /**

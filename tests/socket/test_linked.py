@@ -1,0 +1,59 @@
+"""Members whose programs name different ones of two linked servers, in virtual time."""
+
+import pytest
+
+from srpnode.core.access_settings import AccessSettings
+from tests.socket.scenes import (
+    ANN,
+    BOB,
+    PRIVATE,
+    Servers,
+    disrupt,
+    list_notes,
+    measure_gap_s,
+    play,
+)
+from tests.support.lab.model.populations import PORT, SYMMETRIC, Member
+
+pytestmark = pytest.mark.full
+
+FIRST, SECOND, BOTH = "entries.slice(0, 2)", "entries.slice(2)", "entries"
+ACCESS = {"public": AccessSettings(), "private": PRIVATE}
+NOTE_PROOFS = """
+peer.on('#send', ({ type, sig, usr3 }, _port, address) => {
+  if (type === 2 && sig[0]) note([address, usr3.length])
+})"""
+
+
+def talk(model, lists, nat, access, **changes):
+    members = [
+        Member(nat, start=f"return connect(options, {names}, {{ token }})", token=token)
+        for names, token in zip(lists, (ANN, BOB), strict=True)
+    ]
+    return play(model, cores=Servers(ACCESS[access]), servers=2, members=members, **changes)
+
+
+@pytest.mark.parametrize("nat", [PORT, SYMMETRIC])
+def test_members_of_two_private_servers_meet(model, nat):
+    run = talk(model, (FIRST, SECOND), nat, "private", length_s=120)
+
+    assert (measure_gap_s(run), run.errors) == (0, [])
+
+
+@pytest.mark.parametrize("access", ACCESS)
+@pytest.mark.parametrize("names", [BOTH, FIRST])
+@pytest.mark.parametrize("mover", [0, 1])
+@pytest.mark.parametrize("nat", [PORT, SYMMETRIC])
+def test_a_pair_finds_a_common_relay_after_a_move(model, nat, mover, names, access):
+    move = disrupt("changeNetwork", 100, member=mover)
+
+    run = talk(model, (names, SECOND), nat, access, length_s=220, disruptions=[move])
+
+    assert measure_gap_s(run) <= 60  # the next join that a common server takes
+
+
+def test_a_proof_for_a_server_that_is_no_entry_names_that_server(model):
+    run = talk(model, (FIRST, SECOND), SYMMETRIC, "private", habit=NOTE_PROOFS)
+
+    proofs = {tuple(proof) for journal in run.journals for proof in list_notes(journal)}
+    assert proofs == {(f"198.51.100.{n}", size) for n in (1, 2) for size in (1, 18)}
