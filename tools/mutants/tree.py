@@ -12,8 +12,10 @@ from tools.mutants.switches import Condition
 CORE = Path("srpnode/core")
 GUARDS = [
     "access/*.pxd",
+    "cache/evicted.pxd",
     "cache/jobs.pxd",
     "cache/missed.pxd",
+    "cache/publish.pxd",
     "cache/push.pxd",
     "cache/query.pxd",
     "cache/summary.pxd",
