@@ -113,6 +113,46 @@ def test_a_lost_packet_of_a_further_room_comes_again():
     assert scene.run(4).count(further[1]) == 2
 
 
+@pytest.mark.parametrize("earlier_losses", [2, 3])
+def test_a_further_room_has_its_own_rounds_however_many_the_first_has_needed(earlier_losses):
+    scene = Scene()
+    further = scene.publish("further", 20, named("further"))
+    scene.device.losses = {scene.ids[7]: earlier_losses, further[0]: 3}
+    scene.start()
+    while scene.ids[7] not in scene.device.cache:
+        scene.run(0.25)
+
+    scene.join(named("further"))
+    scene.run(KEEP_ALIVE)
+
+    assert further[0] in scene.device.cache
+
+
+def test_a_last_round_that_succeeds_leaves_later_checks_complete():
+    scene = Scene()
+    further = scene.publish("further", 20, named("further"))
+    scene.device.losses = {scene.ids[7]: 3, further[0]: 2}
+    scene.start().run(KEEP_ALIVE)
+
+    scene.join(named("further"))
+
+    assert scene.run(5).count(further[0]) == 3
+
+
+@pytest.mark.parametrize(("size", "lost"), [(1, 1), (4, 4), (20, 10)])
+def test_a_surplus_hides_no_lost_packet_of_a_further_room_and_repeats_no_other(size, lost):
+    scene = Scene()
+    further = scene.publish("further", size, named("further"))
+    scene.device.keep("expired", 50, hops=HOPS_MAX)
+    scene.restart(keeps_cache=True)
+    scene.start().run(KEEP_ALIVE + 3)
+    scene.device.losses = dict.fromkeys(further[:lost], 1)
+
+    scene.join(named("further"))
+
+    assert scene.run(5) == further * 2
+
+
 def test_a_further_room_arrives_in_order_however_large_it_is():
     scene = settled()
     further = scene.miss("further", 400, named("further"))
@@ -232,6 +272,17 @@ def test_a_restart_at_the_same_endpoint_brings_the_room_again(has_summary):
     assert scene.run(2) == scene.ids
 
 
+def test_a_restart_at_the_same_endpoint_brings_a_room_that_fills_a_cache():
+    scene = Scene(cached=FULL - 500, cache_max_bytes=8_000_000, sync_per_minute=0)
+    scene.start().run(KEEP_ALIVE + 3)
+    scene.device.cache = {}
+
+    scene.send(scene.device.connection_ping(cacheSize=0))
+    scene.run(KEEP_ALIVE)
+
+    assert scene.device.ids == scene.ids
+
+
 @pytest.mark.parametrize(
     ("reader", "separate_rooms"), [({"traits": 0}, True), ({}, False)], ids=["ours", "plain"]
 )
@@ -298,6 +349,36 @@ def test_the_events_of_a_plain_peer_hide_no_gap():
     assert set(missed) <= set(scene.device.cache)
 
 
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("own", [5, 8])
+def test_own_events_that_reach_the_node_later_hide_no_gap(kind, own):
+    scene = settled(kind)
+    missed = scene.miss("missed", 5)
+    emitted = scene.device.keep("emitted in the outage", own)
+    scene.publish("live", 35)
+    scene.run(KEEP_ALIVE)
+
+    for each in emitted:
+        scene.send(scene.device.cache[each])
+    scene.run(2 * KEEP_ALIVE)
+
+    assert set(missed) <= set(scene.device.cache)
+
+
+def test_a_gap_is_filled_although_its_room_waits_for_a_busy_one():
+    scene = Scene(cache_max_bytes=4_000_000).start()
+    scene.join(OTHER)
+    scene.run(KEEP_ALIVE + 3)
+    missed = scene.miss("quiet", 50, OTHER) + scene.miss("busy", 800)
+
+    for _ in range(8):
+        scene.run(KEEP_ALIVE)
+        scene.join(SUB)
+        scene.join(OTHER)
+
+    assert set(missed) <= set(scene.device.cache)
+
+
 def test_a_gap_is_filled_although_the_member_has_just_evicted_packets():
     scene = settled(cached=200)
     scene.device.cache = {each: scene.device.cache[each] for each in scene.ids[150:]}
@@ -349,6 +430,21 @@ def test_a_root_summary_brings_the_last_five_minutes_of_the_peers_own_rooms(kind
     scene.send(scene.device.summary(scene.device.ids))
 
     assert scene.run(5) == recent
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("outage_s", range(80, 170, 10))
+def test_an_outage_of_any_length_is_repaired_without_a_root_summary(kind, outage_s):
+    scene = settled(kind)
+    scene.join()
+    missed = scene.miss("missed", 3)
+    scene.leave(outage_s)
+
+    scene.world.send(scene.device, scene.device.ping(natType=31), follow=True)
+    scene.join()
+    scene.run(KEEP_ALIVE + 3)
+
+    assert set(missed) <= set(scene.device.cache)
 
 
 def test_packets_that_a_pong_has_just_repaired_do_not_bring_the_whole_room():

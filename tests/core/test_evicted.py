@@ -108,3 +108,4 @@ def test_unequal_servers_are_calm_again_after_a_restart(restarted):
     net.run(2000)
 
     assert count_old_arrivals(net, servers[0], ids, 600) <= 2
+    assert servers[0].missing(ids[-220:-100]) == [0, 0]

@@ -344,13 +344,25 @@ def test_an_invitation_that_the_limit_on_summaries_interrupts_goes_on():
     assert scene.world.cached() == 1 + 200
 
 
-def test_a_large_cache_is_uploaded_within_the_limit_on_its_sender():
-    scene = Scene(MODULE, cached=0, replicated_per_minute=1024, cache_max_bytes=2_000_000)
-    scene.device.keep("old", 1500)
+def test_a_large_cache_is_uploaded_in_bursts_and_loses_nothing_to_the_limit_on_its_sender():
+    scene = Scene(PLAIN, cached=0, replicated_per_minute=1024, cache_max_bytes=4_000_000)
+    scene.restart(keeps_cache=True)
+    scene.device.keep("old", 2000)
+    scene.start()
 
-    assert 400 < scene.start().count_new(KEEP_ALIVE + 1) < 800
-    scene.run(5 * KEEP_ALIVE)
-    assert scene.world.cached() == 1 + 1500
+    taken = [scene.count_new(1) for _ in range(8)]
+
+    assert (sum(taken), max(taken)) == (2000, pytest.approx(512, abs=60))
+
+
+def test_the_outage_event_of_an_almost_full_peer_arrives_within_a_minute():
+    scene = Scene(PLAIN, cached=6000, cache_max_bytes=8_000_000, sync_per_minute=0)
+    scene.restart(keeps_cache=True)
+    scene.start().run(KEEP_ALIVE + 3)
+    scene.device.keep("emitted in the outage", 16)
+    scene.join()
+
+    assert scene.count_new(2 * KEEP_ALIVE) == 16
 
 
 def test_all_peers_together_upload_about_a_thousand_unknown_packets_a_minute():

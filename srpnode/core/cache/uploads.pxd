@@ -29,7 +29,7 @@ cdef enum:
     PAUSES = 5                  # … so often, because packets of other rooms are a surplus for ever
     CALM_US = 600000000         # it starts anew if the peer has needed none for so long after it
     PACKET_BLOCKS = 9           # of the cache, for the largest packet
-    PEER_PER_MINUTE = 512       # packets; half of the default of replicated_per_minute
+    BURST_PACKETS = 512         # for one pong; the peer's live packets wait behind them
     ALL_PER_MINUTE = 6000
     UNKNOWN_WEIGHT = 5          # a packet that we lack costs so much more, because it is relayed
 
@@ -80,15 +80,12 @@ cdef inline bint is_welcome(const State *s, int surplus, bint has_own_outbox) no
         return True
     return not has_own_outbox and (surplus <= SMALL_SURPLUS or remembers_all(s))
 
-cdef inline bint allow_digit(State *s, const srp.Peer *p, int packets, int surplus) noexcept nogil:
-    """Paces the uploads of one peer, and those of all peers. The rest waits for the next pong."""
-    cdef srp.Rate own = srp.rate_of(PEER_PER_MINUTE, 1000 * <int64_t>state.MINUTE_US)
+cdef inline bint allow_digit(State *s, int packets, int surplus) noexcept nogil:
+    """Paces the uploads of all peers together. The rest waits for the next heartbeat."""
     cdef srp.Rate common = srp.rate_of(ALL_PER_MINUTE, 1000 * <int64_t>state.MINUTE_US)
     cdef int unknown = min(surplus, packets) if is_refilling(s) else 0
-    return rate.take(s, rate.of_endpoint(s, p.endpoint, rate.UPLOADS), &own,
-                     packets // DIGITS + 1, rate.ALL) \
-        and rate.take(s, &s.sync.uploads, &common,
-                      (packets + UNKNOWN_WEIGHT * unknown) // DIGITS + 1, rate.ALL)
+    return rate.take(s, &s.sync.uploads, &common,
+                     (packets + UNKNOWN_WEIGHT * unknown) // DIGITS + 1, rate.ALL)
 
 cdef inline void note_success(srp.Peer *p) noexcept nogil:
     """The peer had packets before we got them, so its pause must not hold back further ones."""
@@ -108,19 +105,23 @@ cdef inline void choose_round(State *s, srp.Peer *p, Upload *upload, int surplus
         p.next_sync_us = s.now.us + (<int64_t>PAUSE_US << 2 * p.sync_pauses)
         p.sync_pauses += 1
 
-cdef inline void invite(State *s, srp.Peer *p, Upload *upload, int packets, int surplus,
+cdef inline bint invite(State *s, srp.Peer *p, Upload *upload, int packets, int surplus,
                         bint has_own_outbox) noexcept nogil:
-    """Begins, continues or ends an upload that is pending.
+    """Begins, continues or ends an upload that is pending. Returns whether a further burst is due.
 
     packets: the size of the peer's cache. surplus: by how many it exceeds its rooms here
     """
+    cdef uint32_t _
     note_surplus(s, surplus)
     if surplus <= 0 or not is_welcome(s, surplus, has_own_outbox) or permissions.is_shut_out(s, p):
         upload[0] = Upload(0, 0, False)
-        return
+        return False
     if upload.digits == 0:
         choose_round(s, p, upload, surplus)
-    while upload.digits != 0 and allow_digit(s, p, packets, surplus) \
-            and summary.send_empty(s, p, DIGITS - upload.digits):
+    for _ in range(BURST_PACKETS // (packets // DIGITS + 1)):
+        if upload.digits == 0 or not allow_digit(s, packets, surplus) \
+                or not summary.send_empty(s, p, DIGITS - upload.digits):
+            return False
         s.counter[counters.SYNCS_STARTED] += upload.digits == DIGITS
         upload.digits -= 1
+    return upload.digits != 0
