@@ -219,12 +219,8 @@ function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners
  * Runs for each received packet, before the peer handles it.
  * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
  */
-function readPacket(
-  peer,
-  { core, entries, outbox, relays, gossip, partners, moves },
-  packet,
-  from
-) {
+function readPacket(peer, parts, packet, from) {
+  const { core, entries, outbox, relays, gossip, partners, moves } = parts
   const { type } = packet
   gossip.read(packet, from)
   relays.read(packet, from)
@@ -1785,7 +1781,6 @@ function noteOwnPackets(gossip, outbox) {
 // Keeps a working path to each member, and accepts its direct messages.
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
-const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
 class Partners {
   #core
@@ -1922,14 +1917,6 @@ function sortExpiredLast(core) {
     onInterval?.() // from the program's options
     core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
   }
-}
-
-/**
- * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
- * @type {(other: Partner) => boolean}
- */
-function isMemberOfRoom(other) {
-  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
 }
 
 // --- pool.js ---
@@ -2186,9 +2173,14 @@ class Relays {
     if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
   }
 
-  /** @type {(at: Endpoint) => Partner | undefined} */
+  /**
+   * A member without a NAT also names itself as a rendezvous peer, but is no server.
+   * @type {(at: Endpoint) => Partner | undefined}
+   */
   findLinked({ address, port }) {
-    return this.#linked.get(`${address}:${port}`)
+    const server = this.#linked.get(`${address}:${port}`)
+    const listed = server && this.#core.getPeer(server.peerId)
+    return listed && isMemberOfRoom(listed) ? undefined : server
   }
 
   /**
@@ -2206,15 +2198,13 @@ class Relays {
   }
 
   /** @param {any} join its message, whose rendezvous peer is the joiner's server */
-  #addLinked({ rendezvousAddress: address, rendezvousPort: port }) {
-    if (!address || !port || findAt(this.#entries, { address, port })) return
-    const server = this.findLinked({ address, port }) ?? {
-      address,
-      port,
-      clusters: {},
-      lastUpdate: 0
-    }
-    setNewest(this.#linked, `${address}:${port}`, server, LINKED_SERVERS)
+  #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
+    const isValid = typeof address === 'string' && Number.isInteger(port)
+    if (!isValid || findAt(this.#entries, { address, port })) return
+    const key = `${address}:${port}`
+    const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
+    server.peerId = peerId
+    setNewest(this.#linked, key, server, LINKED_SERVERS)
   }
 
   /** @type {(peerId: string, server: Partner) => void} */
@@ -2339,6 +2329,7 @@ function addToSavedState(core, key, read) {
 const DISCOVERY_ENTRIES = 2
 const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
 const PROBE_TICKS = 3
+const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
 /** @type {(core: Core, other: Partner) => boolean} */
 function isSilent(core, other) {
@@ -2348,6 +2339,14 @@ function isSilent(core, other) {
 /** @type {(core: Core, other: Partner) => boolean} */
 function isLost(core, other) {
   return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
 }
 
 /**

@@ -57,3 +57,25 @@ def test_a_proof_for_a_server_that_is_no_entry_names_that_server(model):
 
     proofs = {tuple(proof) for journal in run.journals for proof in list_notes(journal)}
     assert proofs == {(f"198.51.100.{n}", size) for n in (1, 2) for size in (1, 18)}
+
+
+@pytest.mark.parametrize("address", ["member.address", "{ toString: 0 }"])
+def test_a_member_that_a_join_names_as_its_rendezvous_peer_keeps_its_direct_path(model, address):
+    habit = f"""
+    const {{ Packet }} = await import('socket:network')
+    setTimeout(async () => {{
+      const member = core.peers.find(other => !other.indexed)
+      const message = {{
+        rendezvousAddress: {address},
+        rendezvousPort: member.port,
+        rendezvousPeerId: member.peerId
+      }}
+      const join = Packet.decode(await Packet.encode(new Packet({{ type: 4, message }})))
+      const entry = core.peers.find(other => other.indexed)
+      core.onData(join, entry.port, entry.address)
+    }}, 10_000)"""
+
+    run = play(model, habit, members=[Member(PORT)] * 2, length_s=300, every_s=100)
+
+    assert [set(journal.proxies.values()) for journal in run.journals] == [{""}] * 2
+    assert not any("primitive" in text for text in run.errors)

@@ -1,10 +1,9 @@
 // Keeps a working path to each member, and accepts its direct messages.
 
 import { REMEMBERED_MEMBERS, TICK_MS, findAt, setNewest } from './base.js'
-import { findLive, isLost } from './servers.js'
+import { findLive, isLost, isMemberOfRoom } from './servers.js'
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
-const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
 export class Partners {
   #core
@@ -141,12 +140,4 @@ export function sortExpiredLast(core) {
     onInterval?.() // from the program's options
     core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
   }
-}
-
-/**
- * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
- * @type {(other: Partner) => boolean}
- */
-function isMemberOfRoom(other) {
-  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
 }

@@ -2,7 +2,7 @@
 // peers, and a member's program may name other servers than ours.
 
 import { INTRO, JOIN, REMEMBERED_MEMBERS, STREAM, findAt, setNewest, steadyMs } from './base.js'
-import { isLost } from './servers.js'
+import { isLost, isMemberOfRoom } from './servers.js'
 
 const LINKED_SERVERS = 16
 const SIGN_HEARTBEATS = 2 // a server takes only every second join
@@ -33,9 +33,14 @@ export class Relays {
     if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
   }
 
-  /** @type {(at: Endpoint) => Partner | undefined} */
+  /**
+   * A member without a NAT also names itself as a rendezvous peer, but is no server.
+   * @type {(at: Endpoint) => Partner | undefined}
+   */
   findLinked({ address, port }) {
-    return this.#linked.get(`${address}:${port}`)
+    const server = this.#linked.get(`${address}:${port}`)
+    const listed = server && this.#core.getPeer(server.peerId)
+    return listed && isMemberOfRoom(listed) ? undefined : server
   }
 
   /**
@@ -53,15 +58,13 @@ export class Relays {
   }
 
   /** @param {any} join its message, whose rendezvous peer is the joiner's server */
-  #addLinked({ rendezvousAddress: address, rendezvousPort: port }) {
-    if (!address || !port || findAt(this.#entries, { address, port })) return
-    const server = this.findLinked({ address, port }) ?? {
-      address,
-      port,
-      clusters: {},
-      lastUpdate: 0
-    }
-    setNewest(this.#linked, `${address}:${port}`, server, LINKED_SERVERS)
+  #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
+    const isValid = typeof address === 'string' && Number.isInteger(port)
+    if (!isValid || findAt(this.#entries, { address, port })) return
+    const key = `${address}:${port}`
+    const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
+    server.peerId = peerId
+    setNewest(this.#linked, key, server, LINKED_SERVERS)
   }
 
   /** @type {(peerId: string, server: Partner) => void} */

@@ -5,6 +5,7 @@ import { findAt, isOnline, waitOneTick } from './base.js'
 export const DISCOVERY_ENTRIES = 2
 export const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
 const PROBE_TICKS = 3
+const NO_CLUSTER = 'AA==' // what a server's connection ping names
 
 /** @type {(core: Core, other: Partner) => boolean} */
 export function isSilent(core, other) {
@@ -14,6 +15,14 @@ export function isSilent(core, other) {
 /** @type {(core: Core, other: Partner) => boolean} */
 export function isLost(core, other) {
   return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+export function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
 }
 
 /**

@@ -9,6 +9,7 @@ cdef enum:
     PUBLISHES = 1               # publishes received from a network
     COPIES = 2                  # copies of a packet to a network that already got two
     PROBES = 3                  # datagrams to addresses of a network that other peers told us
+    UPLOADS = 4                 # packets that an endpoint is invited to send
     EVENTS = 5                  # packets of a network that a slow program has not read yet
     PINGS = 6                   # pings received from validated peers of a network
     REPAIRS = 7                 # packets that summaries show a configured peer to lack
