@@ -93,6 +93,19 @@ def test_renewed_tokens_do_not_keep_a_check_going():
     assert packets.count(scene.ids[0]) == 4
 
 
+def test_joins_of_empty_rooms_do_not_keep_a_check_going():
+    scene = Scene(cached=50, sync_per_minute=60)
+    scene.device.losses[scene.ids[0]] = 100
+    packets = scene.start().run(2 * KEEP_ALIVE)
+
+    for number in range(8):
+        scene.join(named(f"empty {number}"))
+        scene.join(SUB)
+        packets += scene.run(2 * KEEP_ALIVE)
+
+    assert packets.count(scene.ids[0]) == 4
+
+
 def test_a_live_packet_hides_no_lost_one():
     scene = Scene()
     scene.device.losses[scene.ids[0]] = 1
@@ -114,10 +127,10 @@ def test_a_lost_packet_of_a_further_room_comes_again():
 
 
 @pytest.mark.parametrize("earlier_losses", [2, 3])
-def test_a_further_room_has_its_own_rounds_however_many_the_first_has_needed(earlier_losses):
+def test_a_further_room_has_a_round_however_many_the_first_has_needed(earlier_losses):
     scene = Scene()
     further = scene.publish("further", 20, named("further"))
-    scene.device.losses = {scene.ids[7]: earlier_losses, further[0]: 3}
+    scene.device.losses = {scene.ids[7]: earlier_losses, further[0]: 1}
     scene.start()
     while scene.ids[7] not in scene.device.cache:
         scene.run(0.25)
@@ -365,6 +378,44 @@ def test_own_events_that_reach_the_node_later_hide_no_gap(kind, own):
     assert set(missed) <= set(scene.device.cache)
 
 
+def keep_running(scene, heartbeats):
+    for _ in range(heartbeats):
+        scene.run(KEEP_ALIVE)
+        scene.join()
+
+
+@pytest.mark.parametrize("has_newcomer", [False, True])
+def test_a_second_gap_is_filled_although_the_first_is_still_being_sent(has_newcomer):
+    scene = settled(sync_per_minute=120, sync_jobs=1)
+    missed = scene.miss("first", 300)
+    keep_running(scene, 1)
+    missed += scene.miss("second", 50)
+    keep_running(scene, 1)
+    if has_newcomer:
+        newcomer = scene.world.prove(Device(MODULE, "203.0.114.1"))
+        newcomer.subcluster = OTHER
+        scene.world.send(newcomer, newcomer.join())
+
+    keep_running(scene, 14)
+
+    assert set(missed) <= set(scene.device.cache)
+
+
+@pytest.mark.parametrize("age_s", [0, 400])
+def test_a_gap_at_each_heartbeat_does_not_hold_back_the_whole_room(age_s):
+    scene = Scene(cached=1000, cache_max_bytes=4_000_000)
+    scene.device.keep("cached", 900)
+    scene.leave(age_s)
+    scene.start().send(scene.device.summary(scene.device.ids))
+
+    for number in range(10):
+        scene.miss(f"lost {number}", 1)
+        scene.publish(f"live {number}", 40)
+        keep_running(scene, 1)
+
+    assert set(scene.ids) <= set(scene.device.cache)
+
+
 def test_a_gap_is_filled_although_its_room_waits_for_a_busy_one():
     scene = Scene(cache_max_bytes=4_000_000).start()
     scene.join(OTHER)
@@ -445,6 +496,17 @@ def test_an_outage_of_any_length_is_repaired_without_a_root_summary(kind, outage
     scene.run(KEEP_ALIVE + 3)
 
     assert set(missed) <= set(scene.device.cache)
+
+
+def test_a_full_plain_peer_gets_nothing_again_after_its_proof_has_lapsed():
+    scene = settled(PLAIN)
+    scene.device.cache |= dict.fromkeys(named(str(number)) for number in range(FULL))
+    scene.join()
+    scene.leave(100)
+
+    scene.world.send(scene.device, scene.device.ping(natType=31), follow=True)
+
+    assert scene.run(KEEP_ALIVE) == []
 
 
 def test_packets_that_a_pong_has_just_repaired_do_not_bring_the_whole_room():

@@ -13,9 +13,9 @@ FULL_BYTES = 1421  # a datagram with every field full
 
 
 @pytest.mark.parametrize("peers", [10_000, 20_000, 100_000, 131_072, 1_000_000])
-def test_a_peer_takes_at_most_492_bytes(peers: int) -> None:
+def test_a_peer_takes_at_most_496_bytes(peers: int) -> None:
     """All places in use: each peer named, with two clusters of its own and 2.5 memberships."""
-    assert 256 < inside.peer_bytes(peers) <= 492
+    assert 256 < inside.peer_bytes(peers) <= 496
 
 
 @pytest.mark.parametrize("max_bytes", [16_000_000, 24_000_000])

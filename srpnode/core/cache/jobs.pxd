@@ -9,6 +9,13 @@ cdef enum:
     GATHER_US = 20000           # a new job waits for further summaries of its peer
     SEARCH = 32                 # jobs looked at when one has to end for a newcomer
 
+# The bits of Member.owed: which cached packets of a room the member still gets.
+cdef enum:
+    LACKING = 1
+    WHOLE = 2
+    RECENT = 4                  # those of all rooms go first
+    ANY = 7
+
 cdef inline bint has_packets_left(const SyncJob *job) noexcept nogil:
     return job.in_pass or job.has_reported or id_sets.first_cell(&job.others) != id_sets.CELLS
 
@@ -19,11 +26,20 @@ cdef inline void end_job(State *s, SyncJob *job) noexcept nogil:
     job.peer = 0
     s.sync.active -= 1
 
+cdef inline void note_recent(srp.Member *m, const srp.Entry *first) noexcept nogil:
+    """Notes where a member's recent packets begin, unless it is still owed earlier ones."""
+    if not m.owed & RECENT or <int>(first.serial - m.recent_serial) < 0:
+        m.recent_serial = first.serial
+    m.owed |= RECENT
+
 cdef inline void give_back_room(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
     """Stops sending the current room, whose packets the peer is still owed."""
     cdef srp.Member *m = membership.find(s, p, job.room)
+    cdef uint32_t unsent = srp.store_following(&s.cache, job.room, job.cursor)
     if m != NULL:
-        m.owed |= job.owed
+        m.owed |= job.owed & ~RECENT
+        if job.owed & RECENT and unsent != srp.NONE:
+            note_recent(m, &s.cache.entry[unsent])
     job.owed = 0
 
 cdef inline bint awaits_rooms(State *s, const SyncJob *job, const srp.Peer *p) noexcept nogil:

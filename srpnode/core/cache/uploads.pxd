@@ -30,6 +30,8 @@ cdef enum:
     CALM_US = 600000000         # it starts anew if the peer has needed none for so long after it
     PACKET_BLOCKS = 9           # of the cache, for the largest packet
     BURST_PACKETS = 512         # for one pong; the peer's live packets wait behind them
+    PEER_PACKETS = 8192         # a peer may upload a full cache at once …
+    PEER_MINUTES = 16           # … but only one in this time
     ALL_PER_MINUTE = 6000
     UNKNOWN_WEIGHT = 5          # a packet that we lack costs so much more, because it is relayed
 
@@ -80,12 +82,15 @@ cdef inline bint is_welcome(const State *s, int surplus, bint has_own_outbox) no
         return True
     return not has_own_outbox and (surplus <= SMALL_SURPLUS or remembers_all(s))
 
-cdef inline bint allow_digit(State *s, int packets, int surplus) noexcept nogil:
-    """Paces the uploads of all peers together. The rest waits for the next heartbeat."""
+cdef inline bint allow_digit(State *s, const srp.Peer *p, int packets, int surplus) noexcept nogil:
+    """Paces the uploads of one peer, and those of all peers. The rest waits for a heartbeat."""
+    cdef srp.Rate own = srp.rate_of(PEER_PACKETS, PEER_MINUTES * 1000 * <int64_t>state.MINUTE_US)
     cdef srp.Rate common = srp.rate_of(ALL_PER_MINUTE, 1000 * <int64_t>state.MINUTE_US)
     cdef int unknown = min(surplus, packets) if is_refilling(s) else 0
     return rate.take(s, &s.sync.uploads, &common,
-                     (packets + UNKNOWN_WEIGHT * unknown) // DIGITS + 1, rate.ALL)
+                     (packets + UNKNOWN_WEIGHT * unknown) // DIGITS + 1, rate.ALL) \
+        and rate.take(s, rate.of_endpoint(s, p.endpoint, rate.UPLOADS), &own,
+                      packets // DIGITS + 1, rate.ALL)
 
 cdef inline void note_success(srp.Peer *p) noexcept nogil:
     """The peer had packets before we got them, so its pause must not hold back further ones."""
@@ -119,7 +124,7 @@ cdef inline bint invite(State *s, srp.Peer *p, Upload *upload, int packets, int 
     if upload.digits == 0:
         choose_round(s, p, upload, surplus)
     for _ in range(BURST_PACKETS // (packets // DIGITS + 1)):
-        if upload.digits == 0 or not allow_digit(s, packets, surplus) \
+        if upload.digits == 0 or not allow_digit(s, p, packets, surplus) \
                 or not summary.send_empty(s, p, DIGITS - upload.digits):
             return False
         s.counter[counters.SYNCS_STARTED] += upload.digits == DIGITS
