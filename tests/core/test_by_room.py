@@ -166,6 +166,16 @@ def test_a_surplus_hides_no_lost_packet_of_a_further_room_and_repeats_no_other(s
     assert scene.run(5) == further * 2
 
 
+def test_a_saved_cache_hides_no_room_that_is_lost_whole():
+    scene = Scene(cached=2)
+    scene.device.keep("expired", 50, hops=HOPS_MAX)
+    scene.restart(keeps_cache=True)
+    scene.world.advance(5)
+    scene.device.losses = dict.fromkeys(scene.ids, 1)
+
+    assert scene.start().run(5) == scene.ids * 2
+
+
 def test_a_further_room_arrives_in_order_however_large_it_is():
     scene = settled()
     further = scene.miss("further", 400, named("further"))
@@ -416,6 +426,41 @@ def test_a_gap_at_each_heartbeat_does_not_hold_back_the_whole_room(age_s):
     assert set(scene.ids) <= set(scene.device.cache)
 
 
+@pytest.mark.parametrize(("busy", "heartbeats"), [(0, 0), (35, 11)])
+def test_an_own_event_brings_nothing_again_without_a_recent_busy_heartbeat(busy, heartbeats):
+    scene = settled()
+    scene.publish("live", busy)
+    keep_running(scene, heartbeats)
+    (own,) = scene.device.keep("own", 1)
+    keep_running(scene, 1)
+
+    scene.send(scene.device.cache[own])
+
+    assert scene.run(3 * KEEP_ALIVE) == []
+
+
+def test_an_outage_reaches_further_back_than_a_gap_that_still_waits():
+    scene = Scene(sync_per_minute=120).start()
+    scene.join(OTHER)
+    scene.run(KEEP_ALIVE + 3)
+    (earlier,) = scene.miss("earlier", 1, OTHER)
+    scene.device.losses[earlier] = 2
+    scene.run(2 * KEEP_ALIVE)
+    scene.miss("busy", 300)
+    scene.miss("quiet", 1, OTHER)
+    scene.device.keep("expired", 400, hops=HOPS_MAX)
+    scene.publish("more", 400)
+    scene.run(KEEP_ALIVE)
+
+    scene.send(scene.device.summary(scene.device.ids))
+    for _ in range(16):
+        keep_running(scene, 1)
+        scene.join(SUB)
+        scene.join(OTHER)
+
+    assert earlier in scene.device.cache
+
+
 def test_a_gap_is_filled_although_its_room_waits_for_a_busy_one():
     scene = Scene(cache_max_bytes=4_000_000).start()
     scene.join(OTHER)
@@ -507,6 +552,17 @@ def test_a_full_plain_peer_gets_nothing_again_after_its_proof_has_lapsed():
     scene.world.send(scene.device, scene.device.ping(natType=31), follow=True)
 
     assert scene.run(KEEP_ALIVE) == []
+
+
+def test_a_peer_that_meets_strangers_gets_no_resend_after_its_proof_has_lapsed():
+    scene = Scene(PLAIN, separate_rooms=False).start()
+    scene.leave(100)
+    before = scene.world.count("sync_packets")
+
+    scene.world.send(scene.device, scene.device.ping(natType=31), follow=True)
+    scene.world.advance(5)
+
+    assert scene.world.count("sync_packets") == before
 
 
 def test_packets_that_a_pong_has_just_repaired_do_not_bring_the_whole_room():

@@ -365,6 +365,22 @@ def test_the_outage_event_of_an_almost_full_peer_arrives_within_a_minute():
     assert scene.count_new(2 * KEEP_ALIVE) == 16
 
 
+def test_a_peer_whose_every_upload_succeeds_still_has_its_own_pace():
+    scene = Scene(PLAIN, cached=0)
+    scene.restart(keeps_cache=True)
+    scene.device.cache = dict.fromkeys((named(str(number)) for number in range(3200)), b"expired")
+    scene.start()
+    summaries = 0
+
+    for number in range(16):
+        scene.device.keep(f"emitted in outage {number}", 1)
+        scene.join()
+        scene.run(2 * KEEP_ALIVE)
+        summaries += len(scene.invited)
+
+    assert 3 < summaries / DIGITS <= 2 * 8192 / 3200
+
+
 def test_all_peers_together_upload_about_a_thousand_unknown_packets_a_minute():
     scene = Scene(MODULE, cached=0, cache_max_bytes=2_000_000)
     for number in range(5):
