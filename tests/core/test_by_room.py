@@ -440,25 +440,23 @@ def test_an_own_event_brings_nothing_again_without_a_recent_busy_heartbeat(busy,
 
 
 def test_an_outage_reaches_further_back_than_a_gap_that_still_waits():
-    scene = Scene(sync_per_minute=120).start()
+    scene = Scene(cached=0, sync_per_minute=120).start()
     scene.join(OTHER)
     scene.run(KEEP_ALIVE + 3)
-    (earlier,) = scene.miss("earlier", 1, OTHER)
-    scene.device.losses[earlier] = 2
-    scene.run(2 * KEEP_ALIVE)
-    scene.miss("busy", 300)
-    scene.miss("quiet", 1, OTHER)
-    scene.device.keep("expired", 400, hops=HOPS_MAX)
-    scene.publish("more", 400)
+    earlier = scene.publish("earlier", 1, OTHER)
+    scene.run(KEEP_ALIVE)
+    gap = scene.miss("busy", 200) + scene.miss("quiet", 1, OTHER)
     scene.run(KEEP_ALIVE)
 
     scene.send(scene.device.summary(scene.device.ids))
-    for _ in range(16):
-        keep_running(scene, 1)
+    packets = []
+    for _ in range(6):
         scene.join(SUB)
         scene.join(OTHER)
+        packets += scene.run(KEEP_ALIVE)
 
-    assert earlier in scene.device.cache
+    assert earlier[0] in packets
+    assert set(gap) <= set(scene.device.cache)
 
 
 def test_a_gap_is_filled_although_its_room_waits_for_a_busy_one():
@@ -554,15 +552,19 @@ def test_a_full_plain_peer_gets_nothing_again_after_its_proof_has_lapsed():
     assert scene.run(KEEP_ALIVE) == []
 
 
-def test_a_peer_that_meets_strangers_gets_no_resend_after_its_proof_has_lapsed():
-    scene = Scene(PLAIN, separate_rooms=False).start()
-    scene.leave(100)
+@pytest.mark.parametrize("separate_rooms", [False, True])
+def test_a_peer_that_meets_strangers_gets_no_resend_after_its_proof_has_lapsed(separate_rooms):
+    scene = Scene(PLAIN, separate_rooms=separate_rooms).start()
+    scene.world.advance(KEEP_ALIVE + 3)
+    scene.leave(80)
+    scene.join()
+    scene.leave(40)
     before = scene.world.count("sync_packets")
 
     scene.world.send(scene.device, scene.device.ping(natType=31), follow=True)
     scene.world.advance(5)
 
-    assert scene.world.count("sync_packets") == before
+    assert (scene.world.count("sync_packets") > before) == separate_rooms
 
 
 def test_packets_that_a_pong_has_just_repaired_do_not_bring_the_whole_room():
