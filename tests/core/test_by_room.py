@@ -361,6 +361,47 @@ def test_a_gap_among_many_packets_brings_those_since_the_last_pong_again(lost):
     assert set(live) <= set(scene.device.cache)
 
 
+def talk(scene, seconds, per_step):
+    """Returns the IDs of the new packets, and how many packets the node has sent from its cache."""
+    ids, before = [], scene.world.count("sync_packets")
+    for step in range(4 * seconds):
+        ids += scene.publish(f"{scene.world.mono_us}", per_step)
+        scene.run(0.25)
+        if step % 120 == 0:
+            scene.join()
+    return ids, scene.world.count("sync_packets") - before
+
+
+@pytest.mark.parametrize("phase_us", [0, 500_000, 800_000])
+def test_the_packets_of_a_pongs_own_second_neither_hide_a_gap_nor_feign_one(phase_us):
+    scene = settled(mono_us=1_000_000_000 + phase_us)
+    assert talk(scene, 65, 1)[1] == 0
+    (lost,) = scene.miss("lost", 1)
+
+    talk(scene, 35, 1)
+
+    assert lost in scene.device.cache
+
+
+def test_a_packet_that_is_always_lost_does_not_keep_a_busy_room_coming():
+    scene = settled(mono_us=1_000_800_000)
+    talk(scene, 35, 1)
+    (lost,) = scene.miss("lost", 1)
+    scene.device.losses[lost] = 100
+    talk(scene, 65, 1)
+
+    assert talk(scene, 65, 1)[1] == 0
+
+
+def test_an_eviction_in_a_busy_room_brings_only_one_heartbeat_again():
+    scene = settled(cached=300, mono_us=1_000_800_000)
+    talk(scene, 65, 1)
+    for each in scene.ids[:150]:
+        del scene.device.cache[each]
+
+    assert talk(scene, 95, 1)[1] == pytest.approx(4 * KEEP_ALIVE, abs=8)
+
+
 def test_the_events_of_a_plain_peer_hide_no_gap():
     scene = settled(PLAIN)
     missed = scene.miss("missed", 5)
@@ -397,7 +438,7 @@ def keep_running(scene, heartbeats):
 @pytest.mark.parametrize("has_newcomer", [False, True])
 def test_a_second_gap_is_filled_although_the_first_is_still_being_sent(has_newcomer):
     scene = settled(sync_per_minute=120, sync_jobs=1)
-    missed = scene.miss("first", 300)
+    missed = scene.miss("first", 200)
     keep_running(scene, 1)
     missed += scene.miss("second", 50)
     keep_running(scene, 1)
