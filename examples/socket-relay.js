@@ -244,7 +244,7 @@ function readPacket(peer, parts, packet, from) {
     partners.expireDeadPath(packet)
   }
   partners.noteHeard(from)
-  if (entry) meetInEveryRoom(peer, core, packet)
+  if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
 }
 
 /** @param {Parts} parts */
@@ -2270,9 +2270,19 @@ const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also intr
 const watchedRooms = new WeakMap() // with their members
 
 /**
+ * Members of two linked servers may be introduced in only one of their rooms. Then only their own
+ * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
+ * @type {(core: Core, packet: Decoded, from: Endpoint) => boolean}
+ */
+function isOwnJoinOfPartner(core, { type, message }, from) {
+  const partner = type === JOIN && core.getPeer(message?.requesterPeerId)
+  return Boolean(partner && findAt([partner], from) && !message.rendezvousRequesterPeerId)
+}
+
+/**
  * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
  * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
- * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet from an entry
+ * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet that we believe
  */
 async function meetInEveryRoom(peer, core, packet) {
   const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`

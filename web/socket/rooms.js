@@ -1,7 +1,7 @@
 // Lets the members of each room meet.
 
 import { Buffer } from 'socket:buffer'
-import { INTRO, JOIN, waitOneTick } from './base.js'
+import { INTRO, JOIN, findAt, waitOneTick } from './base.js'
 
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
 const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
@@ -9,9 +9,19 @@ const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also intr
 export const watchedRooms = new WeakMap() // with their members
 
 /**
+ * Members of two linked servers may be introduced in only one of their rooms. Then only their own
+ * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
+ * @type {(core: Core, packet: Decoded, from: Endpoint) => boolean}
+ */
+export function isOwnJoinOfPartner(core, { type, message }, from) {
+  const partner = type === JOIN && core.getPeer(message?.requesterPeerId)
+  return Boolean(partner && findAt([partner], from) && !message.rendezvousRequesterPeerId)
+}
+
+/**
  * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
  * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
- * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet from an entry
+ * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet that we believe
  */
 export async function meetInEveryRoom(peer, core, packet) {
   const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
