@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from srpnode.core import codec
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.days import AgedServers, judge_age, shrink_cache
 from tests.socket.scenes import FROM_SAVED_STATE, MODULE, RESTART, disrupt, play
@@ -158,8 +159,9 @@ def test_a_start_on_a_lossy_line_has_the_cached_events_within_five_seconds(model
 class Crowded(Scripted, Watched):
     """Scripted peers publish 200 events a minute in other rooms, so IDs last for five hours.
 
-    `member_bytes` has the members' traffic with the server, by hour. The run's own count includes
-    the loopback traffic of the two identities, which compare their caches once their IDs differ.
+    `member_bytes` has the events and summaries between the members and the server, by hour. A pair
+    may stay on the relay after a mishap, which adds direct messages at any age. The run's own count
+    also includes the two identities, which compare their caches once their IDs differ.
     """
 
     look_every_ms = 1000 * HOUR_S
@@ -175,7 +177,8 @@ class Crowded(Scripted, Watched):
         if datagram and datagram[1] not in self._addresses:
             texts.append(datagram[0])
         hour = int(mono_us - self._started_us) // (HOUR_S * 10**6)
-        self.member_bytes[hour] += sum(map(len, texts)) // 2
+        of_caches = [text for text in texts if int(text[8:10], 16) in (codec.PUBLISH, codec.SYNC)]
+        self.member_bytes[hour] += sum(map(len, of_caches)) // 2
         return due_us, output
 
     def act(self, turn):
