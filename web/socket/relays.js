@@ -57,7 +57,7 @@ export class Relays {
     this.#signs.clear()
   }
 
-  /** @param {any} join its message, whose rendezvous peer is the joiner's server */
+  /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
   #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
     const isValid = typeof address === 'string' && Number.isInteger(port)
     if (!isValid || findAt(this.#entries, { address, port })) return

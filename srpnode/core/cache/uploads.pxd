@@ -29,9 +29,9 @@ cdef enum:
     PAUSES = 5                  # … so often, because packets of other rooms are a surplus for ever
     CALM_US = 600000000         # it starts anew if the peer has needed none for so long after it
     PACKET_BLOCKS = 9           # of the cache, for the largest packet
-    BURST_PACKETS = 512         # for one pong; the peer's live packets wait behind them
-    PEER_PACKETS = 8192         # a peer may upload a full cache at once …
-    PEER_MINUTES = 16           # … but only one in this time
+    BURST_PACKETS = 512         # One pong invites this many, because they delay live packets.
+    PEER_PACKETS = 8192         # One peer may upload this many packets in PEER_MINUTES.
+    PEER_MINUTES = 16
     ALL_PER_MINUTE = 6000
     UNKNOWN_WEIGHT = 5          # a packet that we lack costs so much more, because it is relayed
 
