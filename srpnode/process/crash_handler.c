@@ -3,7 +3,8 @@
  *   1. The first signal starts a timer, which ends the process if a later step blocks.
  *   2. A SIGABRT from another process is passed on to the stuck thread, if there is one.
  *   3. One thread writes the heading and its compiled frames. Any other waits for the end.
- *   4. Python's faulthandler adds the Python frames of all threads.
+ *   4. That thread stops all others, whose frames would otherwise change while they are read.
+ *   5. Python's faulthandler adds the Python frames of all threads.
  *
  * dladdr(), dl_iterate_phdr() and vsnprintf() are not async-signal-safe. They may wait for a lock
  * that the interrupted code holds, which is one reason for the timer.
@@ -13,6 +14,7 @@
 #include "crash_handler.h"
 
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <link.h>
 #include <setjmp.h>
 #include <signal.h>
@@ -21,6 +23,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
@@ -219,6 +222,31 @@ static void print_heading(int number, int self)
     print("%s in the %sthread %s\n", caught[number].heading, role, name);
 }
 
+/* What getdents64() writes. opendir() would allocate memory. */
+typedef struct {
+    uint64_t inode, position;
+    uint16_t size;
+    uint8_t type;
+    char name[];
+} directory_entry;
+
+/* Each of them then waits in claim_report(). faulthandler resets the handler of the signal that it
+ * reports, so this uses SIGTRAP, which it never reports. Without /proc, they keep running. */
+static void stop_other_threads(int self)
+{
+    static _Alignas(directory_entry) char entries[1024];
+    const int threads = open("/proc/self/task", O_RDONLY);
+    long size;
+    while ((size = syscall(SYS_getdents64, threads, entries, sizeof entries)) > 0) {
+        for (long at = 0; at < size;) {
+            const directory_entry *entry = (const void *)(entries + at);
+            const int thread = atoi(entry->name);
+            if (thread != self) syscall(SYS_tgkill, getpid(), thread, SIGTRAP);
+            at += entry->size;
+        }
+    }
+}
+
 /* faulthandler's handler raises the signal again. It has none for SIGTRAP. */
 static void print_python_frames(int number)
 {
@@ -236,6 +264,7 @@ static void on_fatal_signal(int number, siginfo_t *info, void *context)
     print_heading(number, self);
     collect_frames(info, context);
     print_frames(__builtin_return_address(0));
+    stop_other_threads(self);
     print_python_frames(number);
     die(number);
 }

@@ -84,6 +84,30 @@ def test_a_broken_stack_is_reported_as_far_as_it_goes(node, fault):
     assert 'main_loop.py", line' in report
 
 
+BUSY = """
+import ctypes, os, threading
+from srpnode.process import crash
+crash.install("the program")
+def call(depth, function):
+    return call(depth - 1, function) if depth else function()
+for _ in range(50):
+    threading.Thread(target=call, args=(90, threading.Event().wait)).start()
+threading.Timer(0.01, ctypes.CDLL(None).abort).start()
+while True:
+    os.write(2, b"~")
+"""
+
+
+def test_no_thread_changes_its_frames_while_they_are_reported():
+    """The other threads make the report long. A write that has begun may still end."""
+    done = subprocess.run([sys.executable, "-c", BUSY], capture_output=True, text=True, check=False)
+
+    _, frames = done.stderr.split("Fatal Python error")
+    assert done.returncode == -signal.SIGABRT
+    assert frames.count("~") <= 1
+    assert "in <module>" in frames
+
+
 def test_a_blocked_journal_does_not_keep_a_crashed_node_alive(node):
     start(node)
 
