@@ -219,7 +219,9 @@ class Limits:
     replicated_per_minute, or other peers may drop live packets while they catch up.
     """
     sync_summaries_per_minute: int = rate(2_048)
-    """Cache summaries sent to one peer. The node skips further ones (drop_sync_summaries)."""
+    """Cache summaries sent to one peer. The node skips or postpones further ones
+    (drop_sync_summaries).
+    """
     queue_datagrams: int = size(16_384, 1_024, 1_000_000)
     """Datagrams in the output queue."""
     replicated_per_minute: int = rate(1_024)

@@ -8,7 +8,7 @@ from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.state.handover import read_cache, write_cache
 from tests.core.private import SHOP, Holder, configure, mint
 from tests.core.syncing import Reader
-from tests.support.core.world import CLUSTER, SUB, Peer, World, named, only
+from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only
 from tests.support.wire import summaries
 
 OTHER = named("another room")
@@ -18,13 +18,19 @@ PLAIN, CONFINED, OLD_MODULE, MODULE = "plain", "confined", "old module", "module
 
 
 class Device(Reader):
-    """`cache` has the datagram of each packet ID. `losses` counts the copies that will be lost."""
+    """`cache` has the datagram of each packet ID.
+
+    For a packet ID, `losses` counts the copies that will be lost, and `lost_summaries` the
+    summaries.
+    """
 
     def __init__(self, kind, address="198.51.100.1"):
         super().__init__(address, subcluster=SUB)
         self.kind = kind
         self.cache = {}
         self.losses = {}
+        self.lost_summaries = {}
+        self._summary_times = {}
 
     @property
     def ids(self):
@@ -53,6 +59,17 @@ class Device(Reader):
             self.losses[packet_id] -= 1
         else:
             self.cache.setdefault(packet_id, item.data)
+
+    def reads(self, summary_id, prefix, now_us):
+        """Whether a summary is neither lost, nor ignored because of a recent one with its ID."""
+        for packet_id, count in self.lost_summaries.items():
+            if count and packet_id.hex().startswith(prefix):
+                self.lost_summaries[packet_id] -= 1
+                return False
+        if now_us < self._summary_times.get(summary_id, 0):
+            return False
+        self._summary_times[summary_id] = now_us + KEEP_ALIVE * 1_000_000
+        return True
 
     def respond(self, prefix, buckets):
         """Returns its packets of the empty buckets, and its summaries of the others."""
@@ -149,8 +166,9 @@ class Scene:
             prefix, _, buckets = summaries.decode(item.frame["message"])
             assert len(prefix) >= 8 or (len(prefix) == 1 and not any(buckets)), "a comparison"
             (self.asked if len(prefix) > 1 else self.invited).append(prefix)
-            for data in self.device.respond(prefix, buckets):
-                self.send(data)
+            if self.device.reads(item.frame["packet_id"], prefix, self.world.mono_us):
+                for data in self.device.respond(prefix, buckets):
+                    self.send(data)
 
     def count_new(self, seconds):
         """Runs, and returns the number of packets that the node takes as new."""

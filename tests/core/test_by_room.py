@@ -334,12 +334,44 @@ def test_a_packet_whose_repair_is_lost_too_is_asked_about_once_more(kind):
     assert scene.invited == []
 
 
-def test_a_packet_that_a_member_never_keeps_is_asked_about_only_twice():
+def test_a_packet_that_a_member_never_keeps_is_sent_only_four_times():
     scene = settled()
     (lost,) = scene.miss("lost", 1)
     scene.device.losses[lost] = 100
 
-    assert scene.run(5 * KEEP_ALIVE) == [lost, lost]
+    assert scene.run(5 * KEEP_ALIVE) == [lost] * 4
+
+
+@pytest.mark.parametrize("others", [0, 100])
+@pytest.mark.parametrize(("summaries", "copies"), [(1, 0), (0, 3), (1, 1)])
+def test_a_packet_arrives_although_summaries_and_copies_are_lost(others, summaries, copies):
+    scene = settled()
+    (lost,) = scene.miss("lost", 1)
+    scene.publish("live", others)
+    scene.device.lost_summaries[lost] = summaries
+    scene.device.losses[lost] = copies
+
+    scene.run(3 * KEEP_ALIVE)
+
+    assert lost in scene.device.cache
+
+
+def test_an_answer_brings_the_next_look_within_seconds():
+    scene = settled()
+    (lost,) = scene.miss("lost", 1)
+    scene.device.losses[lost] = 3
+
+    assert scene.run(KEEP_ALIVE + 5) == [lost] * 4
+
+
+def test_a_cache_that_stays_short_without_an_answer_is_asked_only_twice():
+    scene = settled()
+    (live,) = scene.publish("live", 1)
+    del scene.device.cache[scene.ids[0]]
+
+    scene.run(5 * KEEP_ALIVE)
+
+    assert scene.asked == [live.hex()[:8]] * 2
 
 
 def test_many_packets_that_have_arrived_are_not_sent_again():
@@ -347,18 +379,59 @@ def test_many_packets_that_have_arrived_are_not_sent_again():
     live = scene.publish("live", 100)
 
     assert scene.run(3 * KEEP_ALIVE) == live
+    assert sorted(scene.asked) == sorted(each.hex()[:8] for each in live)
+
+
+def await_survey(scene):
+    while not scene.asked:
+        scene.run(0.25)
+
+
+def test_a_survey_comes_in_bursts():
+    scene = settled()
+    scene.publish("live", 400)
+
+    await_survey(scene)
+
+    assert 32 <= len(scene.asked) <= 3 * 32
+
+
+@pytest.mark.parametrize("limits", [{"sync_summaries_per_minute": 60}, {"deferred_joins": 1}])
+def test_a_limit_only_delays_a_survey(limits):
+    scene = settled(**limits)
+    (lost,) = scene.miss("lost", 1)
+    scene.publish("live", 100)
+
+    keep_running(scene, 6)
+
+    assert lost in scene.device.cache
+
+
+def test_a_member_that_leaves_during_a_survey_gets_no_more_of_it_and_is_served_again():
+    scene = settled(sync_summaries_per_minute=60)
+    scene.publish("live", 400)
+    await_survey(scene)
+    scene.leave(150)
+    before = scene.world.count("sync_summaries")
+    scene.leave(10)
+    assert scene.world.count("sync_summaries") == before
+
+    scene.start().run(KEEP_ALIVE + 3)
+    (lost,) = scene.miss("lost", 1)
+    keep_running(scene, 2)
+
+    assert lost in scene.device.cache
 
 
 @pytest.mark.parametrize("lost", [1, 50, 100])
-def test_a_gap_among_many_packets_brings_those_since_the_last_pong_again(lost):
+def test_a_gap_among_many_packets_brings_only_the_lost_ones_again(lost):
     scene = settled()
     live = scene.publish("live", 100)
     scene.device.losses = dict.fromkeys(live[:lost], 1)
 
     packets = scene.run(KEEP_ALIVE + 3)
 
-    assert set(packets) == set(live)
-    assert set(live) <= set(scene.device.cache)
+    assert sorted(packets) == sorted(live + live[:lost])
 
 
 def talk(scene, seconds, per_step):
@@ -393,13 +466,37 @@ def test_a_packet_that_is_always_lost_does_not_keep_a_busy_room_coming():
     assert talk(scene, 65, 1)[1] == 0
 
 
-def test_an_eviction_in_a_busy_room_brings_only_one_heartbeat_again():
+def test_an_eviction_in_a_busy_room_brings_no_packet_again():
     scene = settled(cached=300, mono_us=1_000_800_000)
     talk(scene, 65, 1)
     for each in scene.ids[:150]:
         del scene.device.cache[each]
 
-    assert talk(scene, 95, 1)[1] == pytest.approx(4 * KEEP_ALIVE, abs=8)
+    assert talk(scene, 95, 1)[1] == 0
+
+
+def test_direct_copies_that_come_first_bring_no_packet_again():
+    scene = settled()
+    early = scene.device.keep("direct", 5)
+    keep_running(scene, 1)
+
+    for each in early:
+        scene.send(scene.device.cache[each])
+    live = scene.publish("live", 100)
+
+    assert scene.run(3 * KEEP_ALIVE) == live
+
+
+def test_a_lost_repair_is_repeated_although_own_events_hide_it_in_the_count():
+    scene = settled()
+    (lost,) = scene.miss("lost", 1)
+    scene.device.losses[lost] = 2
+    scene.device.keep("not sent yet", 5)
+    scene.publish("live", 35)
+
+    scene.run(KEEP_ALIVE + 5)
+
+    assert lost in scene.device.cache
 
 
 def test_the_events_of_a_plain_peer_hide_no_gap():

@@ -13,7 +13,7 @@ from tests.socket.scenes import FROM_SAVED_STATE, MODULE, RESTART, disrupt, play
 from tests.support.core.world import Peer, named
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
-from tests.support.lab.model.populations import PORT, Member, Outage, Population
+from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage, Population
 from tests.support.lab.model.runner import RELEASES
 from tests.support.lab.model.scripted import Scripted
 from tests.support.lab.model.watched import Watched
@@ -154,6 +154,18 @@ def count_incomplete_starts(model, seed):
 
 def test_a_start_on_a_lossy_line_has_the_cached_events_within_five_seconds(model):
     assert sum(count_incomplete_starts(model, seed) for seed in range(3)) == 0
+
+
+@pytest.mark.long
+def test_a_busy_room_on_lossy_lines_loses_no_event_and_gets_few_again(model):
+    """Two phones without a direct path emit 300 events a minute."""
+    phones = [Member(SYMMETRIC)] * 2
+    busy = replace(AGED, members=phones, every_s=0.4, length_s=600, rest_s=100, loss=0.05)
+
+    run = model.run(busy, 1, module=MODULE, habit=WATCH_MEMBERS, cores=Watched({}))
+
+    assert list_wrong_copies(run) == []
+    assert sum(each["sync_packets"] for each in run.counters) < 300
 
 
 class Crowded(Scripted, Watched):

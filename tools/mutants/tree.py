@@ -20,6 +20,7 @@ GUARDS = [
     "cache/query.pxd",
     "cache/summary.pxd",
     "cache/sync.pxd",
+    "cache/survey.pxd",
     "cache/uploads.pxd",
     "contact/validation.pxd",
     "meeting/join.pxd",
