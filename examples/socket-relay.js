@@ -2556,6 +2556,7 @@ class Verdict {
   lastPongMs = 0
   #shown // the refusal in the last echo
   #refusals = 0
+  #countedMs = 0
   #denialCode
 
   get isAdmitted() {
@@ -2603,10 +2604,18 @@ class Verdict {
     }
     // A forged join can cause the mark of a refused join. A real join then clears it.
     if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
-    this.#refusals = shown === this.#shown ? this.#refusals + 1 : 1
+    if (shown !== this.#shown) this.#refusals = 0
+    this.#countEcho()
     if (shown === 'quota') this.#refusals = REFUSALS
     this.#shown = shown
     this.isInDoubt = Boolean(shown) && !this.#believed
+  }
+
+  /** A stalled line delivers many echoes at once, before we could answer any with our proof. */
+  #countEcho() {
+    if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
+    this.#refusals += 1
+    this.#countedMs = steadyMs()
   }
 }
 

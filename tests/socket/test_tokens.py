@@ -15,6 +15,7 @@ from tests.socket.scenes import (
     RESTART,
     Servers,
     assert_no_loss,
+    disrupt,
     list_codes,
 )
 from tests.support.base.needs import ROOT
@@ -64,6 +65,12 @@ def test_a_stranger_gets_one_error_and_nothing_else(model, token, code):
     assert member.joins == stranger.joins == []
     assert not any(text.startswith(member.peer_id[:8]) for text in stranger.received)
     assert len(stranger.token_calls_ms) < 10
+
+
+def test_a_line_that_stalls_before_the_proof_of_a_good_token_causes_no_error(model):
+    mishaps = [disrupt("disconnect", 10, 100), disrupt("stall", 111, 8)]
+
+    assert list_codes(talk(model, [BOB], disruptions=mishaps, length_s=150)) == [[]]
 
 
 @pytest.mark.parametrize("access", [AccessSettings(), OPTIONAL], ids=["open", "optional"])

@@ -1,6 +1,6 @@
 // Whether one entry admits the program.
 
-import { steadyMs } from './base.js'
+import { TICK_MS, steadyMs } from './base.js'
 
 const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
 const DENIED = 'denied' // a refusal of the token, for any reason
@@ -36,6 +36,7 @@ export class Verdict {
   lastPongMs = 0
   #shown // the refusal in the last echo
   #refusals = 0
+  #countedMs = 0
   #denialCode
 
   get isAdmitted() {
@@ -83,10 +84,18 @@ export class Verdict {
     }
     // A forged join can cause the mark of a refused join. A real join then clears it.
     if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
-    this.#refusals = shown === this.#shown ? this.#refusals + 1 : 1
+    if (shown !== this.#shown) this.#refusals = 0
+    this.#countEcho()
     if (shown === 'quota') this.#refusals = REFUSALS
     this.#shown = shown
     this.isInDoubt = Boolean(shown) && !this.#believed
+  }
+
+  /** A stalled line delivers many echoes at once, before we could answer any with our proof. */
+  #countEcho() {
+    if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
+    this.#refusals += 1
+    this.#countedMs = steadyMs()
   }
 }
 
