@@ -231,10 +231,12 @@ typedef struct {
 } directory_entry;
 
 /* Each of them then waits in claim_report(). faulthandler resets the handler of the signal that it
- * reports, so this uses SIGTRAP, which it never reports. Without /proc, they keep running. */
+ * reports, so this uses SIGTRAP, which it never reports. They keep running if /proc is missing, or
+ * is that of another PID namespace. */
 static void stop_other_threads(int self)
 {
     static _Alignas(directory_entry) char entries[1024];
+    close(STDIN_FILENO); /* the process may have no free descriptor */
     const int threads = open("/proc/self/task", O_RDONLY);
     long size;
     while ((size = syscall(SYS_getdents64, threads, entries, sizeof entries)) > 0) {

@@ -22,7 +22,7 @@ from tests.support.servers.site import Site
 
 pytestmark = pytest.mark.full
 
-AS_PID_1 = ["unshare", "--pid", "--fork", "--kill-child"]
+AS_PID_1 = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
 @pytest.fixture
@@ -85,13 +85,14 @@ def test_a_broken_stack_is_reported_as_far_as_it_goes(node, fault):
 
 
 BUSY = """
-import ctypes, os, threading
+import ctypes, os, resource, threading
 from srpnode.process import crash
 crash.install("the program")
 def call(depth, function):
     return call(depth - 1, function) if depth else function()
 for _ in range(50):
     threading.Thread(target=call, args=(90, threading.Event().wait)).start()
+resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
 threading.Timer(0.01, ctypes.CDLL(None).abort).start()
 while True:
     os.write(2, b"~")
@@ -100,7 +101,9 @@ while True:
 
 def test_no_thread_changes_its_frames_while_they_are_reported():
     """The other threads make the report long. A write that has begun may still end."""
-    done = subprocess.run([sys.executable, "-c", BUSY], capture_output=True, text=True, check=False)
+    command = [sys.executable, "-c", BUSY]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=DEADLINE_S)
 
     _, frames = done.stderr.split("Fatal Python error")
     assert done.returncode == -signal.SIGABRT
