@@ -220,7 +220,7 @@ class Limits:
     """
     sync_summaries_per_minute: int = rate(2_048)
     """Cache summaries sent to one peer. The node skips or postpones further ones
-    (drop_sync_summaries).
+    (drop_sync_summaries). A Socket peer needs one to four for each event of its rooms.
     """
     queue_datagrams: int = size(16_384, 1_024, 1_000_000)
     """Datagrams in the output queue."""

@@ -396,15 +396,85 @@ def test_a_survey_comes_in_bursts():
     assert 32 <= len(scene.asked) <= 3 * 32
 
 
-@pytest.mark.parametrize("limits", [{"sync_summaries_per_minute": 60}, {"deferred_joins": 1}])
-def test_a_limit_only_delays_a_survey(limits):
+@pytest.mark.parametrize(
+    ("limits", "others"),
+    [
+        ({"sync_summaries_per_minute": 1}, 2),
+        ({"sync_summaries_per_minute": 60}, 100),
+        ({"deferred_joins": 1}, 100),
+    ],
+)
+def test_a_limit_only_delays_a_survey(limits, others):
     scene = settled(**limits)
     (lost,) = scene.miss("lost", 1)
-    scene.publish("live", 100)
+    scene.publish("live", others)
 
     keep_running(scene, 6)
 
     assert lost in scene.device.cache
+
+
+def test_a_slow_survey_does_not_delay_the_room_of_a_member_that_restarts():
+    scene = settled(sync_summaries_per_minute=60)
+    scene.publish("live", 200)
+    keep_running(scene, 1)
+    scene.device.cache = {}
+
+    scene.send(scene.device.connection_ping(cacheSize=0))
+
+    assert set(scene.ids) <= set(scene.run(3))
+
+
+@pytest.mark.parametrize(
+    ("cache_bytes", "first", "per_second"),
+    [(600_000, 1800, 32), (8_000_000, FULL + 10, 0)],
+    ids=["evictions", "more than a cache"],
+)
+def test_a_busy_room_hides_no_packet_of_a_quiet_one_from_a_survey(cache_bytes, first, per_second):
+    scene = Scene(cache_max_bytes=cache_bytes).start()
+    scene.join(OTHER)
+    scene.run(KEEP_ALIVE + 3)
+    (lost,) = scene.miss("lost", 1)
+    scene.miss("busy", first, OTHER)
+
+    for second in range(0, 200, 5):
+        scene.publish(f"more {second}", 5 * per_second, OTHER)
+        scene.world.advance(5)
+        scene.join(SUB)
+        scene.join(OTHER)
+
+    assert lost.hex()[:8] in below(scene.device.received)
+
+
+def test_a_gap_is_filled_although_its_job_gives_way_at_each_heartbeat():
+    scene = settled(sync_per_minute=120, sync_jobs=1)
+    missed = scene.miss("lost", 400)
+
+    for number in range(16):
+        keep_running(scene, 1)
+        newcomer = scene.world.prove(Device(MODULE, f"203.0.{114 + number}.1"))
+        newcomer.subcluster = OTHER
+        scene.world.send(newcomer, newcomer.join())
+    keep_running(scene, 4)
+
+    assert set(missed) <= set(scene.device.cache)
+
+
+def test_a_peer_that_meets_strangers_gets_a_comparison_for_a_gap_just_before_a_ping():
+    scene = Scene(PLAIN, separate_rooms=False, mono_us=1_000_800_000)
+    scene.device.keep("cached", 20)
+    scene.start().world.advance(65)
+    scene.join()
+    scene.device.received.clear()
+    while not only(scene.device.received, codec.PING):
+        scene.world.advance(0.05)
+    scene.world.advance(KEEP_ALIVE - 0.2)
+    scene.join()
+
+    scene.miss("lost", 100)
+    scene.world.advance(2 * KEEP_ALIVE)
+
+    assert below(scene.device.received).count(ROOT) == 1
 
 
 def test_a_member_that_leaves_during_a_survey_gets_no_more_of_it_and_is_served_again():
