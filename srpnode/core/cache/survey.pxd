@@ -1,4 +1,4 @@
-"""Asks a reference peer whether it has the new packets of its rooms. missed.pxd decides when.
+"""Asks a reference peer whether it has the new packets of its rooms. looks.pxd decides when.
 
 The peer gets a summary for each packet, with a prefix so long that it covers only this packet. A
 peer that has the packet stays silent. Any other responds with its own summary, and sync.pxd sends
