@@ -414,8 +414,12 @@ def test_a_limit_only_delays_a_survey(limits, others):
     assert lost in scene.device.cache
 
 
-def test_a_slow_survey_does_not_delay_the_room_of_a_member_that_restarts():
+@pytest.mark.parametrize("has_evicted", [False, True])
+def test_a_slow_survey_does_not_delay_the_room_of_a_member_that_restarts(has_evicted):
     scene = settled(sync_summaries_per_minute=60)
+    if has_evicted:
+        del scene.device.cache[scene.ids[0]]
+        keep_running(scene, 1)
     scene.publish("live", 200)
     keep_running(scene, 1)
     scene.device.cache = {}
@@ -423,6 +427,60 @@ def test_a_slow_survey_does_not_delay_the_room_of_a_member_that_restarts():
     scene.send(scene.device.connection_ping(cacheSize=0))
 
     assert set(scene.ids) <= set(scene.run(3))
+
+
+@pytest.mark.parametrize("has_summary", [False, True])
+def test_a_survey_hides_no_restart_of_a_member_that_has_evicted_packets(has_summary):
+    scene = settled()
+    del scene.device.cache[scene.ids[0]]
+    keep_running(scene, 1)
+    scene.publish("live", 350)
+    await_survey(scene)
+    scene.device.cache = {}
+
+    device = scene.device
+    scene.send(device.summary([]) if has_summary else device.connection_ping(cacheSize=0))
+    keep_running(scene, 4)
+
+    assert set(scene.ids) <= set(scene.device.cache)
+
+
+def test_a_check_waits_for_a_survey_that_brings_the_lacking_packet():
+    scene = settled()
+    lost = scene.miss("lost", 1)
+    scene.publish("live", 700)
+    scene.run(2)
+
+    scene.send(scene.device.connection_ping(cacheSize=720))
+
+    assert scene.run(KEEP_ALIVE) == lost
+
+
+def test_a_plain_peer_is_never_asked_about_the_time_in_which_its_cache_was_full():
+    scene = settled(PLAIN)
+    scene.miss("lost", 1)
+    await_survey(scene)
+    filling = dict.fromkeys(named(str(number)) for number in range(FULL))
+    scene.device.cache |= filling
+    scene.run(3)
+    scene.miss("delivered and dropped", 5)
+    keep_running(scene, 2)
+
+    for each in list(filling)[:300]:
+        del scene.device.cache[each]
+
+    assert scene.run(2 * KEEP_ALIVE) == []
+
+
+def test_expiry_and_a_packet_that_is_always_lost_bring_no_other_packet_again():
+    scene = settled(cached=100)
+    (lost,) = scene.miss("lost", 1)
+    scene.device.losses[lost] = 100
+    live = scene.publish("live", 100)
+    for each in scene.ids:
+        del scene.device.cache[each]
+
+    assert scene.run(3 * KEEP_ALIVE) == live + [lost] * 4
 
 
 @pytest.mark.parametrize(

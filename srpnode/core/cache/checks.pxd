@@ -59,6 +59,8 @@ cdef inline void check_size(State *s, srp.Peer *p, Missed *missed, const Arrival
         resend_gained(s, p, missed, packets - missed.packets_at_check)
     elif lacking <= 0:
         missed.rounds = 0
+    elif missed.survey.is_running and lacking <= seen.due:
+        return  # the survey may bring them
     elif missed.rounds == 1:
         missed.rounds = 0
         missed.keeps_less = True

@@ -1,6 +1,6 @@
 """Compares the growth of a reference peer's cache with the new packets of its rooms.
 
-Each pong of a peer that is served by room brings a look, which begins a survey of these arrivals.
+A look follows a pong of a peer that is served by room, and begins a survey of these arrivals.
 Any datagram may be lost. So a further look covers them again if the peer has answered the survey,
 or if its cache has grown by fewer packets. The invariants of `Missed`:
 
@@ -20,6 +20,7 @@ from srpnode.core.state cimport Deferred, Missed, State
 
 cdef enum:
     LOOKS = 4
+    MANY_ANSWERS = 32
 
 # The packets of a peer's rooms that a pong covers.
 ctypedef struct Arrivals:
@@ -77,15 +78,17 @@ cdef inline void ask_or_compare(State *s, srp.Peer *p, Missed *missed, const Arr
     settle(missed, seen, packets, growth < 0 or not has_asked_all)
 
 cdef inline void hasten_look(State *s, srp.Peer *p, const Missed *missed) noexcept nogil:
-    """Otherwise the next heartbeat brings it. A running survey calls this when it ends."""
-    if missed.look_again_s != 0 and not missed.survey.is_running:
+    """Otherwise the next heartbeat brings it, or a check. A survey calls this when it ends."""
+    if (missed.look_again_s != 0 or missed.rounds != 0) and not missed.survey.is_running:
         sync.ping_soon(s, p)
 
 cdef inline void note_answer(State *s, srp.Peer *p, Missed *missed) noexcept nogil:
     """The peer lacks a packet, whatever its size has shown, so the last look is not settled."""
-    if missed.has_answered or not 0 < missed.looks < LOOKS:
+    if not 0 < missed.looks < LOOKS:
         return
-    missed.has_answered = True
+    missed.answers = min(missed.answers + 1, <int>MANY_ANSWERS)
+    if missed.answers > 1:
+        return
     missed.look_again_s = missed.looked_since_s
     missed.packets = missed.packets_before_look
     hasten_look(s, p, missed)
@@ -96,7 +99,7 @@ cdef inline bint is_in_doubt(const Missed *missed, const Arrivals *seen, int gro
         return False
     if missed.looks == 1:
         return growth >= 0 or seen.due > BURST
-    return missed.has_answered or missed.looks > 2
+    return missed.answers != 0 or missed.looks > 2
 
 cdef inline void look(State *s, srp.Peer *p, Missed *missed, const Arrivals *seen, int packets,
                       bint has_outbox) noexcept nogil:
@@ -106,15 +109,16 @@ cdef inline void look(State *s, srp.Peer *p, Missed *missed, const Arrivals *see
     cdef bint is_ahead = growth > seen.due + seen.early and s.limits.separate_rooms \
         and not has_outbox
     cdef bint awaits_late = is_ahead and missed.rounds == 0 and missed.look_again_s == 0
-    cdef bint asks_all = missed.look_again_s == 0 or missed.has_answered or is_short(seen, growth)
+    cdef bint asks_all = missed.look_again_s == 0 or missed.answers != 0 or is_ahead \
+        or is_short(seen, growth)
     cdef bint looks_again
     missed.looks += 1
     looks_again = awaits_late or is_in_doubt(missed, seen, growth)
     missed.looked_since_s = seen.since_s
     missed.packets_before_look = missed.packets
-    if missed.looks == LOOKS and missed.has_answered and growth < seen.due - BURST:
-        sync.resend_since(s, p, seen.since_s)  # its job has given way, and forgotten the answers
-    missed.has_answered = False
+    if missed.looks == LOOKS and missed.answers == MANY_ANSWERS:
+        sync.resend_since(s, p, seen.since_s)  # unlike answers, this outlasts a job that gives way
+    missed.answers = 0
     survey.begin(s, p, &missed.survey, seen.since_s if asks_all else missed.survey.until_s)
     if looks_again:
         missed.look_again_s = seen.since_s
@@ -126,6 +130,12 @@ cdef inline void look(State *s, srp.Peer *p, Missed *missed, const Arrivals *see
     if is_ahead:
         missed.upload.is_due = True
     settle(missed, seen, packets, True)
+
+cdef inline void abandon(Missed *missed, int packets) noexcept nogil:
+    missed.packets = packets
+    missed.look_again_s = 0
+    missed.looks = 0
+    srp.memset(&missed.survey, 0, sizeof(missed.survey))
 
 cdef inline bint continue_survey(State *s, srp.Peer *p, Deferred *entry) noexcept nogil:
     """Returns whether the entry stays in the deferred queue."""

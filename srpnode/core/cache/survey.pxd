@@ -4,7 +4,8 @@ The peer gets a summary for each packet, with a prefix so long that it covers on
 peer that has the packet stays silent. Any other responds with its own summary, and sync.pxd sends
 the packet.
 
-A survey sends these summaries, in bursts, for all packets of a span of time. Its invariants:
+A survey sends these summaries, in bursts, for the packets of a span of time. In each room, it
+reaches back as many packets as fill the peer's cache. Its invariants:
 
   - A peer has at most one survey. It goes from room to room, and in each from the newest packet
     to the oldest.
