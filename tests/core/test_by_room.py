@@ -356,6 +356,16 @@ def test_a_packet_arrives_although_summaries_and_copies_are_lost(others, summari
     assert lost in scene.device.cache
 
 
+def test_a_cache_that_is_too_small_for_the_new_packets_gets_them_only_twice_more():
+    scene = settled()
+    del scene.device.cache[scene.ids[0]]
+    keep_running(scene, 1)
+    live = scene.publish("live", 30)
+    scene.device.losses[live[0]] = 100
+
+    assert scene.run(3 * KEEP_ALIVE) == live + [live[0]] * 2
+
+
 def test_an_answer_brings_the_next_look_within_seconds():
     scene = settled()
     (lost,) = scene.miss("lost", 1)

@@ -113,11 +113,13 @@ cdef inline void look(State *s, srp.Peer *p, Missed *missed, const Arrivals *see
         or is_short(seen, growth)
     cdef bint looks_again
     missed.looks += 1
+    if missed.looks == LOOKS and missed.answers == MANY_ANSWERS:
+        sync.resend_since(s, p, seen.since_s)  # unlike answers, this outlasts a job that gives way
+    if missed.looks > 1 and missed.keeps_less and seen.due > packets // 2:
+        missed.looks = LOOKS  # its cache is so small that it has evicted what it answers about
     looks_again = awaits_late or is_in_doubt(missed, seen, growth)
     missed.looked_since_s = seen.since_s
     missed.packets_before_look = missed.packets
-    if missed.looks == LOOKS and missed.answers == MANY_ANSWERS:
-        sync.resend_since(s, p, seen.since_s)  # unlike answers, this outlasts a job that gives way
     missed.answers = 0
     survey.begin(s, p, &missed.survey, seen.since_s if asks_all else missed.survey.until_s)
     if looks_again:
