@@ -397,6 +397,11 @@ function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
 }
 
+/** @type {(at: Endpoint) => string} */
+function endpointOf({ address, port }) {
+  return `${address}:${port}`
+}
+
 /**
  * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
  * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}
@@ -475,7 +480,7 @@ function offerCommonRooms(core, entries, gossip) {
 function compareCommonRooms(core, gossip) {
   return async (onSync, packet, port, address) => {
     const other = findAt(core.peers, { address, port })
-    gossip.noteComparison(other)
+    gossip.noteComparison({ address, port })
     if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
     if (gossip.isStranger(other)) return
     const restricted = restrictTo(other, core, gossip)
@@ -1103,7 +1108,7 @@ class Gossip {
   #entries
   #roomsOf = new Map() // sets by peer ID, in the order of the last news
   #sampledUntilMs = new Map() // by room
-  #comparedMs = new WeakMap() // by member
+  #comparedMs = new Map() // by endpoint, because a member may list us before we list it
   #oldEvents = new WeakSet()
 
   /**
@@ -1124,8 +1129,8 @@ class Gossip {
     /** @type {Partner} */
     const sender = findAt(this.#core.peers, from)
     const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
-    const isCompared = !isFromServer && steadyMs() < this.#comparedMs.get(sender) + COMPARISON_MS
-    if (packet.type === PUBLISH && isCompared) this.#oldEvents.add(packet)
+    const isCompared = steadyMs() < this.#comparedMs.get(endpointOf(from)) + COMPARISON_MS
+    if (packet.type === PUBLISH && isCompared && !isFromServer) this.#oldEvents.add(packet)
     const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
     if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
     const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
@@ -1151,10 +1156,10 @@ class Gossip {
   /**
    * A comparison brings old events, which look like new ones. A server that has evicted them would
    * take them again, so we do not pass on what this member sends next.
-   * @param {Partner | undefined} other
+   * @param {Endpoint | undefined} other
    */
   noteComparison(other) {
-    if (other) this.#comparedMs.set(other, steadyMs())
+    if (other) setNewest(this.#comparedMs, endpointOf(other), steadyMs(), REMEMBERED_MEMBERS)
   }
 
   /** @param {Decoded} join our own */
@@ -2177,8 +2182,8 @@ class Relays {
    * A member without a NAT also names itself as a rendezvous peer, but is no server.
    * @type {(at: Endpoint) => Partner | undefined}
    */
-  findLinked({ address, port }) {
-    const server = this.#linked.get(`${address}:${port}`)
+  findLinked(at) {
+    const server = this.#linked.get(endpointOf(at))
     const listed = server && this.#core.getPeer(server.peerId)
     return listed && isMemberOfRoom(listed) ? undefined : server
   }
@@ -2201,7 +2206,7 @@ class Relays {
   #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
     const isValid = typeof address === 'string' && Number.isInteger(port)
     if (!isValid || findAt(this.#entries, { address, port })) return
-    const key = `${address}:${port}`
+    const key = endpointOf({ address, port })
     const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
     server.peerId = peerId
     setNewest(this.#linked, key, server, LINKED_SERVERS)

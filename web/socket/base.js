@@ -35,6 +35,11 @@ export function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
 }
 
+/** @type {(at: Endpoint) => string} */
+export function endpointOf({ address, port }) {
+  return `${address}:${port}`
+}
+
 /**
  * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
  * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}

@@ -21,7 +21,7 @@ export function offerCommonRooms(core, entries, gossip) {
 export function compareCommonRooms(core, gossip) {
   return async (onSync, packet, port, address) => {
     const other = findAt(core.peers, { address, port })
-    gossip.noteComparison(other)
+    gossip.noteComparison({ address, port })
     if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
     if (gossip.isStranger(other)) return
     const restricted = restrictTo(other, core, gossip)

@@ -1,7 +1,16 @@
 // Knows which servers can relay to each member. Each identity of a server relays only to its own
 // peers, and a member's program may name other servers than ours.
 
-import { INTRO, JOIN, REMEMBERED_MEMBERS, STREAM, findAt, setNewest, steadyMs } from './base.js'
+import {
+  INTRO,
+  JOIN,
+  REMEMBERED_MEMBERS,
+  STREAM,
+  endpointOf,
+  findAt,
+  setNewest,
+  steadyMs
+} from './base.js'
 import { isLost, isMemberOfRoom } from './servers.js'
 
 const LINKED_SERVERS = 16
@@ -37,8 +46,8 @@ export class Relays {
    * A member without a NAT also names itself as a rendezvous peer, but is no server.
    * @type {(at: Endpoint) => Partner | undefined}
    */
-  findLinked({ address, port }) {
-    const server = this.#linked.get(`${address}:${port}`)
+  findLinked(at) {
+    const server = this.#linked.get(endpointOf(at))
     const listed = server && this.#core.getPeer(server.peerId)
     return listed && isMemberOfRoom(listed) ? undefined : server
   }
@@ -61,7 +70,7 @@ export class Relays {
   #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
     const isValid = typeof address === 'string' && Number.isInteger(port)
     if (!isValid || findAt(this.#entries, { address, port })) return
-    const key = `${address}:${port}`
+    const key = endpointOf({ address, port })
     const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
     server.peerId = peerId
     setNewest(this.#linked, key, server, LINKED_SERVERS)
