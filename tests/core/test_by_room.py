@@ -13,6 +13,7 @@ from tests.support.core.world import KEEP_ALIVE, SUB, named, only
 KINDS = PLAIN, CONFINED, OLD_MODULE, MODULE
 FULL = 6604
 ROOT = ""
+OUTBOX_DIGITS = 11
 
 
 def settled(*arguments, **limits):
@@ -372,6 +373,18 @@ def test_an_answer_brings_the_next_look_within_seconds():
     scene.device.losses[lost] = 3
 
     assert scene.run(KEEP_ALIVE + 5) == [lost] * 4
+
+
+def test_a_question_of_the_outbox_is_no_answer():
+    scene = settled()
+    (live,) = scene.publish("live", 1)
+    scene.run(KEEP_ALIVE)
+    assert scene.asked == [live.hex()[:8]]
+
+    scene.send(scene.device.summary(scene.ids, scene.ids[0].hex()[:OUTBOX_DIGITS]))
+    scene.run(2 * KEEP_ALIVE)
+
+    assert scene.asked == []
 
 
 def test_a_cache_that_stays_short_without_an_answer_is_asked_only_twice():

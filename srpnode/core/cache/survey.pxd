@@ -21,6 +21,7 @@ from srpnode.core.meeting cimport deferred
 from srpnode.core.state cimport State, Survey
 
 cdef enum:
+    ANSWER_DIGITS = summary.PACKET_DIGITS + 1  # the outbox of socket-relay.js asks with more
     BURST = 32                  # a longer one could fill the peer's socket buffer
     PAUSE_US = 100000           # between two bursts
     LIMIT_US = 1000000          # the same, after a limit has cut a burst short
