@@ -290,11 +290,6 @@ void srp_store_note_forgotten(srp_store *s, uint32_t arrived_s)
     if ((int32_t)(until_s - s->forgotten_until_s) > 0) s->forgotten_until_s = until_s;
 }
 
-bool srp_store_may_have_forgotten(const srp_store *s, uint32_t e)
-{
-    return (int32_t)(s->forgotten_until_s - s->entry[e].arrived_s - SRP_TTL_MS / 1000u) >= 0;
-}
-
 /* Removes an id without a packet before its time. */
 static void evict_id(srp_store *s, uint32_t e)
 {

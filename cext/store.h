@@ -165,8 +165,6 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet);
 void srp_store_remember(srp_store *s, const srp_arrival *packet);
 /* Notes that the cache lacks the id of a packet that has arrived at this time. */
 void srp_store_note_forgotten(srp_store *s, uint32_t arrived_s);
-/* Whether the id of a packet as old as this one, or of a newer one, has had to go. */
-bool srp_store_may_have_forgotten(const srp_store *s, uint32_t e);
 /* Removes a packet with its id. */
 void srp_store_remove(srp_store *s, uint32_t entry);
 /* Removes a packet, but keeps its id. */

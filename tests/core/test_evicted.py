@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.support.core.linked import Network
-from tests.support.core.world import SUB, Peer, World, client, named, only
+from tests.support.core.world import SUB, Peer, World, client, only
 from tests.support.wire import summaries
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
@@ -109,24 +109,3 @@ def test_unequal_servers_are_calm_again_after_a_restart(restarted):
 
     assert count_old_arrivals(net, servers[0], ids, 600) <= 2
     assert servers[0].missing(ids[-220:-100]) == [0, 0]
-
-
-@pytest.mark.full
-def test_equal_servers_take_no_packet_of_a_quiet_room_twice():
-    """Each identity charges a room to another address, so they evict different packets."""
-    net = Network()
-    servers = [net.add_server(cache_max_bytes=SMALL_BYTES) for _ in range(2)]
-    net.link_all()
-    endpoints = [at for server in servers for at in server.endpoints]
-    ids = []
-
-    def publish():
-        (room,) = net.random.choices("abcde", [16, 8, 4, 2, 1])
-        values = {"sender": net.random.randrange(5), "subcluster_id": named(room)}
-        ids.extend(net.publish(net.random.sample(endpoints, 2), size=554, **values))
-
-    net.every(EVERY_S, publish)
-    net.run(3000 * EVERY_S + 1)
-
-    assert [server.count("cache_inserted") for server in servers] == [2 * len(ids)] * 2
-    assert all(server.count("cache_ejected") > 5000 for server in servers)

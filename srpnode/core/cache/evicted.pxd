@@ -11,9 +11,8 @@ It still sends a packet that has arrived
 * since the start of an outage between the two, whoever has confirmed it;
 * before the node started without its cache, as after a reboot.
 
-A server applies this rule to all its packets if it holds more than the other can remember IDs.
-Otherwise it applies it only to packets that are older than an ID that it has itself forgotten,
-because equal caches also keep a quiet room for different times. sync.js is the twin for clients.
+A server applies this rule only if it holds more packets than the other can remember IDs. Up to that
+size, it repairs a lost packet for as long as it holds it. sync.js is the twin for clients.
 """
 from libc.stdint cimport UINT32_MAX, int64_t, uint8_t, uint32_t
 
@@ -50,13 +49,11 @@ cdef inline void tell_fullness(State *s, const srp.Peer *p, output.Writer *w,
 # --- the other end ---
 
 cdef inline Repair *repair_of(State *s, const srp.Peer *p) noexcept nogil:
-    """NULL unless the peer is a client's bootstrap node, or a server's link or sibling."""
+    """NULL unless the peer is a client's bootstrap node, or a server's link."""
     cdef Link *link = links.find(s, p)
     cdef Watched *node = state.find_watched(s, p)
     if link != NULL:
         return &link.repair
-    if p.is_sibling:
-        return &s.refill.sibling_repair
     return &node.repair if node != NULL else NULL
 
 cdef inline int64_t recent_us(const State *s) noexcept nogil:
@@ -69,9 +66,8 @@ cdef inline void note_fullness(State *s, const Packet *summary) noexcept nogil:
     if repair == NULL:
         return
     repair.full_age_s = 0
-    if field.len == sizeof(Fullness):
+    if field.len == sizeof(Fullness) and (s.is_client or srp.get32(theirs.ids) < s.cache.held):
         repair.full_age_s = srp.get32(theirs.age_s)
-        repair.is_small = s.is_client or srp.get32(theirs.ids) < s.cache.held
 
 cdef inline void note_pong(State *s, const srp.Peer *p) noexcept nogil:
     """Notes the end of an outage, or the first contact. It extends a repair that is under way."""
@@ -89,8 +85,6 @@ cdef inline bint has_had(State *s, const srp.Peer *p, uint32_t entry) noexcept n
     # A long job finishes what was due at its start.
     cdef int64_t since_us = s.sync.job[p.sync_job - 1].since_us if p.sync_job != 0 else s.now.us
     if repair == NULL or age_s >= repair.full_age_s:
-        return False
-    if not repair.is_small and not srp.store_may_have_forgotten(&s.cache, entry):
         return False
     if since_us < repair.until_us:
         since_us = repair.parted_us
