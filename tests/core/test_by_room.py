@@ -357,14 +357,44 @@ def test_a_packet_arrives_although_summaries_and_copies_are_lost(others, summari
     assert lost in scene.device.cache
 
 
-def test_a_cache_that_is_too_small_for_the_new_packets_gets_them_only_twice_more():
+@pytest.mark.parametrize(("unkept", "repairs"), [(20, 2), (1, 4)])
+def test_only_a_cache_that_is_too_small_for_the_new_packets_gets_fewer_repairs(unkept, repairs):
     scene = settled()
     del scene.device.cache[scene.ids[0]]
     keep_running(scene, 1)
     live = scene.publish("live", 30)
-    scene.device.losses[live[0]] = 100
+    scene.device.losses |= dict.fromkeys(live[:unkept], 100)
 
-    assert scene.run(3 * KEEP_ALIVE) == live + [live[0]] * 2
+    assert scene.run(3 * KEEP_ALIVE).count(live[0]) == 1 + repairs
+
+
+@pytest.mark.parametrize("sends_summary", [False, True])
+@pytest.mark.parametrize(("cached", "kept"), [(100, 90), (100, 70), (3, 0), (1, 0)])
+def test_a_restart_from_an_older_saved_state_brings_the_rest(cached, kept, sends_summary):
+    scene = settled(cached=cached)
+    keep_running(scene, 12)
+    scene.device.cache = dict(list(scene.device.cache.items())[:kept])
+
+    scene.send(scene.device.connection_ping(cacheSize=kept))
+    scene.join()
+    if sends_summary:
+        scene.send(scene.device.summary(scene.device.ids))
+    scene.run(10)
+
+    assert set(scene.device.ids) == set(scene.ids)
+
+
+@pytest.mark.parametrize(("per_second", "lost"), [(1, 1), (20, 1), (60, 100), (100, 150)])
+def test_live_packets_neither_hide_nor_postpone_what_a_new_member_has_lost(per_second, lost):
+    scene = Scene(cached=300)
+    scene.device.losses = dict.fromkeys(scene.ids[:lost], 1)
+    scene.start()
+
+    for second in range(10):
+        scene.publish(f"live {second}", per_second)
+        scene.run(1)
+
+    assert set(scene.ids) <= set(scene.device.ids)
 
 
 def test_an_answer_brings_the_next_look_within_seconds():

@@ -7,7 +7,8 @@ that of its rooms here:
     larger          Its size may hide a loss, so it gets the newest packets once more. So does a
                     peer that has evicted packets. It may be invited to upload (uploads.pxd).
 
-Each round of a check lowers `Missed.rounds`, and the check has ended when that is 0.
+Each round of a check lowers `Missed.rounds`, or waits for a survey that is already running. The
+check has ended when `rounds` is 0.
 """
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -53,20 +54,21 @@ cdef inline void check_size(State *s, srp.Peer *p, Missed *missed, const Arrival
                             int packets) noexcept nogil:
     """Does one round of a check."""
     cdef int held = count_packets(s, p, False)
-    cdef int lacking = held - seen.early - packets
+    cdef int lacking = held - (seen.early - seen.before_ping) - packets
+    cdef bint are_new = lacking <= seen.due + seen.before_ping  # it may lack only new packets
     if packets > held or packets >= EVICTED_PACKETS or missed.keeps_less:
         missed.rounds = 0
         resend_gained(s, p, missed, packets - missed.packets_at_check)
     elif lacking <= 0:
         missed.rounds = 0
-    elif missed.survey.is_running and lacking <= seen.due:
-        return  # the survey may bring them
+    elif missed.survey.is_running and missed.survey.until_s != s.now.s and are_new:
+        return  # the survey of an earlier pong may bring them
     elif missed.rounds == 1:
         missed.rounds = 0
         missed.keeps_less = True
-    elif missed.rounds == ROUNDS and lacking <= seen.due:
+    elif missed.rounds == ROUNDS and are_new:
         missed.rounds -= 1
-        sync.ping_soon(s, p)  # it may lack only those that we have just asked about
+        sync.ping_soon(s, p)
     else:
         missed.rounds -= 1
         sync.owe_rooms(s, p, jobs.WHOLE)

@@ -20,7 +20,7 @@ from srpnode.core.state cimport Deferred, Missed, State
 
 cdef enum:
     LOOKS = 4
-    MANY_ANSWERS = 32
+    MANY_ANSWERS = 32           # after so many, the last look sends all its packets
 
 # The packets of a peer's rooms that a pong covers.
 ctypedef struct Arrivals:
@@ -101,6 +101,10 @@ cdef inline bint is_in_doubt(const Missed *missed, const Arrivals *seen, int gro
         return growth >= 0 or seen.due > BURST
     return missed.answers != 0 or missed.looks > 2
 
+cdef inline bint is_overrun(const Arrivals *seen, int packets, int growth) noexcept nogil:
+    """Whether a cache seems too small for the arrivals, so that it evicts each repair again."""
+    return seen.due > packets // 2 and growth < seen.due // 2
+
 cdef inline void look(State *s, srp.Peer *p, Missed *missed, const Arrivals *seen, int packets,
                       bint has_outbox) noexcept nogil:
     """Asks a peer that is served by room about the arrivals, and compares its growth with them."""
@@ -115,8 +119,8 @@ cdef inline void look(State *s, srp.Peer *p, Missed *missed, const Arrivals *see
     missed.looks += 1
     if missed.looks == LOOKS and missed.answers == MANY_ANSWERS:
         sync.resend_since(s, p, seen.since_s)  # unlike answers, this outlasts a job that gives way
-    if missed.looks > 1 and missed.keeps_less and seen.due > packets // 2:
-        missed.looks = LOOKS  # its cache is so small that it has evicted what it answers about
+    if missed.looks > 1 and missed.keeps_less and is_overrun(seen, packets, growth):
+        missed.looks = LOOKS  # this look is the last one
     looks_again = awaits_late or is_in_doubt(missed, seen, growth)
     missed.looked_since_s = seen.since_s
     missed.packets_before_look = missed.packets
@@ -134,6 +138,7 @@ cdef inline void look(State *s, srp.Peer *p, Missed *missed, const Arrivals *see
     settle(missed, seen, packets, True)
 
 cdef inline void abandon(Missed *missed, int packets) noexcept nogil:
+    """Ends the looks and the survey, and takes the size of the peer's cache as it is."""
     missed.packets = packets
     missed.look_again_s = 0
     missed.looks = 0
