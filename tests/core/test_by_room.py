@@ -63,9 +63,28 @@ def test_a_renewed_token_brings_no_room_to_a_member_that_keeps_fewer_packets(cau
     scene.run(KEEP_ALIVE)
     del scene.device.cache[scene.ids[1]]
 
-    scene.send(scene.device.connection_ping(cacheSize=18))
+    scene.send(scene.device.connection_ping())
 
     assert scene.run(KEEP_ALIVE) == []
+
+
+@pytest.mark.parametrize("losses", [0, 1])
+@pytest.mark.parametrize("cause", ["surplus", "expiry"])
+def test_a_long_run_hides_no_restart_from_an_older_saved_state(cause, losses):
+    scene = Scene()
+    if cause == "surplus":
+        scene.device.keep("expired", 50, hops=HOPS_MAX)
+    scene.restart(keeps_cache=True)
+    scene.start().run(KEEP_ALIVE + 3)
+    if cause == "expiry":
+        del scene.device.cache[scene.ids[0]]
+    keep_running(scene, 2)
+    del scene.device.cache[scene.ids[-1]]
+    scene.device.losses[scene.ids[-1]] = losses
+
+    scene.send(scene.device.connection_ping(cacheSize=len(scene.device.ids)))
+
+    assert scene.run(5).count(scene.ids[-1]) > losses
 
 
 @pytest.mark.parametrize(("kept", "waits_s"), [(0, 0), (0, KEEP_ALIVE), (11, 0)])
@@ -254,6 +273,25 @@ def test_a_surplus_hides_no_lost_packet_of_a_member_that_returns(kind):
     scene.world.advance(5)
 
     assert scene.start().run(KEEP_ALIVE) == scene.ids + away + (scene.ids + away)[-8:]
+
+
+@pytest.mark.parametrize("in_flight", [1, 2, 20])
+def test_packets_in_flight_hide_no_surplus(in_flight):
+    scene = Scene()
+    scene.device.keep("expired", 2, hops=HOPS_MAX)
+    scene.restart(keeps_cache=True)
+    scene.world.advance(5)
+    scene.device.losses[scene.ids[-1]] = 1
+    pong = scene.device.pong
+
+    def pong_before_packets(ping):
+        scene.publish(f"live {scene.world.mono_us}", in_flight)
+        return pong(ping)
+
+    scene.start().device.pong = pong_before_packets
+    scene.run(KEEP_ALIVE)
+
+    assert scene.ids[-1] in scene.device.cache
 
 
 def test_a_heartbeat_during_a_long_room_does_not_start_it_again():

@@ -14,7 +14,7 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from srpnode.core cimport srp
 from srpnode.core.cache cimport jobs, push, sync, uploads
-from srpnode.core.cache.looks cimport Arrivals, missed_of
+from srpnode.core.cache.looks cimport Arrivals, count_arrivals, missed_of
 from srpnode.core.cache.push cimport FULL_PACKETS
 from srpnode.core.state cimport Missed, State
 
@@ -50,13 +50,21 @@ cdef inline void resend_gained(State *s, srp.Peer *p, const Missed *missed,
     cdef int least = 0 if missed.rooms == ALL_ROOMS else FEW_PACKETS
     sync.resend_newest(s, p, missed.rooms, max(2 * gained, least))
 
+cdef inline void resend_unsaved(State *s, srp.Peer *p, Missed *missed, int packets) noexcept nogil:
+    """An older saved state lacks the newest packets. A surplus or evictions would hide that."""
+    cdef Arrivals seen = count_arrivals(s, p)
+    cdef int expected = missed.packets + seen.due + seen.early
+    if packets < missed.packets and (missed.keeps_less or expected > count_packets(s, p, False)):
+        sync.resend_newest(s, p, ALL_ROOMS, expected - packets)
+        missed.packets_at_check = min(missed.packets_at_check, packets - 1)  # one may be lost
+
 cdef inline void check_size(State *s, srp.Peer *p, Missed *missed, const Arrivals *seen,
                             int packets) noexcept nogil:
     """Does one round of a check."""
     cdef int held = count_packets(s, p, False)
     cdef int lacking = held - (seen.early - seen.before_ping) - packets
     cdef bint are_new = lacking <= seen.due + seen.before_ping  # it may lack only new packets
-    if packets > held or packets >= EVICTED_PACKETS or missed.keeps_less:
+    if lacking < 0 or packets >= EVICTED_PACKETS or missed.keeps_less:
         missed.rounds = 0
         resend_gained(s, p, missed, packets - missed.packets_at_check)
     elif lacking <= 0:

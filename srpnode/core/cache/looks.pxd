@@ -11,7 +11,7 @@ or if its cache has grown by fewer packets. The invariants of `Missed`:
 """
 from libc.stdint cimport uint32_t, uint64_t
 
-from srpnode.core cimport srp
+from srpnode.core cimport srp, state
 from srpnode.core.cache cimport push, survey, sync, uploads
 from srpnode.core.cache.push cimport FULL_PACKETS
 from srpnode.core.cache.survey cimport BURST
@@ -47,8 +47,9 @@ cdef inline void count_room(State *s, const srp.Peer *p, uint64_t room,
         else:
             seen.due += 1
 
-cdef inline Arrivals count_arrivals(State *s, const srp.Peer *p, uint32_t since_s) noexcept nogil:
-    cdef Arrivals seen = Arrivals(since_s, 0, 0, 0)
+cdef inline Arrivals count_arrivals(State *s, const srp.Peer *p) noexcept nogil:
+    cdef uint32_t pong_s = <uint32_t>(p.last_proof_us // state.SECOND_US)
+    cdef Arrivals seen = Arrivals(missed_of(s, p).look_again_s or pong_s, 0, 0, 0)
     cdef uint32_t m = p.members
     while m != srp.NONE:
         count_room(s, p, s.peers.cluster[s.peers.member[m].cluster].key, &seen)
