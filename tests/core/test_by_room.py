@@ -505,6 +505,18 @@ def test_a_limit_only_delays_a_survey(limits, others):
     assert lost in scene.device.cache
 
 
+def test_a_survey_stops_when_the_proof_of_the_address_lapses():
+    scene = settled(sync_summaries_per_minute=60)
+    scene.publish("live", 600)
+    await_survey(scene)
+    scene.device.alive = False
+
+    keep_running(scene, 2)
+    assert scene.asked
+    keep_running(scene, 3)
+    assert scene.asked == []
+
+
 @pytest.mark.parametrize("has_evicted", [False, True])
 def test_a_slow_survey_does_not_delay_the_room_of_a_member_that_restarts(has_evicted):
     scene = settled(sync_summaries_per_minute=60)

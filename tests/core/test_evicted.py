@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.support.core.linked import Network
-from tests.support.core.world import SUB, Peer, World, client, only
+from tests.support.core.world import SUB, Peer, World, client, named, only
 from tests.support.wire import summaries
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
@@ -109,3 +109,21 @@ def test_unequal_servers_are_calm_again_after_a_restart(restarted):
 
     assert count_old_arrivals(net, servers[0], ids, 600) <= 2
     assert servers[0].missing(ids[-220:-100]) == [0, 0]
+
+
+def test_equal_servers_repair_a_quiet_room_for_as_long_as_they_hold_it():
+    """For half an hour, the link drops the large datagrams, and so shows no outage."""
+    net = Network(loss=0)
+    first, second = (net.add_server(cache_max_bytes=SMALL_BYTES) for _ in range(2))
+    net.link_all()
+    net.every(1, lambda: net.publish(first.endpoints[:1], size=554))
+    net.run(1000)
+    net.alter = lambda _source, _to, data: data if len(data) < 1000 else None
+    quiet = net.publish(first.endpoints[:1], size=900, sender=1, subcluster_id=named("quiet"))
+    net.run(1800)
+    assert second.missing(quiet) == [1, 1]
+
+    net.alter = lambda _source, _to, data: data
+    net.run(600)
+
+    assert second.missing(quiet) == [0, 0]
