@@ -63,7 +63,7 @@ def test_a_renewed_token_brings_no_room_to_a_member_that_keeps_fewer_packets(cau
     scene.run(KEEP_ALIVE)
     del scene.device.cache[scene.ids[1]]
 
-    scene.send(scene.device.connection_ping())
+    scene.send(scene.device.connection_ping(cacheSize=18, uptime=600_000))
 
     assert scene.run(KEEP_ALIVE) == []
 
@@ -82,7 +82,7 @@ def test_a_long_run_hides_no_restart_from_an_older_saved_state(cause, losses):
     del scene.device.cache[scene.ids[-1]]
     scene.device.losses[scene.ids[-1]] = losses
 
-    scene.send(scene.device.connection_ping(cacheSize=len(scene.device.ids)))
+    scene.send(scene.device.connection_ping(cacheSize=len(scene.device.ids), uptime=30_000))
 
     assert scene.run(5).count(scene.ids[-1]) > losses
 

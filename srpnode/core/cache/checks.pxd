@@ -56,7 +56,8 @@ cdef inline void resend_unsaved(State *s, srp.Peer *p, Missed *missed, int packe
     cdef int expected = missed.packets + seen.due + seen.early
     if packets < missed.packets and (missed.keeps_less or expected > count_packets(s, p, False)):
         sync.resend_newest(s, p, ALL_ROOMS, expected - packets)
-        missed.packets_at_check = min(missed.packets_at_check, packets - 1)  # one may be lost
+        # The check then resends the newest packets, even if the peer has gained none of these.
+        missed.packets_at_check = min(missed.packets_at_check, packets - 1)
 
 cdef inline void check_size(State *s, srp.Peer *p, Missed *missed, const Arrivals *seen,
                             int packets) noexcept nogil:
