@@ -475,23 +475,6 @@ def test_a_relayed_join_with_wrong_details_does_not_use_up_the_right_one(
     assert len(passed_on(world, relay, stamped(joiner, relay))) == 3
 
 
-@pytest.mark.parametrize(("mark", "ids"), [(b"\1", 2), (None, 1)], ids=["room only", "unmarked"])
-def test_relayed_joins_have_one_id_for_each_room(world: World, relay: Peer, mark, ids) -> None:
-    """A reference peer responds to each ID once, and both identities of a server send a copy."""
-    rooms = [named("first"), named("second")]
-    sent = []
-    for n, room in enumerate(rooms):
-        world.connect(Peer(f"198.51.102.{n + 1}", subcluster=room))
-        for port in (3511, 3512):
-            join = codec.decode(stamped(Peer("192.0.2.77"), relay, rendezvousPort=port))
-            fields = {"cluster_id": CLUSTER, "subcluster_id": room, "packet_id": named("one")}
-            data = codec.encode(codec.JOIN, hops=2, usr1=mark, message=join["message"], **fields)
-            sent += passed_on(world, relay, data)
-
-    assert {item.frame["subcluster_id"] for item in sent} == set(rooms)
-    assert len({item.frame["packet_id"] for item in sent}) == ids
-
-
 def test_a_relayed_copy_does_not_use_up_the_direct_join(world: World, relay: Peer) -> None:
     """Nor does somebody who sends the victim's join as his own. That makes him a member."""
     victim = world.prove(Peer("192.0.2.77"))

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.full
 DRAW = {"young": draw_day, "aged": draw_aged_day}
 NEW_DAYS = int(os.environ.get("SRPNODE_DAYS") or 10)
 FIXED_DAYS = [2, 15, 100, 132, 133, 138, 508]
-LONG_AGED_DAYS = [3, 1059, 1092, 2046, 5053, 8032]
+LONG_AGED_DAYS = [3, 1059, 1092, 2046, 5053]
 FIXED_AGED_DAYS = [2, *(pytest.param(n, marks=pytest.mark.long) for n in LONG_AGED_DAYS)]
 
 

@@ -40,6 +40,17 @@ def test_members_of_two_private_servers_meet(model, nat):
     assert (measure_gap_s(run), run.errors) == (0, [])
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_members_with_a_released_module_meet_in_both_of_their_rooms(model, seed):
+    starts = [f"return connect(options, {names})" for names in (FIRST, SECOND)]
+    members = [Member(PORT, ["a", "b"], start=start) for start in starts]
+    changes = {"members": members, "servers": 2, "length_s": 150, "every_s": 5, "arrival_s": 12}
+
+    run = play(model, cores=Servers(ACCESS["public"]), seed=seed, module="0.17.0", **changes)
+
+    assert [{room for _, room, _ in each.joins} for each in run.journals] == [{"a", "b"}] * 2
+
+
 @pytest.mark.parametrize("access", ACCESS)
 @pytest.mark.parametrize("names", [BOTH, FIRST])
 @pytest.mark.parametrize("mover", [0, 1])
