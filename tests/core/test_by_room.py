@@ -979,19 +979,45 @@ def test_a_second_root_summary_does_not_bring_the_whole_room():
     assert set(scene.run(4 * KEEP_ALIVE)) == set(recent)
 
 
-def test_a_member_that_returns_gets_the_newest_packets_of_all_rooms_first():
-    scene = Scene(cached=1200, cache_max_bytes=1_000_000)
+def left_two_large_rooms(kind=MODULE):
+    """Returns a scene whose device lacks the ends of both rooms, and the packets of the second."""
+    scene = Scene(kind, cached=1200, cache_max_bytes=1_000_000)
     further = scene.publish("further", 300, named("further"))
     scene.device.keep("cached", 1190)
     scene.device.keep("further", 290)
     scene.leave(400)
+    return scene, further
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_member_that_starts_from_a_saved_state_gets_the_newest_packets_first(kind):
+    scene, further = left_two_large_rooms(kind)
+
     scene.start().join(named("further"))
-    first = scene.run(0.5)
+
+    newest = scene.ids[-256:] + further[-256:]
+    assert scene.run(8 * KEEP_ALIVE) == newest + scene.ids + further
+
+
+def test_a_room_that_such_a_member_joins_later_interrupts_the_first_one():
+    scene, further = left_two_large_rooms()
+    first = scene.start().run(5)
+
+    scene.join(named("further"))
+
+    assert scene.run(8 * KEEP_ALIVE) == further[-256:] + scene.ids[len(first) - 256 :] + further
+
+
+def test_a_member_that_returns_gets_the_newest_packets_of_all_rooms_first():
+    scene, further = left_two_large_rooms()
+    scene.start().join(named("further"))
+    first = scene.run(KEEP_ALIVE)
 
     scene.send(scene.device.summary(scene.device.ids))
 
     newest = scene.ids[-256:] + further[-256:]
-    assert scene.run(6 * KEEP_ALIVE) == newest + scene.ids[len(first) :] + further
+    assert len(first) > len(newest)
+    assert scene.run(8 * KEEP_ALIVE) == newest + scene.ids[len(first) - len(newest) :] + further
 
 
 def test_a_member_that_returns_to_a_small_room_gets_it_once_and_in_order():

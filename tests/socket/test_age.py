@@ -102,6 +102,25 @@ def test_a_full_device_that_opens_its_saved_state_gets_no_event_again(model):
     assert_calm(run)
 
 
+@pytest.mark.parametrize("kind", ["restart", in_long_tier("disconnect")])
+def test_a_device_that_returns_to_an_old_room_has_its_missed_events_within_ten_seconds(model, kind):
+    """The server has forgotten the device, and needs minutes to send the whole room."""
+    phone = Member(SYMMETRIC)
+    changes = {"aged_hours": 7, "every_s": 30, "length_s": 470}
+    changes["members"] = [replace(phone, start=FROM_SAVED_STATE), phone]
+
+    run = play_aged(model, Watched({}), None, disruptions=[disrupt(kind, 30, 400)], **changes)
+
+    device, partner = run.journals
+    left_ms, back_ms = run.start_ms + 30_000, run.start_ms + 430_000
+    missed = {text for at_ms, way, _, text in partner.sent if way == "publish" and at_ms < back_ms}
+    arrivals = zip(device.received, device.received_ms, strict=True)
+    late = {text: at_ms for text, at_ms in arrivals if text in missed and at_ms > left_ms}
+    assert list_wrong_copies(run) == []
+    assert len(late) > 10
+    assert max(late.values()) < back_ms + 10_000
+
+
 @pytest.mark.parametrize("outages", [[], in_long_tier([Outage(0, AGED_S + 20, AGED_S + 80)])])
 def test_a_new_member_passes_none_of_its_partners_old_events_to_the_server(model, outages):
     """rc.8 compares caches with each new partner."""

@@ -12,10 +12,10 @@ check has ended when `rounds` is 0.
 """
 from libc.stdint cimport uint32_t, uint64_t
 
-from srpnode.core cimport srp
-from srpnode.core.cache cimport jobs, push, sync, uploads
+from srpnode.core cimport membership, srp
+from srpnode.core.cache cimport jobs, push, summary, sync, uploads
 from srpnode.core.cache.looks cimport Arrivals, count_arrivals, missed_of
-from srpnode.core.cache.push cimport FULL_PACKETS
+from srpnode.core.cache.push cimport FULL_PACKETS, RETURN_PACKETS
 from srpnode.core.state cimport Missed, State
 
 cdef enum:
@@ -107,6 +107,15 @@ cdef inline void note_new_room(State *s, const srp.Peer *p, uint64_t room) noexc
     missed.rooms = min(missed.rooms + 1, <int>ALL_ROOMS)
     if push.newest_of(s, room) != srp.NONE:
         missed.rounds = min(missed.rounds + 1, <int>ROUNDS)
+
+cdef inline void hasten_newest(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
+    """A peer that returns with a large cache lacks a room's newest packets, so they go first."""
+    cdef const Missed *missed = missed_of(s, p)
+    cdef srp.Member *m = membership.find(s, p, room)
+    cdef bint has_returned = missed.upload.is_due and missed.packets_at_check > RETURN_PACKETS
+    if has_returned and summary.is_served_by_room(s, p) and m != NULL and m.owed & jobs.WHOLE:
+        push.pause_whole_room(s, p)
+        push.mark_recent(s, m, s.now.s, RETURN_PACKETS, RETURN_PACKETS)
 
 cdef inline void begin_check(State *s, srp.Peer *p) noexcept nogil:
     """The peer has started or has had an outage, so either of us may lack packets."""
