@@ -1008,6 +1008,41 @@ def test_a_room_that_such_a_member_joins_later_interrupts_the_first_one():
     assert scene.run(8 * KEEP_ALIVE) == further[-256:] + scene.ids[len(first) - 256 :] + further
 
 
+def test_a_lobby_that_such_a_member_joins_first_does_not_hold_up_those_packets():
+    scene = Scene(cached=1200, cache_max_bytes=1_000_000)
+    scene.device.keep("cached", 1190)
+    scene.leave(400)
+    scene.world.prove(scene.device)
+    scene.send(scene.device.connection_ping(cacheSize=len(scene.device.ids)))
+    scene.join(OTHER)
+    scene.run(2 * KEEP_ALIVE)
+
+    scene.join()
+
+    assert scene.run(5)[:256] == scene.ids[-256:]
+
+
+def test_only_sixteen_rooms_go_before_the_first_room_of_such_a_member():
+    scene, _ = left_two_large_rooms()
+    rooms = {named(str(n)): scene.publish(f"room {n}", 1, named(str(n))) for n in range(16)}
+    scene.start().run(5)
+
+    for room in rooms:
+        scene.join(room)
+
+    *hastened, (last,) = rooms.values()
+    packets = scene.run(8 * KEEP_ALIVE)
+    assert packets[:15] == [packet for (packet,) in hastened]
+    assert packets.index(last) > packets.index(scene.ids[-1])
+
+
+def test_a_full_member_that_would_deliver_them_twice_gets_its_room_only_in_order():
+    scene, _ = left_two_large_rooms(OLD_MODULE)
+    scene.device.keep("expired", FULL)
+
+    assert scene.start().run(5)[:256] == scene.ids[:256]
+
+
 def test_a_member_that_returns_gets_the_newest_packets_of_all_rooms_first():
     scene, further = left_two_large_rooms()
     scene.start().join(named("further"))

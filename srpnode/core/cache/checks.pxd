@@ -110,10 +110,11 @@ cdef inline void note_new_room(State *s, const srp.Peer *p, uint64_t room) noexc
 
 cdef inline void hasten_newest(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     """A peer that returns with a large cache lacks a room's newest packets, so they go first."""
-    cdef const Missed *missed = missed_of(s, p)
+    cdef Missed *missed = missed_of(s, p)
     cdef srp.Member *m = membership.find(s, p, room)
-    cdef bint has_returned = missed.upload.is_due and missed.packets_at_check > RETURN_PACKETS
-    if has_returned and summary.is_served_by_room(s, p) and m != NULL and m.owed & jobs.WHOLE:
+    if missed.rooms_to_hasten != 0 and summary.is_served_by_room(s, p) \
+            and m != NULL and m.owed & jobs.WHOLE:
+        missed.rooms_to_hasten -= 1
         push.pause_whole_room(s, p)
         push.mark_recent(s, m, s.now.s, RETURN_PACKETS, RETURN_PACKETS)
 
