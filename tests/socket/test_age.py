@@ -16,7 +16,7 @@ from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage, Population
 from tests.support.lab.model.runner import RELEASES
 from tests.support.lab.model.scripted import Scripted
-from tests.support.lab.model.watched import Watched
+from tests.support.lab.model.watched import Watched, read_type
 
 pytestmark = pytest.mark.full
 
@@ -208,7 +208,7 @@ class Crowded(Scripted, Watched):
         if datagram and datagram[1] not in self._addresses:
             texts.append(datagram[0])
         hour = int(mono_us - self._started_us) // (HOUR_S * 10**6)
-        of_caches = [text for text in texts if int(text[8:10], 16) in (codec.PUBLISH, codec.SYNC)]
+        of_caches = [text for text in texts if read_type(text) in (codec.PUBLISH, codec.SYNC)]
         self.member_bytes[hour] += sum(map(len, of_caches)) // 2
         return due_us, output
 

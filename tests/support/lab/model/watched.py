@@ -16,6 +16,11 @@ OLD_MS = 180_000  # the node refuses a copy for so long, whatever its cache know
 SAVED_MS = 90_000  # a restart greets the peers that were heard within this time
 
 
+def read_type(text: str) -> int:
+    """Returns the packet type of a datagram in hex, or 0 if it is too short to have one."""
+    return int(text[TYPE_DIGITS] or "0", 16)
+
+
 class Watched(Cores):
     """Fills `stays` and `old_events` of the run. Each start after the first greets the peers."""
 
@@ -48,7 +53,7 @@ class Watched(Cores):
         now_ms = mono_us / 1000
         if now_ms >= self._next_look_ms:
             self._look(now_ms)
-        kind = datagram and int(datagram[0][TYPE_DIGITS], 16)
+        kind = datagram and read_type(datagram[0])
         if kind == codec.PONG and datagram[1] not in self._addresses:
             self._heard_ms[identity, datagram[1], datagram[2]] = now_ms
         found = kind == codec.PUBLISH and TEXT.search(bytes.fromhex(datagram[0]))
