@@ -984,7 +984,7 @@ def left_two_large_rooms(kind=MODULE):
     scene = Scene(kind, cached=1200, cache_max_bytes=1_000_000)
     further = scene.publish("further", 300, named("further"))
     scene.device.keep("cached", 1190)
-    scene.device.keep("further", 290)
+    scene.device.keep("further", 290, subcluster_id=named("further"))
     scene.leave(400)
     return scene, further
 
@@ -1022,23 +1022,37 @@ def test_a_lobby_that_such_a_member_joins_first_does_not_hold_up_those_packets()
     assert scene.run(5)[:256] == scene.ids[-256:]
 
 
-def test_only_sixteen_rooms_go_before_the_first_room_of_such_a_member():
-    scene, _ = left_two_large_rooms()
-    rooms = {named(str(n)): scene.publish(f"room {n}", 1, named(str(n))) for n in range(16)}
+@pytest.mark.parametrize(("size", "hastened"), [(1, 17), (256, 15)])
+def test_only_4096_packets_go_before_the_first_room_of_such_a_member(size, hastened):
+    scene = Scene(cached=1200, cache_max_bytes=4_000_000)
+    rooms = {named(str(n)): scene.publish(f"room {n}", size, named(str(n))) for n in range(17)}
+    scene.device.keep("cached", 1190)
+    scene.leave(400)
     scene.start().run(5)
 
-    for room in rooms:
-        scene.join(room)
+    packets = []
+    for _ in range(3):  # its memberships would lapse without further joins
+        for room in [SUB, *rooms]:
+            scene.join(room)
+        packets += scene.run(8 * KEEP_ALIVE)
 
-    *hastened, (last,) = rooms.values()
-    packets = scene.run(8 * KEEP_ALIVE)
-    assert packets[:15] == [packet for (packet,) in hastened]
-    assert packets.index(last) > packets.index(scene.ids[-1])
+    before = packets[: packets.index(scene.ids[-1])]
+    assert [ids[0] in before for ids in rooms.values()] == [n < hastened for n in range(17)]
 
 
-def test_a_full_member_that_would_deliver_them_twice_gets_its_room_only_in_order():
+def test_a_room_that_such_a_member_joins_after_five_minutes_comes_once_and_in_order():
+    scene, further = left_two_large_rooms()
+    scene.start().run(300)
+
+    scene.join(named("further"))
+
+    assert scene.run(4 * KEEP_ALIVE) == further
+
+
+@pytest.mark.parametrize("packets", [FULL - 255, FULL])
+def test_a_member_that_would_drop_them_and_deliver_them_twice_gets_its_room_in_order(packets):
     scene, _ = left_two_large_rooms(OLD_MODULE)
-    scene.device.keep("expired", FULL)
+    scene.device.keep("expired", packets - len(scene.device.ids))
 
     assert scene.start().run(5)[:256] == scene.ids[:256]
 

@@ -12,7 +12,7 @@ check has ended when `rounds` is 0.
 """
 from libc.stdint cimport uint32_t, uint64_t
 
-from srpnode.core cimport membership, srp
+from srpnode.core cimport membership, srp, state
 from srpnode.core.cache cimport jobs, push, summary, sync, uploads
 from srpnode.core.cache.looks cimport Arrivals, count_arrivals, missed_of
 from srpnode.core.cache.push cimport FULL_PACKETS, RETURN_PACKETS
@@ -23,6 +23,7 @@ cdef enum:
     ROUNDS = 4                  # Each round of a check but the last may resend the rooms.
     ALL_ROOMS = 255
     FEW_PACKETS = 4             # A new room resends at least this many, in case all were lost.
+    HASTENED_PACKETS = 4096     # Without a limit, forged joins could hold up a peer's own rooms.
 
 cdef inline void note_shrinking(Missed *missed, int packets) noexcept nogil:
     if packets < missed.packets // 4 * 3:
@@ -108,15 +109,21 @@ cdef inline void note_new_room(State *s, const srp.Peer *p, uint64_t room) noexc
     if push.newest_of(s, room) != srp.NONE:
         missed.rounds = min(missed.rounds + 1, <int>ROUNDS)
 
+cdef inline void allow_hastening(Missed *missed, bint has_outbox) noexcept nogil:
+    """A peer without an outbox needs space for the packets, or it would deliver them twice."""
+    cdef int space = HASTENED_PACKETS if has_outbox else FULL_PACKETS - missed.packets
+    if missed.packets > RETURN_PACKETS and space > 0:
+        missed.packets_to_hasten = min(space, <int>HASTENED_PACKETS)
+
 cdef inline void hasten_newest(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     """A peer that returns with a large cache lacks a room's newest packets, so they go first."""
     cdef Missed *missed = missed_of(s, p)
     cdef srp.Member *m = membership.find(s, p, room)
-    if missed.rooms_to_hasten != 0 and summary.is_served_by_room(s, p) \
-            and m != NULL and m.owed & jobs.WHOLE:
-        missed.rooms_to_hasten -= 1
+    cdef bint has_just_come = (s.now.us - p.added_us) // state.SECOND_US < push.OUTAGE_S
+    if has_just_come and missed.packets_to_hasten >= RETURN_PACKETS \
+            and summary.is_served_by_room(s, p) and m != NULL and m.owed & jobs.WHOLE:
         push.pause_whole_room(s, p)
-        push.mark_recent(s, m, s.now.s, RETURN_PACKETS, RETURN_PACKETS)
+        missed.packets_to_hasten -= push.mark_recent(s, m, s.now.s, RETURN_PACKETS, RETURN_PACKETS)
 
 cdef inline void begin_check(State *s, srp.Peer *p) noexcept nogil:
     """The peer has started or has had an outage, so either of us may lack packets."""
