@@ -228,13 +228,15 @@ def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):
             events = room.events("event")
             return {(await anext(events)).decode() for _ in sent}
 
-    def summaries():
-        return {at["summary"] for node in nodes for at in node.query("status")["identities"]}
+    def cache_sizes():
+        """The hashes of two caches can still be equal when only one has the newest events."""
+        identities = [at for node in nodes for at in node.query("status")["identities"]]
+        return {at["gauges"]["cache_packets"] for at in identities}
 
     def wait_synchronised():
         for node in nodes:
             wait_federated(node, *nodes)
-        eventually(lambda: len(summaries()) == 1, "equal caches", nap_s=0.2)
+        eventually(lambda: cache_sizes() == {len(sent)}, "equal caches", nap_s=0.2)
 
     for node in nodes:
         asyncio.run(publish(node))
