@@ -1,0 +1,2640 @@
+// @ts-nocheck
+// Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
+/*! From srpnode 0.18.0. SPDX-License-Identifier: Apache-2.0 */
+// Connects a Socket application to your own servers, and keeps it going through outages.
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
+// wrapMethods() replaces its methods, readPacket() sees each packet first, and startChecks() starts
+// the periodic checks, except that of pool.js. These are all the parts of the peer that we change:
+//
+// what we change         in              the fault behind it
+// ---------------------  --------------  ----------------------------------------------------------
+// At the start:
+// peers                  start.js        The peer contacts Socket's public servers.
+// _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
+//   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
+// clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
+// config                 saved.js        A saved state lacks the outbox and the evicted IDs.
+// getMetrics             index.js        rc.8 has this method only with its worker.
+// the limit of listeners index.js        Ours, or one for each room, cause a warning about a leak.
+//
+// In wrapMethods():
+// send                   punches.js      All messages wait behind 1024 datagrams for each punch.
+//                        outgoing.js     The peer cannot prove a token, and often chooses a socket
+//                                        that the receiver does not know.
+// mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
+//                        outgoing.js     Events go to random peers, which may all be dead.
+// getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
+//                                        joins and events.
+// join                   rooms.js        Events of a room in another cluster come only by gossip.
+// stream                 partners.js     rc.8 cannot send to a member that it has removed.
+// _message2packets       moves.js        Only the next heartbeat shows a new endpoint.
+//                        fragments.js    Large messages of one size and millisecond share an ID.
+// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
+// cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
+//   _onPublish
+// onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
+// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
+// _onSync                outbox.js       The peer never learns whether a server has its event.
+// _onIntro               retries.js      An idle pair repeats a failing punch every minute.
+// _onConnection          pool.js         A partner that returns to a punch socket gets another one.
+//                        servers.js      A server's ping from a new address keeps its old one.
+// onInterval             partners.js     If two partners expire at once, a live one is removed.
+// requestReflection      discovery.js    A NAT discovery hangs amid other traffic, and it asks
+//                                        relayed members.
+//
+// While it runs:
+// an entry's address,    entry.js        Any packet with the entry's ID changes them, and its
+//   port, natType,                       sender would get our proofs.
+//   proxy and socket
+// an entry's peerId      entry.js        The peer does not use a server that has new keys.
+// an entry's lastUpdate  servers.js      The peer sends to a dead server for two minutes.
+// each lastUpdate        servers.js      After the clock is set back, nobody seems to be silent.
+// peers                  names.js        The peer cannot look up a server's name.
+// reflectionId, probed,  discovery.js    A NAT discovery hangs if a server dies, a pong is lost or
+//   reflectionStage,                     the NAT has several addresses. It does not run again on
+//   address, onReady                     a new network.
+// address, port          moves.js        The peer's joins keep its old endpoint.
+// socketPool and its     pool.js         The runtime does not read from these sockets. The peer
+//   sockets                              never closes them, and ignores their errors.
+// gate                   retries.js      The peer does not remember a failed punch.
+// peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
+//   write and proxy                      peer drops the messages of a member that it has removed.
+// a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
+// rates, connections,    leftovers.js    These tables only grow.
+//   syncs, streamBuffer
+// room.peers             index.js        0.5.4 encrypts an event once more for each member there.
+
+import { Buffer } from 'socket:buffer'
+import { randomBytes } from 'socket:crypto'
+import { lookup } from 'socket:dns/promises'
+import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
+
+const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
+const FURTHER_LISTENERS = 16 // of one event
+
+const credentials = new WeakMap() // by peer, and by core
+
+/**
+ * @typedef {object} Emitter
+ * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} on
+ * @property {(event: string, value: any, options?: object) => Promise<any>} emit
+ */
+/** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
+/** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
+/** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
+/** @typedef {string | (() => string | Promise<string>) | null | undefined} Token */
+
+/**
+ * Use this in place of `network(options)`.
+ *
+ * @param {object} options those of `network()`, or a saved state
+ * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
+ *   the output of `srpnode info --json`
+ * @param {{token?: Token}} [access] for a private server
+ * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
+ *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
+ */
+export async function connect(options, nodes, access) {
+  const entries = readEntries(nodes)
+  const credential = new TokenSupply(access?.token)
+  const onCore = core => credentials.set(core, credential)
+  const { peer, core } = await startPeer(options, entries, onCore)
+  if (!core && credentials.has(peer.peer)) {
+    reuseFirstPeer(peer, options, access?.token)
+  } else if (CORE_METHODS.every(name => core?.[name])) {
+    credentials.set(peer, credential)
+    attachParts(peer, core, entries, credential)
+  } else {
+    warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
+  }
+  return peer
+}
+
+/**
+ * Presents another token to the servers at once, for example after a login.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @param {Token} token as for `connect()`, or null to go on without one
+ */
+export function setToken(peer, token) {
+  const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
+  if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
+  credential.use(token, 'end')
+  credential.renewIfDue(false)
+}
+
+/**
+ * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
+ * event once more for each member there, and keeps that member's first path for ever.
+ * That disables `member.on()`, and rc.8's `room.stream()`.
+ * It also lets members of 0.5.4 meet here if they have first met in another room.
+ *
+ * @param {Room} room
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. That is no roster: it
+ *   keeps those who have left, and can include peers of other rooms and applications.
+ */
+export function watchMembers(room) {
+  const members = new Map()
+  watchedRooms.set(room, members)
+  room.on('#join', member => {
+    members.set(member.peerId, member)
+    room.peers.clear()
+  })
+  return members
+}
+
+/**
+ * 0.5.4 creates only one peer in a page, and returns it again.
+ * @type {(peer: Bus, options: any, token: Token) => void}
+ */
+function reuseFirstPeer(peer, options, token) {
+  if ((options.config ?? options).peerId !== peer.peerId) {
+    warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
+  }
+  if (!token) return
+  // This call may be a mere repetition, so it must not end the user's access.
+  const credential = credentials.get(peer.peer)
+  credential.offer(token)
+  credential.renewIfDue(false)
+}
+
+/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
+function attachParts(peer, core, entries, credential) {
+  core.getMetrics ??= async () => core.metrics
+  const probe = makeProbe(core, entries)
+  const outbox = new Outbox(core, entries, probe)
+  const eviction = new Eviction(core, outbox)
+  const relays = new Relays(core, entries)
+  const prover = new Prover(core, entries, relays, credential)
+  const gossip = new Gossip(core, entries)
+  const partners = new Partners(core, entries, relays, probe)
+  const moves = new Moves(core, entries, relays, partners)
+  const parts = {
+    core,
+    entries,
+    credential,
+    outbox,
+    eviction,
+    relays,
+    prover,
+    gossip,
+    partners,
+    moves
+  }
+
+  wrapMethods(parts)
+  peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
+  peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
+  peer.on('#join', (_packet, partner) => partners.add(partner))
+  startChecks(parts)
+}
+
+/**
+ * A call passes through the wrappers from left to right, and then reaches the peer's own method.
+ * @param {Parts} parts
+ */
+function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners, moves }) {
+  wrap(core, 'send', queuePunchesApart(core), proveAndRoute(core, prover))
+  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, outbox))
+  wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
+  wrap(core, 'ping', skipStrangers(core, gossip))
+  wrap(core, 'join', joinInOwnCluster(core))
+  wrap(core, 'stream', partners.streamToRemoved)
+  wrap(core, '_message2packets', moves.noteSent, makeHeadsUnique)
+  wrap(core, 'onPacket', composeOwnEvents(core))
+  wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
+  wrap(core.cache, 'insert', evictFirst(eviction))
+  wrap(core, '_onPublish', skipEvicted(eviction))
+  wrap(core, 'onDelete', rememberExpired(eviction))
+  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
+  wrap(core, '_onSync', takeConfirmations(outbox), compareCommonRooms(core, gossip))
+  wrap(core, '_onIntro', pauseFailingPunches(core, entries))
+  wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
+  wrap(core, 'onInterval', sortExpiredLast(core))
+  wrap(core, 'requestReflection', correctDiscovery(core, entries))
+}
+
+/**
+ * Runs for each received packet, before the peer handles it.
+ * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
+ */
+function readPacket(peer, parts, packet, from) {
+  const { core, entries, outbox, relays, gossip, partners, moves } = parts
+  const { type } = packet
+  gossip.read(packet, from)
+  relays.read(packet, from)
+  // One pong may move an entry, then admit us there, and then release the outbox, in this order.
+  if (type === PONG && !findAt(entries, from)) moveEntry(core, entries, packet, from)
+  const entry = findAt(entries, from)
+  if (type === PONG) {
+    // A relay sends connection pongs in the names of our partners.
+    if (entry && !packet.message.isConnection) {
+      entry.readPong(packet)
+      outbox.readPong(entry, packet)
+      moves.readPong(entry, packet)
+    }
+    acceptReflection(core, packet)
+  } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
+    partners.readMessage(packet, from)
+    moves.readMessage(packet)
+  } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
+    moves.noteEvent()
+  } else if (type === JOIN) {
+    partners.expireDeadPath(packet)
+  }
+  partners.noteHeard(from)
+  if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
+}
+
+/** @param {Parts} parts */
+function startChecks({ core, entries, credential, outbox, moves }) {
+  followNames(core, entries)
+  runEachTick(core, [
+    () => correctFutureTimes(core),
+    () => dropLeftovers(core),
+    fetchAfterOutages(core, entries),
+    () => outbox.check(),
+    () => moves.check(),
+    rejoinWhenAdmitted(core, entries),
+    askAboutQuota(core, entries),
+    reportRefusals(core, entries, credential),
+    reportFailedStart(core, entries)
+  ])
+  superviseDiscovery(core, entries)
+}
+
+// --- admission.js ---
+// Acts on the verdicts of the servers: joins again, renews the token, and tells the program.
+
+const TOKEN_REMEDY = "Give connect() a valid `token`, or ask the server's operator."
+const OTHER_REMEDY = "It keeps trying. Ask the server's operator."
+
+/**
+ * Returns a check that settles doubts, and joins the rooms where a server may have forgotten them.
+ * It runs once a tick, so forged pongs cannot cause more.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function rejoinWhenAdmitted(core, entries) {
+  let known = {}
+  let hasRejoined = false
+  return () => {
+    const rooms = listRooms(core)
+    const added = Object.keys(rooms).filter(key => !(key in known))
+    known = rooms
+    // Only a later pong tells whether a server has refused a join.
+    const hasJoined = hasRejoined || added.length > 0
+    for (const entry of entries) {
+      const { isInDoubt, doubtedMs } = entry.verdict
+      const mayRespond = !isSilent(core, entry) || steadyMs() - doubtedMs < GRACE_MS
+      if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
+    }
+
+    const forgetful = entries.filter(entry => entry.verdict.needsJoin)
+    for (const entry of forgetful) entry.verdict.needsJoin = false
+    hasRejoined = forgetful.length > 0 && Boolean(core.natType)
+    for (const entry of hasRejoined ? forgetful : []) {
+      core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
+    }
+    // The first join of a room may be lost, and the next one would wait for the heartbeat.
+    for (const key of hasRejoined ? Object.keys(rooms) : added) {
+      core.join(rooms[key].sharedKey, rooms[key])
+    }
+  }
+}
+
+/** @type {(core: Core) => Record<string, {sharedKey: Uint8Array}>} by cluster and subcluster */
+function listRooms({ clusters }) {
+  const listIn = id => Object.entries(clusters[id]).map(([key, room]) => [`${id} ${key}`, room])
+  return Object.fromEntries(Object.keys(clusters).flatMap(listIn))
+}
+
+/**
+ * Returns a check that sends our challenge when no heartbeat gets a pong. A server that has used up
+ * its quota ignores heartbeats, but still sends pings. A NAT discovery sends the challenge itself.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function askAboutQuota(core, entries) {
+  let askedMs = 0
+  return () => {
+    const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
+    const isOverdue = steadyMs() - sinceMs > core.config.keepalive + GRACE_MS
+    if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
+    askedMs = steadyMs()
+    for (const entry of entries) entry.ping(core)
+  }
+}
+
+/**
+ * Returns a check that renews the token, and fires `#error` if all servers that respond refuse us.
+ * @type {(core: Core, entries: Entry[], credential: TokenSupply) => () => void}
+ */
+function reportRefusals(core, entries, credential) {
+  let reported
+  let refusedBefore = false
+  return () => {
+    const responds = entry => !isSilent(core, entry) || entry.verdict.refusal === 'quota'
+    const verdicts = entries.filter(responds).map(entry => entry.verdict)
+    const refusing = verdicts.filter(verdict => verdict.refusal)
+    credential.renewIfDue(refusing.some(verdict => verdict.isDenied))
+
+    // A ping between two heartbeats reaches only one entry, so the other verdicts may be stale.
+    const isNews = refusing.length > 0 && !refusedBefore
+    refusedBefore = refusing.length > 0
+    if (isNews) verdicts.filter(verdict => verdict.isAdmitted).forEach(verdict => verdict.doubt())
+
+    if (verdicts.some(verdict => verdict.isAdmitted)) {
+      reported = undefined
+      if (refusing.length > 0) warnOnce('only some servers admit this program.')
+    }
+    if (refusing.length === 0 || refusing.length < verdicts.length) return
+    const [{ isDenied, refusal }] = refusing
+    const code = isDenied && !credential.token ? 'token_missing' : refusal
+    const report = `${code} ${credential.serial}`
+    if (report === reported || (isDenied && credential.isAwaited)) return
+    reported = report
+    const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
+    const text = `the server does not admit this program (${code}). ${remedy}`
+    reportError(core, text, { name: 'AccessError', code })
+  }
+}
+
+// --- base.js ---
+// What all parts share.
+
+const TICK_MS = 1000
+const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const PONG = 2
+const INTRO = 3
+const JOIN = 4
+const PUBLISH = 5
+const STREAM = 6
+const SYNC = 7
+
+const warnings = new Set()
+let latestMs = 0
+let setBackMs = 0
+
+/**
+ * Returns a time for our own pauses, which never goes back. Unlike `performance.now()`, it advances
+ * during a sleep on every system. The peer's times, such as `lastUpdate`, follow `Date.now()`.
+ * @returns {number}
+ */
+function steadyMs() {
+  const wallMs = Date.now()
+  setBackMs += Math.max(0, latestMs - wallMs)
+  latestMs = wallMs
+  return wallMs + setBackMs
+}
+
+/** @returns {boolean} */
+function isOnline() {
+  return globalThis.navigator?.onLine !== false
+}
+
+/** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
+function findAt(list, { address, port }) {
+  return list.find(each => each.address === address && each.port === port)
+}
+
+/** @type {(at: Endpoint) => string} */
+function endpointOf({ address, port }) {
+  return `${address}:${port}`
+}
+
+/**
+ * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
+ * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}
+ */
+function setNewest(map, key, value, limit) {
+  map.delete(key)
+  map.set(key, value)
+  if (map.size > limit) map.delete(map.keys().next().value)
+}
+
+/**
+ * Replaces a method. A call runs the first wrapper, which gets the next one before the arguments.
+ * The last wrapper gets the method itself.
+ * @type {<T>(owner: T, name: keyof T, ...wrappers: Wrapper[]) => void}
+ */
+function wrap(owner, name, ...wrappers) {
+  const method = /** @type {any} */ (owner[name])?.bind(owner)
+  owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
+}
+
+/** @type {(core: Core) => Promise<void>} */
+function waitOneTick(core) {
+  return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
+}
+
+/**
+ * Runs the checks until the peer closes. One that returns a promise delays the others.
+ * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
+ */
+async function runEachTick(core, checks) {
+  for (; !core.closing; await waitOneTick(core)) {
+    for (const check of checks) {
+      try {
+        await check()
+      } catch (error) {
+        warnOnce('a check of the servers failed, and will be repeated.', error)
+      }
+    }
+  }
+}
+
+/** @type {(text: string, ...details: unknown[]) => void} */
+function warnOnce(text, ...details) {
+  if (!warnings.has(text)) console.warn(`socket-relay.js: ${text}`, ...details)
+  warnings.add(text)
+}
+
+/**
+ * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
+ * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ */
+async function reportError(core, text, fields) {
+  warnOnce(text)
+  core.onError(Object.assign(new Error(text), fields))
+}
+
+// --- comparisons.js ---
+// Limits a comparison of caches with a member to the rooms that the two have in common.
+//
+// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+function offerCommonRooms(core, entries, gossip) {
+  return async (sync, to, sinceMs) => {
+    const other = typeof to === 'string' ? core.getPeer(to) : to
+    gossip.noteComparison(other)
+    const isRequested = sinceMs === undefined // by the program, or by us
+    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
+    // For a relayed partner, the peer would compare its cache with the server, again and again.
+    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
+    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
+  }
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} */
+function compareCommonRooms(core, gossip) {
+  return async (onSync, packet, port, address) => {
+    const other = findAt(core.peers, { address, port })
+    gossip.noteComparison({ address, port })
+    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
+    if (gossip.isStranger(other)) return
+    const restricted = restrictTo(other, core, gossip)
+    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
+  }
+}
+
+/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
+function isLimitedFor(other, gossip) {
+  return Boolean(other) && !other.indexed && gossip.isLimited
+}
+
+/**
+ * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
+ * Several comparisons may run at once, so the core keeps its own.
+ * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
+ */
+function restrictTo(other, core, gossip) {
+  const restrict = isCurrent => packet => isCurrent(packet) && gossip.isMember(other, packet)
+  const predicate = core.dgram
+    ? ms => restrict(core.cachePredicate(ms))
+    : restrict(core.cachePredicate)
+  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
+}
+
+// --- credential.js ---
+// Keeps the access token fresh.
+
+const RETRY_MAX_MS = 30_000
+const RENEW_AT = 0.8 // of the time that a token has left
+// ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
+const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
+
+/**
+ * What the next call of a function does to the current token. With `keep`, the token serves until a
+ * call succeeds. With `end`, a call that fails ends it too. With `same user`, the token has come
+ * after the function, which stays only if its next token is for that user.
+ * @typedef {'keep' | 'end' | 'same user'} Handover
+ */
+
+/** One text or function that the program has given us, and when to call that function. */
+class TokenSource {
+  dueMs = 0
+  earliestMs = 0
+  pauseMs = TICK_MS
+  awaitedUntilMs = 0
+  wasRefused = false
+
+  /**
+   * @param {Function | undefined} fetch
+   * @param {Handover} handover
+   */
+  constructor(fetch, handover) {
+    this.fetch = fetch
+    this.handover = handover
+    this.startAfresh()
+  }
+
+  /** The next call is due at once, and a refusal is no error until that call has ended. */
+  startAfresh() {
+    this.earliestMs = 0
+    this.pauseMs = TICK_MS
+    if (this.fetch) this.awaitedUntilMs = steadyMs() + RETRY_MAX_MS
+  }
+}
+
+/** The token, and its current source. */
+class TokenSupply {
+  /** @type {ReturnType<typeof readToken> | null} */
+  token = null
+  onChange = () => {}
+  serial = 0 // counts the sources
+  /** @type {TokenSource} */
+  #source
+
+  /** @param {import('./index.js').Token} given */
+  constructor(given) {
+    this.use(given)
+  }
+
+  get isAwaited() {
+    return steadyMs() < this.#source.awaitedUntilMs
+  }
+
+  /**
+   * @param {import('./index.js').Token} given
+   * @param {Handover} [handover]
+   */
+  use(given, handover = 'keep') {
+    const isFunction = typeof given === 'function'
+    if (!isFunction) this.#change(given ? readToken(given) : null)
+    this.serial += 1
+    this.#source = new TokenSource(isFunction ? given : undefined, handover)
+  }
+
+  /**
+   * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
+   * @param {import('./index.js').Token} given
+   */
+  offer(given) {
+    const token = typeof given === 'string' && readToken(given)
+    if (!token || (this.token && token.user !== this.token.user)) return this.use(given)
+    this.#source.handover = 'same user'
+    if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
+  }
+
+  /** @param {boolean} isRefused */
+  async renewIfDue(isRefused) {
+    const source = this.#source
+    const isDue = steadyMs() >= source.dueMs
+    // A new refusal proves that the network works. Earlier calls may have failed in an outage.
+    if (isDue && isRefused && !source.wasRefused && !this.isAwaited) source.startAfresh()
+    source.wasRefused = isRefused
+    if (!source.fetch || !(isDue || isRefused) || steadyMs() < source.earliestMs) return
+    source.earliestMs = steadyMs() + RETRY_MAX_MS // in case the call hangs
+    const token = await fetchToken(source.fetch)
+    if (source !== this.#source) return // another user has logged in meanwhile
+    source.awaitedUntilMs = 0
+
+    if (token && source.handover === 'same user' && token.user !== this.token.user) {
+      source.fetch = undefined
+      return
+    }
+    if (token || source.handover === 'end') {
+      source.handover = 'keep'
+      if (token || this.token) this.#change(token)
+    }
+    if (token) {
+      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
+      source.dueMs = steadyMs() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      if (!isRefused) source.pauseMs = TICK_MS
+    }
+    source.earliestMs = steadyMs() + source.pauseMs
+    source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
+  }
+
+  /** @param {TokenSupply['token']} token */
+  #change(token) {
+    this.token = token
+    this.onChange()
+  }
+}
+
+/** @type {(fetch: Function) => Promise<TokenSupply['token']>} */
+async function fetchToken(fetch) {
+  try {
+    return readToken(await fetch())
+  } catch (error) {
+    warnOnce('the token function failed, and will be called again.', error)
+    return null
+  }
+}
+
+/** @type {(text: string) => {claims: string, user: string, key: Uint8Array, expiresMs: number}} */
+function readToken(text) {
+  const match = TOKEN.exec(String(text).trim())
+  if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
+  const [, claims, expiry, guestExpiry = expiry, key] = match
+  const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
+  const [issuer, , subject] = claims.split(/[:/]/)
+  return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
+}
+
+// --- discovery.js ---
+// Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
+
+const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
+const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
+const OFFLINE_PING_TICKS = 4
+const UNREACHABLE_TICKS = 15
+const PAUSED = 'paused'
+const UNREACHABLE_CAUSES =
+  'Check that the server runs, that its firewall admits both UDP ports, that this network has ' +
+  'IPv4 and allows UDP, and that the server has not blocked this address. It keeps trying.'
+
+/** @type {(core: Core, entries: Entry[]) => void} */
+function superviseDiscovery(core, entries) {
+  let discoveryTicks = 0
+  const check = async () => {
+    skipEntries(entries, entry => isSilent(core, entry))
+    discoveryTicks = isDiscovering(core) ? discoveryTicks + 1 : 0
+    if (discoveryTicks <= DISCOVERY_TICKS) return
+    await repeatDiscovery(core, entries)
+    discoveryTicks = 1 // the new attempt has begun
+  }
+  runEachTick(core, [check])
+}
+
+/** @type {(core: Core, entries: Entry[]) => Wrapper} */
+function correctDiscovery(core, entries) {
+  // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
+  // endpoint would hide a symmetric NAT.
+  const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
+  return requestReflection => {
+    // A peer that knows its NAT type drops the second step if it has just heard from anybody.
+    if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
+    const { peers } = core
+    core.peers = peers.filter(canReflect)
+    const request = requestReflection() // it chooses before it first waits
+    core.peers = peers
+    return request
+  }
+}
+
+/**
+ * A router with two lines shows each entry another address. The peer would wait for a match.
+ * @type {(core: Core, pong: Decoded) => void}
+ */
+function acceptReflection(core, { message }) {
+  const isAwaited = message.isReflection && message.reflectionId === core.reflectionId
+  if (isAwaited) core.address = message.address
+}
+
+/**
+ * A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost.
+ * @type {(core: Core, entries: Entry[]) => Promise<void>}
+ */
+async function repeatDiscovery(core, entries) {
+  // Any ID stops the peer's own attempts, which multiply while no entry responds.
+  core.reflectionId = PAUSED
+  core.reflectionStage = 0
+  core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
+
+  // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
+  let askedMs = Date.now()
+  const isDead = entry => entry.lastUpdate < askedMs
+  let ticks = 0
+  do {
+    askedMs = Math.min(askedMs, Date.now()) // the clock may be set back meanwhile
+    if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
+      for (const entry of entries) entry.ping(core)
+    }
+    await waitOneTick(core)
+    ticks += 1
+    const hasSucceeded = core.reflectionId !== PAUSED
+    if (hasSucceeded || core.closing) return
+  } while (!canSpare(entries, isDead))
+  skipEntries(entries, isDead)
+  startDiscovery(core)
+}
+
+/**
+ * Discovers the NAT of a new network. The program has been ready all along, so `#ready` does not
+ * fire. A discovery that the peer has begun itself, as after a sleep, goes on unchanged.
+ * @param {Core} core
+ */
+function discoverAgain(core) {
+  if (isDiscovering(core)) return
+  const { onReady } = core
+  core.onReady = () => (core.onReady = onReady)
+  startDiscovery(core)
+}
+
+/** @type {(core: Core) => boolean} */
+function isDiscovering(core) {
+  return Boolean(!core.natType || core.reflectionId || core.reflectionStage)
+}
+
+/** @param {Core} core */
+function startDiscovery(core) {
+  // The discovery needs one entry that it has never probed.
+  for (const other of core.peers) other.probed = 0
+  core.reflectionId = null
+  core.lastUpdate = 0
+  core.requestReflection()
+}
+
+/**
+ * Returns a check that fires `#error` once if the peer never becomes ready.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function reportFailedStart(core, entries) {
+  let isDone = false
+  let onlineTicks = 0
+  return () => {
+    isDone ||= Boolean(core.isReady)
+    const isExplained = entries.some(entry => entry.verdict.refusal === 'quota')
+    onlineTicks = isOnline() && !isExplained ? onlineTicks + 1 : 0
+    if (isDone || onlineTicks <= UNREACHABLE_TICKS) return
+    isDone = true
+    const faults = new Set(entries.filter(entry => isSilent(core, entry)).map(describeSilence))
+    const found = [...faults].join(', ') || 'NAT discovery does not finish'
+    const text = `the program cannot start (unreachable): ${found}. ${UNREACHABLE_CAUSES}`
+    reportError(core, text, { code: 'unreachable' })
+  }
+}
+
+/** @type {(entry: Entry) => string} */
+function describeSilence({ address, host, port, resolvedAddress }) {
+  const tried = address ?? resolvedAddress
+  if (!tried) return `${host} does not resolve`
+  return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
+}
+
+// --- entry.js ---
+// What we know of each identity of the servers.
+
+const DEFAULT_PORTS = [3511, 3512]
+const UNRESTRICTED = 31 // the NAT type of a server
+const CHALLENGE_BYTES = 6
+const IPV4 = /^\d+\.\d+\.\d+\.\d+$/
+
+/**
+ * @param {unknown} nodes as for `connect()`
+ * @returns {Entry[]}
+ */
+function readEntries(nodes) {
+  const listPorts = address => DEFAULT_PORTS.map(port => ({ address, port }))
+  const listed = [nodes].flat().flatMap(node => (typeof node === 'string' ? listPorts(node) : node))
+  if (listed.length < DISCOVERY_ENTRIES) {
+    throw new TypeError(
+      "connect() needs a server's name, or two entries or more: pass all of `srpnode info --json`"
+    )
+  }
+  const entries = listed.map(node => new Entry(node))
+  const labels = new Set()
+  for (const { address, host, port } of entries) {
+    const label = `${address ?? host}:${port}`
+    const isValid = /^[^\s:/]+$/.test(address ?? host ?? '') && Number.isInteger(port) && port > 0
+    if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
+    else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
+    labels.add(label)
+  }
+  return entries
+}
+
+/** @returns {string} */
+function makeChallenge() {
+  return randomBytes(CHALLENGE_BYTES).toString('hex')
+}
+
+/**
+ * One identity of a server, as an item of `core.peers`. Only a pong that echoes our random
+ * challenge changes its peer ID or its address. Private fields stay out of the saved state.
+ */
+class Entry {
+  #shipped
+  #address
+  #formerAddress
+  #resolvedAddress
+  #challenge = makeChallenge()
+  #verdict = new Verdict()
+
+  /** @param {any} node */
+  constructor(node) {
+    const given = typeof node?.address === 'string' ? node.address : undefined
+    const address = IPV4.test(given) ? given : undefined
+    this.#shipped = { address, peerId: node?.peerId }
+    this.#address = address
+
+    // An entry without `clusters` causes a TypeError.
+    Object.assign(this, { indexed: true }, node, { clusters: {} })
+    this.skipUntilHeard()
+    this.peerId = node?.peerId ?? ''
+    this.port = node?.port
+    /** @type {string | undefined} the server's name in the DNS */
+    this.host = given && !address ? given : node?.host
+    /** @type {string} undefined until a server has responded at the entry's name */
+    this.address = address
+    const natType = node?.natType || UNRESTRICTED
+    const fixed = { port: this.port, natType, proxy: undefined, socket: undefined }
+    for (const [key, value] of Object.entries(fixed)) {
+      Object.defineProperty(this, key, { get: () => value, set() {} })
+    }
+    Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
+    if (!this.peerId) this.#verdict.doubt()
+  }
+
+  get verdict() {
+    return this.#verdict
+  }
+
+  /** @returns {string | undefined} */
+  get shippedAddress() {
+    return this.#shipped.address
+  }
+
+  /** @param {string | undefined} address what the resolver has last answered */
+  set resolvedAddress(address) {
+    this.#resolvedAddress = address
+  }
+
+  get resolvedAddress() {
+    return this.#resolvedAddress
+  }
+
+  /** The other addresses at which the server may be. */
+  get candidates() {
+    const addresses = new Set([this.#shipped.address, this.#resolvedAddress])
+    return [...addresses].filter(address => address && address !== this.#address)
+  }
+
+  /** @param {string} peerId */
+  isAsShipped(peerId) {
+    return peerId === this.#shipped.peerId && this.#address === this.#shipped.address
+  }
+
+  /** @param {Endpoint} endpoint */
+  hasBeenAt({ address, port }) {
+    return port === this.port && [this.#address, this.#formerAddress].includes(address)
+  }
+
+  /** @param {Decoded} pong */
+  isEchoedIn(pong) {
+    const echo = showsQuota(pong) ? String(pong.usr3) : pong.message.reflectionId
+    return echo === this.#challenge
+  }
+
+  /**
+   * A server that has not admitted us responds to a ping by asking for the token. One that has used
+   * up its quota responds only to a ping with a `pingId`.
+   * @param {Core} core
+   * @param {string} [address]
+   */
+  ping(core, address = this.#address) {
+    const message = { reflectionId: this.#challenge, pingId: this.#challenge }
+    if (address) core.ping({ ...this, address }, false, { message })
+  }
+
+  /**
+   * The peer neither probes such an entry nor sends it joins and events, and we count it as silent.
+   * That suits an entry that has never responded, seems dead, or has used up its quota.
+   */
+  skipUntilHeard() {
+    this.lastUpdate = 0
+  }
+
+  /** @param {string} address */
+  moveTo(address) {
+    this.#formerAddress = this.#address
+    this.#address = address
+    this.lastUpdate = Date.now()
+    this.#verdict.reset()
+  }
+
+  /** @param {Decoded} pong */
+  readPong(pong) {
+    const isEchoed = this.isEchoedIn(pong)
+    // A server that is installed again has new IDs. The peer would not use it as a relay.
+    if (isEchoed) this.peerId = pong.message.responderPeerId
+    if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
+    this.#verdict.readPong(pong, isEchoed)
+    if (isEchoed && showsQuota(pong)) this.skipUntilHeard() // it responds to nothing else
+  }
+}
+
+// --- eviction.js ---
+// Keeps a full cache quiet.
+//
+// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
+// same, for ever. We drop the oldest packets instead, and send nothing. We do so before the cache
+// is full, because a server looks for missed events only in a cache that can still grow.
+//
+// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
+// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS.
+
+const EVICTED_SHARE = 1 / 8
+const REMEMBERED_IDS = 32_768 // more than a server's default cache holds; 0.5 MB in a saved state
+
+class Eviction {
+  #cache
+  #outbox
+  #ids
+
+  /**
+   * @param {Core} core
+   * @param {Outbox} outbox
+   */
+  constructor(core, outbox) {
+    this.#cache = core.cache
+    this.#outbox = outbox
+    // A program that has kept only the `config` of its state expects all events again.
+    this.#ids = new Set(core.cache.data.size > 0 ? core.config.srpEvicted : [])
+    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
+    // The state of an earlier release may be full. A larger one is from a program that raises
+    // `maxSize`, which it can do only after this.
+    if (core.cache.data.size === core.cache.maxSize) this.makeRoom()
+  }
+
+  /** @param {Decoded} packet */
+  hasDropped(packet) {
+    return this.#ids.has(shortenId(packet))
+  }
+
+  /** Leaves room for one more packet, and for another one, so that the cache is never full. */
+  makeRoom() {
+    const { data, maxSize } = this.#cache
+    const excess = data.size - (maxSize - 1)
+    if (excess < 0) return
+    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
+      const isUnsent = packet.hops === 0
+      if (isUnsent) this.#outbox.add(packet)
+      data.delete(id)
+      this.remember(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that leaves the cache */
+  remember(packet) {
+    this.#ids.add(shortenId(packet))
+    if (this.#ids.size > REMEMBERED_IDS) this.#ids.delete(this.#ids.values().next().value)
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function evictFirst(eviction) {
+  return (insert, id, packet) => {
+    eviction.makeRoom()
+    return insert(id, packet)
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function skipEvicted(eviction) {
+  return async (onPublish, packet, ...rest) => {
+    if (!eviction.hasDropped(packet)) await onPublish(packet, ...rest)
+  }
+}
+
+/**
+ * After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
+ * @type {Wrapper}
+ */
+async function skipExpired(mcast, packet, ...rest) {
+  const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
+  return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function rememberExpired(eviction) {
+  return (onDelete, packet) => {
+    eviction.remember(packet)
+    onDelete?.(packet) // from the program's options
+  }
+}
+
+// --- fragments.js ---
+// Repairs the handling of large messages, which travel in fragments.
+
+const FRAGMENT_BYTES = 1024
+const META_BYTES = 940 // the rest of the first fragment holds the size and the times
+const INCOMPLETE_MS = 2000 // after the newest fragment of a message
+
+/**
+ * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
+ * mix the fragments of two messages with one ID, also those of different senders.
+ * @type {Wrapper}
+ */
+function makeHeadsUnique(split, type, message, fields) {
+  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
+}
+
+/** @type {(meta: any) => object} */
+function addNonce(meta) {
+  const content = meta?.toJSON?.() ?? meta
+  const unique = { ...content, srpNonce: makeChallenge() }
+  const text = JSON.stringify(unique)
+  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
+  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
+  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
+}
+
+/**
+ * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
+ * @type {(core: Core) => Wrapper}
+ */
+function keepRecentFragments({ streamBuffer }) {
+  return () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
+}
+
+/**
+ * Drops each direct message whose newest fragment is older than `ageMs`.
+ * @type {(fragments: Map<string, Decoded>, ageMs: number) => void}
+ */
+function dropStaleFragments(fragments, ageMs) {
+  const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
+  const newestMs = new Map([...fragments.values()].map(each => [headOf(each), each.timestamp]))
+  for (const [id, fragment] of fragments) {
+    if (Date.now() - newestMs.get(headOf(fragment)) > ageMs) fragments.delete(id)
+  }
+}
+
+/**
+ * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
+ * @type {(core: Core) => Wrapper}
+ */
+function composeOwnEvents(core) {
+  let parts
+  return async (onPacket, packet, ...rest) => {
+    if (packet.index < 0) return onPacket(packet, ...rest)
+    // compose() changes the head's `meta`, which mcast() is still encoding.
+    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+    if (packet.index === 0) parts = new Map()
+    parts.set(packet.packetId.toString('hex'), { ...packet, message })
+    const [head] = parts.values()
+    if (packet.index < head.message.indexes) return
+    onPacket(await core.cache.compose(packet, parts), ...rest)
+  }
+}
+
+// --- gossip.js ---
+// Keeps joins, events and heartbeats among the members of each room, while a server serves us.
+//
+// The peer passes each join on, and introduces the joiner to its own partners. One shared member
+// thus merges two rooms, until all users of an application carry the events of all others.
+// Without a server that is the only way to meet, so the peer is then left alone.
+
+const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const COMPARISON_MS = 30_000 // a member needs that long to send a full cache
+const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
+const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
+const STRANGER_CLAIM = 1
+// In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
+// In a join, it says that the servers introduce the sender, so that nobody has to pass it on.
+const KEEPS_TO_ROOMS = 2
+
+/**
+ * Decides who gets a packet from us. It learns the members of our rooms from joins and
+ * introductions. It also notes the rooms that still need gossip, because a server introduces only a
+ * sample of their members.
+ */
+class Gossip {
+  #core
+  #entries
+  #roomsOf = new Map() // sets by peer ID, in the order of the last news
+  #sampledUntilMs = new Map() // by room
+  #comparedMs = new Map() // by endpoint, because a member may list us before we list it
+  #oldEvents = new WeakSet()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  get isLimited() {
+    return this.#entries.some(entry => !isSilent(this.#core, entry) && !entry.verdict.refusal)
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, from)
+    const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
+    const isCompared = steadyMs() < this.#comparedMs.get(endpointOf(from)) + COMPARISON_MS
+    if (packet.type === PUBLISH && isCompared && !isFromServer) this.#oldEvents.add(packet)
+    const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
+    if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
+    const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
+    // A peer responds to a rendezvous with a join, also for a room that is not its own.
+    if (!requesterPeerId || rendezvousRequesterPeerId || packet.usr3[0] === STRANGER_CLAIM) return
+    this.#addMember(requesterPeerId, roomOf(packet))
+
+    // A server passes a join on only if it cannot introduce everybody: the room is too large for
+    // it, or has members on another server.
+    const { rendezvousAddress: address, rendezvousPort: port } = packet.message
+    const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
+    if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
+    const untilMs = steadyMs() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
+    this.#sampledUntilMs.set(roomOf(packet), untilMs)
+  }
+
+  /** @type {(peerId: string, room: string) => void} */
+  #addMember(peerId, room) {
+    const rooms = this.#roomsOf.get(peerId) ?? new Set()
+    setNewest(this.#roomsOf, peerId, rooms.add(room), REMEMBERED_MEMBERS)
+  }
+
+  /**
+   * A comparison brings old events, which look like new ones. A server that has evicted them would
+   * take them again, so we do not pass on what this member sends next.
+   * @param {Endpoint | undefined} other
+   */
+  noteComparison(other) {
+    if (other) setNewest(this.#comparedMs, endpointOf(other), steadyMs(), REMEMBERED_MEMBERS)
+  }
+
+  /** @param {Decoded} join our own */
+  mark(join) {
+    const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
+    if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+  }
+
+  /** @param {Partner} other */
+  isStranger(other) {
+    return this.isLimited && !other.indexed && !this.#roomsOf.has(other.peerId)
+  }
+
+  /** @type {(other: Partner, packet: Decoded) => boolean} */
+  isMember(other, packet) {
+    return Boolean(this.#roomsOf.get(other.peerId)?.has(roomOf(packet)))
+  }
+
+  /**
+   * Returns those who may get a packet from us, or be introduced to the sender of a join.
+   * @type {(packet: Decoded, others: Partner[]) => Partner[]}
+   */
+  listReceivers(packet, others) {
+    if (this.#oldEvents.has(packet)) return others.filter(each => !each.indexed && !this.isLimited)
+    if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
+    const isOwn = packet.hops === 0
+    const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
+    const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
+    const isReminder = packet.type === JOIN && packet.hops >= HOPS_MAX
+    const endsHere = isServed || isReminder || !this.#core.encryption.has(roomOf(packet))
+    if (endsHere && !isOwn) return []
+    return others.filter(other => other.indexed || this.isMember(other, packet))
+  }
+}
+
+/** @type {(packet: Decoded) => string} */
+function roomOf(packet) {
+  return Buffer.from(packet.subclusterId).toString('base64')
+}
+
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+function limitReceivers(core, entries, gossip) {
+  return (getPeers, packet, others, ...rest) => {
+    const chosen = new Set(getPeers(packet, gossip.listReceivers(packet, others), ...rest))
+    // The choice is random, so the members of a room might seldom reach the same server.
+    const isOwnJoin = packet.type === JOIN && packet.hops === 0
+    if (isOwnJoin) chosen.add(findLive(core, entries))
+    return [...chosen].filter(Boolean)
+  }
+}
+
+/**
+ * A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
+ * @type {(core: Core, gossip: Gossip) => Wrapper}
+ */
+function skipStrangers(core, gossip) {
+  return async (ping, to, withRetry, fields, socket) => {
+    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
+    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
+  }
+}
+
+// --- leftovers.js ---
+// Deletes what the peer would keep for ever.
+
+const LEFTOVER_MS = 120_000 // the peer counts its rates for each minute
+
+/**
+ * The peer has a rate for each sender, and the fragments of each lost direct message. For each
+ * former partner, 0.5.4 has a connection, and rc.8 the time of a comparison.
+ * @param {Core} core
+ */
+function dropLeftovers({ connections, peers, rates, streamBuffer, syncs }) {
+  const isOld = ms => Date.now() - ms > LEFTOVER_MS
+  for (const [sender, rate] of rates) {
+    if (isOld(rate.mtime)) rates.delete(sender)
+  }
+  dropStaleFragments(streamBuffer, LEFTOVER_MS)
+  for (const partner of connections?.keys() ?? []) {
+    if (isOld(partner.lastUpdate) && !peers.includes(partner)) connections.delete(partner)
+  }
+  for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
+    if (isOld(comparedMs)) delete syncs[endpoint]
+  }
+}
+
+// --- moves.js ---
+// Keeps a conversation going when the device changes its network, or its NAT picks new ports.
+//
+// 1. A conversation falls silent, so we ping a server. Each pong shows our endpoint.
+// 2. A pong shows a new endpoint, so we send a challenge of this part.
+// 3. The echo shows the same new endpoint. We join again, and reach all partners through the relay.
+// 4. At a new address, we also discover the NAT type again.
+//
+// Only step 3 changes anything, and its pong never leads back to step 2. So a forged pong costs at
+// most a ping a tick, and a NAT with a new port for each datagram causes no move at all.
+
+const QUIET_TICKS = 2 // a sender pings after this long without a sign that it can be reached
+const STEADY_MESSAGES = 3 // in a row, each within STEADY_GAP_TICKS of the one before
+const STEADY_GAP_TICKS = 4
+const LISTENER_PING_TICKS = [2, 5, 8] // after the last of those messages
+const ACTIVE_TICKS = 60 // after a message in either direction
+const NUDGES = 3 // one a tick, because a restarted server first needs the joins of both ends
+
+class Moves {
+  #core
+  #entries
+  #relays
+  #partners
+  #conversation = new Conversation()
+  #endpoints
+  #lastMessages = new WeakMap() // the last direct message of each partner
+  #echoedMs = new Map() // by entry
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {Partners} partners
+   */
+  constructor(core, entries, relays, partners) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#partners = partners
+    this.#endpoints = new Endpoints(core, this.#conversation, endpoint => this.#moveTo(endpoint))
+  }
+
+  /** Runs once a tick, and pings a server when a conversation has fallen silent. */
+  check() {
+    this.#endpoints.mayChallenge = true
+    this.#conversation.tick()
+    if (!this.#conversation.needsPing || !isOnline()) return
+    this.#conversation.notePing()
+    findLive(this.#core, this.#entries)?.ping(this.#core)
+  }
+
+  /** @type {Wrapper} */
+  noteSent = (split, ...message) => {
+    this.#conversation.noteSent()
+    return split(...message)
+  }
+
+  /** An event of one of our rooms has arrived. */
+  noteEvent() {
+    this.#conversation.noteReceived()
+  }
+
+  /** @param {Decoded} message a direct one */
+  readMessage(message) {
+    const sender = this.#core.getPeer(message.usr4.toString('hex'))
+    if (sender) this.#lastMessages.set(sender, message)
+    this.#conversation.noteReceived()
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    this.#endpoints.readPong(entry, pong)
+    if (!entry.isEchoedIn(pong)) return
+    // A server connects a pair through its relay only if it has the joins of both.
+    const hasRestarted = pong.message.uptime < steadyMs() - this.#echoedMs.get(entry)
+    if (hasRestarted) entry.verdict.needsJoin = true
+    this.#echoedMs.set(entry, steadyMs())
+  }
+
+  /** @param {Endpoint} endpoint our new one */
+  #moveTo({ address, port }) {
+    if (address !== this.#core.address) discoverAgain(this.#core)
+    Object.assign(this.#core, { address, port })
+    for (const entry of this.#entries) entry.verdict.needsJoin = true
+    this.#relays.forgetSigns()
+    this.#useRelay()
+  }
+
+  /**
+   * No partner's NAT is open for our new endpoint. A partner turns to the relay when the server
+   * relays a packet of ours, so each one that has been sending gets a nudge.
+   */
+  async #useRelay() {
+    const core = this.#core
+    const relay = findLive(core, this.#entries)
+    if (!relay) return
+    const cutOff = core.peers.filter(other => !other.indexed && !other.proxy?.indexed)
+    for (const partner of cutOff) this.#partners.updatePath(partner, { isBroken: true })
+    const messages = cutOff.map(partner => this.#lastMessages.get(partner)).filter(Boolean)
+    const nudges = await Promise.all(messages.map(encodeNudge))
+    for (let round = 0; round < NUDGES; round++) {
+      await waitOneTick(core)
+      if (core.closing) return
+      for (const data of nudges) core.send(data, relay.port, relay.address)
+    }
+  }
+}
+
+/** Decides when a silence is worth a ping. That is at most once for each message. */
+class Conversation {
+  #hasSent = false // since the last message or ping
+  #quietTicks = 0 // since then
+  #silentTicks = Infinity // since the last received message
+  #idleTicks = Infinity // since the last message in either direction
+  #steadyMessages = 0
+
+  get isActive() {
+    return this.#idleTicks < ACTIVE_TICKS
+  }
+
+  get needsPing() {
+    const isSteady = this.#steadyMessages >= STEADY_MESSAGES
+    const isWaiting = this.#hasSent || (isSteady && LISTENER_PING_TICKS.includes(this.#silentTicks))
+    return isWaiting && this.#quietTicks >= QUIET_TICKS
+  }
+
+  tick() {
+    this.#quietTicks += 1
+    this.#silentTicks += 1
+    this.#idleTicks += 1
+  }
+
+  noteSent() {
+    this.#hasSent = true
+    this.#idleTicks = 0
+  }
+
+  noteReceived() {
+    if (this.#silentTicks > STEADY_GAP_TICKS) this.#steadyMessages = 0
+    if (this.#silentTicks > 0) this.#steadyMessages += 1 // a burst counts once
+    this.#silentTicks = this.#idleTicks = 0
+    this.notePing()
+  }
+
+  notePing() {
+    this.#hasSent = false
+    this.#quietTicks = 0
+  }
+}
+
+/** Our endpoint as each entry sees it. A symmetric NAT shows each entry another one. */
+class Endpoints {
+  mayChallenge = true
+  #core
+  #conversation
+  #onMove
+  #known = new Map() // by entry
+  #suspected
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Conversation} conversation
+   * @param {(endpoint: Endpoint) => void} onMove
+   */
+  constructor(core, conversation, onMove) {
+    this.#core = core
+    this.#conversation = conversation
+    this.#onMove = onMove
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    const { address, port, reflectionId } = pong.message
+    const seen = { address, port }
+    if (!address || !this.#core.natType) return
+    if (!this.#known.has(entry) && entry.isEchoedIn(pong)) this.#known.set(entry, seen)
+    const known = this.#known.get(entry)
+    if (!known || isSame(seen, known)) return
+
+    if (reflectionId === this.#challenge) {
+      if (!isSame(seen, this.#suspected)) return
+      this.#known = new Map([[entry, seen]]) // the pings that follow our joins teach the others
+      this.#onMove(seen)
+      return
+    }
+    // Some NATs pick a new port for each heartbeat. An idle program leaves that to the server.
+    const matters = address !== known.address || this.#conversation.isActive
+    if (!matters || !this.mayChallenge) return
+    this.mayChallenge = false
+    this.#suspected = seen
+    this.#core.ping(entry, false, { message: { reflectionId: this.#challenge } })
+  }
+}
+
+/** @type {(one: Endpoint, other: Endpoint) => boolean} */
+function isSame(one, other) {
+  return one.address === other.address && one.port === other.port
+}
+
+/**
+ * A nudge is a reply that no application sees: a fragment of a message that has no head.
+ * @type {(message: Decoded) => Promise<Uint8Array>}
+ */
+function encodeNudge({ clusterId, subclusterId, usr3, usr4 }) {
+  const fields = { clusterId, subclusterId, usr3: usr4, usr4: usr3, index: 1, message: usr3 }
+  return Packet.encode(new Packet({ type: STREAM, ...fields }))
+}
+
+// --- names.js ---
+// Follows the servers that have a name to their current addresses.
+
+const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
+const SEARCH_MAX_MS = 15_000
+const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
+const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
+
+/**
+ * An answer of the resolver is only a candidate. An entry moves when its server responds there.
+ * @type {(core: Core, entries: Entry[], pong: Decoded, from: Endpoint) => void}
+ */
+function moveEntry(core, entries, pong, { address, port }) {
+  const isCandidate = each => each.port === port && each.candidates.includes(address)
+  const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(pong))
+  if (!entry) return
+  // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
+  if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
+  // The peer credits a datagram to the first item with its source, which must not be a member.
+  if (!entry.address) core.peers.unshift(entry)
+  entry.moveTo(address)
+}
+
+/**
+ * Each name has a loop of its own, because a lookup can take many seconds.
+ * @type {(core: Core, entries: Entry[]) => void}
+ */
+function followNames(core, entries) {
+  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
+    runEachTick(core, [searchName(core, entries, name)])
+  }
+}
+
+/**
+ * Returns a check that looks for the server with growing pauses, while its entries are lost or
+ * have left their shipped address.
+ * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
+ */
+function searchName(core, entries, name) {
+  const named = entries.filter(entry => entry.host === name)
+  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
+  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
+  let pauseMs = firstPauseMs
+  let sinceMs = steadyMs()
+
+  return async () => {
+    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
+    if (sought.length === 0 || !isOnline()) {
+      pauseMs = firstPauseMs
+      sinceMs = steadyMs()
+      return
+    }
+    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
+    if (steadyMs() < sinceMs + pauseMs) return
+    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
+    for (const entry of sought) {
+      for (const address of entry.candidates) entry.ping(core, address)
+    }
+    pauseMs = Math.max(2 * pauseMs, TICK_MS)
+    sinceMs = steadyMs()
+  }
+}
+
+/**
+ * A refusal at an address from the resolver may be the result of a false answer.
+ * @type {(core: Core, entry: Entry) => boolean}
+ */
+function needsLookup(core, entry) {
+  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
+}
+
+/**
+ * The runtime reports all failures alike. The last answer stays a candidate after one.
+ * @type {(name: string, named: Entry[]) => Promise<void>}
+ */
+async function resolveName(name, named) {
+  const answer = await lookup(name, { family: 4 }).catch(() => null)
+  if (!answer || answer.address === BLOCKED_ANSWER) return
+  for (const entry of named) entry.resolvedAddress = answer.address
+}
+
+// --- outages.js ---
+// Fetches the events that the program has missed in an outage.
+
+const FETCH_TICKS = 2 // after a server has responded; it needs that time for our proof and joins
+const FETCH_PAUSE_MS = 60_000 // for outages that `navigator.onLine` does not report
+
+/**
+ * Returns a check that compares our cache with a server's once the outage is over. A server may
+ * offer its cache by itself, but only after minutes, and never if ours is very large.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function fetchAfterOutages(core, entries) {
+  let wasOnline = isOnline()
+  let isDue = false
+  let earliestMs = 0
+  let servedTicks = 0
+  return () => {
+    const hasReturned = isOnline() && !wasOnline
+    wasOnline = isOnline()
+    if (hasReturned) {
+      earliestMs = 0
+      for (const entry of entries) entry.verdict.doubt()
+      // The peer does this after a long silence, but not once our pings have been answered.
+      core.requestReflection()
+    }
+    if (!core.natType) return // a server offers its cache to a new peer at once
+    const areSilent = entries.every(entry => isSilent(core, entry))
+    // The doubt makes us join again first, because the server may have forgotten our rooms.
+    if (areSilent && !isDue) for (const entry of entries) entry.verdict.doubt()
+    if (hasReturned || areSilent) isDue = true
+
+    const entry = entries.find(each => !isSilent(core, each) && each.verdict.isAdmitted)
+    servedTicks = isDue && entry && isOnline() ? servedTicks + 1 : 0
+    if (servedTicks < FETCH_TICKS || steadyMs() < earliestMs) return
+    isDue = false
+    earliestMs = steadyMs() + FETCH_PAUSE_MS
+    core.sync(entry)
+  }
+}
+
+// --- outbox.js ---
+// Brings each of the program's events to a server.
+//
+// The peer sends an event once, to three random others, which can all be dead or out of reach.
+// So each packet waits here until a server confirms it:
+//
+// 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
+// 2. The server responds with its own summary. If that lacks the packet, we send it.
+// 3. Without a confirmation, the next server that sends a pong gets a copy.
+// 4. After that copy we ask again, with growing pauses, and give up after a minute.
+//
+// A refusal stops the pauses, and a question counts only if we have heard from the server since the
+// last one. So neither a refusal nor an outage makes us give up.
+// The saved state has the waiting packets as `config.srpOutbox`, oldest first:
+//
+//   datagram   the encoded packet, in base64
+//   addedMs    when it began to wait, as by `Date.now()`
+//   isOverdue  whether it had waited for longer than a confirmation takes
+
+const WAITING_PACKETS = 10_000 // about 12 MB
+const BATCH_PACKETS = 8
+// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
+// for three minutes, even if it has evicted the packet.
+const PAUSE_TICKS = [2, 4, 8, 16, 32, 2, 2]
+const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const OVERDUE_MS = 5000
+const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
+// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
+const PROBE_WITHIN_MS = 2 * TICK_MS
+
+class Outbox {
+  #core
+  #entries
+  #probe
+  /** @type {Map<string, Waiting>} by short ID */
+  #waiting = new Map()
+  #servedTicks = 0
+  #probeUntilMs = 0
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#probe = probe
+    for (const saved of core.config.srpOutbox ?? []) this.#restore(saved)
+    addToSavedState(core, 'srpOutbox', () => [...this.#waiting.values()].map(describeWaiting))
+  }
+
+  /** @param {Decoded} packet */
+  async add(packet) {
+    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+    // mcast() reports a packet that cannot be encoded.
+    const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
+    const addedMs = this.#core.unpublished[packet.packetId.toString('hex')] ?? Date.now()
+    if (data) this.#keep(shortenId(packet), data, addedMs)
+  }
+
+  /**
+   * A program often saves its state just before the confirmation. Hours later, a server would take
+   * such a packet for new. So only an overdue packet outlives the longest lifetime of an event.
+   * @param {SavedPacket} saved
+   */
+  #restore({ datagram, addedMs, isOverdue }) {
+    const data = Buffer.from(datagram, 'base64')
+    const isDue = isOverdue || Date.now() < addedMs + Packet.ttl
+    if (isDue) this.#keep(shortenId(Packet.decode(data)), data, addedMs)
+    else warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+  }
+
+  /** @type {(id: string, data: Uint8Array, addedMs: number) => void} */
+  #keep(id, data, addedMs) {
+    this.#waiting.set(id, { id, data, addedMs, isCopied: false, questions: 0, dueTick: 0 })
+    if (this.#waiting.size <= WAITING_PACKETS) return
+    this.#waiting.delete(this.#waiting.keys().next().value)
+    warnOnce('too many events wait for a server, so the oldest may be lost.')
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const core = this.#core
+    if (!isOnline()) return
+    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
+    for (const id of Object.keys(core.unpublished)) {
+      const packet = core.cache.get(id)
+      if (packet?.hops === 0) core.mcast(packet)
+    }
+    const entry = findLive(core, this.#entries)
+    if (!entry) return
+    if (steadyMs() < this.#probeUntilMs) this.#probe(entry)
+    if (!core.natType) return // the peer would drop the responses
+    if (entry.verdict.isAdmitted) this.#servedTicks += 1
+    const isDue = each =>
+      each.questions === 0 || (each.isCopied && each.dueTick <= this.#servedTicks)
+    const due = [...this.#waiting.values()].filter(isDue)
+    // A server that refuses one of our clusters is still live, but may never take the packet.
+    const asked = this.#entries.find(each => !isSilent(core, each) && !each.verdict.refusal)
+    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(asked ?? entry, each)
+  }
+
+  /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
+  async #ask(entry, waiting) {
+    if (waiting.questions === PAUSE_TICKS.length) {
+      this.#waiting.delete(waiting.id)
+      return warnOnce('a server does not confirm some events, so they may be lost.')
+    }
+    waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
+    if (entry.lastUpdate !== waiting.heardMs) waiting.questions += 1
+    waiting.heardMs = entry.lastUpdate
+    this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
+  }
+
+  /**
+   * Returns false if the summary is no response to one of our questions.
+   * @type {(packet: Decoded, from: Endpoint) => boolean}
+   */
+  readSummary({ message }, from) {
+    const isFromServer = findAt(this.#entries, from) && message?.[0] === SHORT_ID_DIGITS
+    if (!isFromServer) return false
+    const { prefix, buckets } = Cache.decodeSummary(message)
+    const waiting = this.#waiting.get(prefix)
+    if (buckets.some(Boolean)) this.#waiting.delete(prefix)
+    else if (waiting) this.#core.send(waiting.data, from.port, from.address)
+    return true
+  }
+
+  /**
+   * A round trip of its own precedes each batch of copies. It paces the batches, and lets a server
+   * that has forgotten us validate us.
+   * @type {(entry: Entry, pong: Decoded) => void}
+   */
+  readPong(entry, pong) {
+    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
+    const reflectionId = this.#challenge
+    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
+    const uncopied = [...this.#waiting.values()].filter(each => !each.isCopied)
+    for (const each of uncopied.slice(0, size)) {
+      this.#core.send(each.data, entry.port, entry.address)
+      Object.assign(each, { isCopied: true, questions: 0 })
+    }
+    if (uncopied.length > size) this.#core.ping(entry, false, { message: { reflectionId } })
+  }
+}
+
+/** @type {(outbox: Outbox) => Wrapper} */
+function takeConfirmations(outbox) {
+  return async (onSync, packet, port, address) => {
+    if (!outbox.readSummary(packet, { address, port })) await onSync(packet, port, address)
+  }
+}
+
+/**
+ * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
+ * @type {(id: string) => Promise<Uint8Array>}
+ */
+function encodeQuestion(id) {
+  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
+  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
+  return Packet.encode(new Packet({ type: SYNC, message }))
+}
+
+/** @type {(waiting: Waiting) => SavedPacket} */
+function describeWaiting({ data, addedMs }) {
+  const datagram = Buffer.from(data).toString('base64')
+  return { datagram, addedMs, isOverdue: Date.now() - addedMs > OVERDUE_MS }
+}
+
+// --- outgoing.js ---
+// Wraps the two methods through which the peer sends.
+
+/** @type {(core: Core, prover: Prover) => Wrapper} */
+function proveAndRoute(core, prover) {
+  return (send, data, port, address, given) => {
+    const socket = chooseSocket(core, { address, port }, given)
+    const proven = prover.prove(data, { address, port })
+    if (proven) proven.then(proof => send(proof, port, address, socket))
+    else send(data, port, address, socket)
+  }
+}
+
+/**
+ * Behind a symmetric NAT, a partner knows only the socket that has punched the hole, and a server
+ * only the main one. NAT discovery needs its probe socket, or it misjudges the NAT.
+ * @type {(core: Core, to: Endpoint, given: unknown) => unknown}
+ */
+function chooseSocket(core, to, given) {
+  if (given === core.probeSocket) return given
+  /** @type {Partner} */
+  const receiver = findAt(core.peers, to)
+  return receiver ? (receiver.socket ?? core.socket) : given
+}
+
+/** @type {(gossip: Gossip, outbox: Outbox) => Wrapper} */
+function noteOwnPackets(gossip, outbox) {
+  return (mcast, packet, ...rest) => {
+    const isOwn = packet.hops === 0
+    if (isOwn && packet.type === PUBLISH) outbox.add(packet)
+    if (isOwn && packet.type === JOIN) gossip.mark(packet)
+    return mcast(packet, ...rest)
+  }
+}
+
+// --- partners.js ---
+// Keeps a working path to each member, and accepts its direct messages.
+
+const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
+
+class Partners {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #probe
+  #known = new Map() // by peer ID, in the order of their last `#join`
+  #elsewhere = new WeakSet() // their last message has not come on their path
+  #heardMs = new WeakMap() // by item of `core.peers`
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, relays, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#probe = probe
+  }
+
+  /** @param {Partner} partner one that has fired `#join` */
+  add(partner) {
+    if (!partner?.write) return
+    const value = (...message) => this.#write(partner, message)
+    if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
+    setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
+  }
+
+  /**
+   * This is the only place where we change a member's path. A broken path gives way to the
+   * preferred entry, and so does a bad relay. Any relay gives way if only another one knows both ends.
+   * @type {(partner: Partner, state: {isBroken: boolean}) => void}
+   */
+  updatePath(partner, { isBroken }) {
+    const live = findLive(this.#core, this.#entries)
+    const relay = isBroken && live ? live : this.#findRelay(partner, live)
+    if (!relay) return
+    const chosen = this.#relays.choose(partner.peerId, relay)
+    if (isBroken || !findAt([partner.proxy ?? partner], chosen)) partner.proxy = chosen
+  }
+
+  /**
+   * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
+   * or have moved, or it is a member that has introduced the two and may not reach both.
+   * @type {(partner: Partner, live: Entry | undefined) => Partner | undefined} none on a direct path
+   */
+  #findRelay(partner, live) {
+    const way = partner.proxy ?? partner
+    const entry = findAt(this.#entries, way) ?? this.#entries.find(each => each.hasBeenAt(way))
+    const server = entry ?? this.#relays.findLinked(way)
+    if (!server && way.peerId === partner.peerId) return undefined
+    const isMember = !server && isMemberOfRoom(way)
+    if (live && (isMember || isLost(this.#core, server ?? way))) return live
+    return server ?? way
+  }
+
+  /**
+   * The check precedes each message, because 0.5.4 also sends to partners that it has removed.
+   * @type {(partner: Partner, message: unknown[]) => Promise<Decoded[]>}
+   */
+  #write(partner, message) {
+    // A partner that is only silent may have fallen asleep.
+    const hasMoved = this.#isOverdue(partner.lastUpdate) && this.#elsewhere.has(partner)
+    this.updatePath(partner, { isBroken: hasMoved && !partner.proxy })
+    const entry = findAt(this.#entries, partner.proxy ?? partner)
+    if (entry && Date.now() - entry.lastUpdate > TICK_MS) this.#probe(entry)
+    return Object.getPrototypeOf(partner).write.apply(partner, message)
+  }
+
+  /** @param {number} heardMs */
+  #isOverdue(heardMs) {
+    return Date.now() - heardMs > DEAD_PATH_HEARTBEATS * this.#core.config.keepalive
+  }
+
+  /**
+   * rc.8 drops our messages to a member that it has removed. Its path has probably died.
+   * @type {Wrapper}
+   */
+  streamToRemoved = async (stream, peerId, sharedKey, fields) => {
+    const copy = { ...fields } // write() encrypts in place, once for each receiver
+    const removed = !this.#core.getPeer(peerId) && this.#known.get(peerId)
+    if (!removed) return stream(peerId, sharedKey, copy)
+    this.updatePath(removed, { isBroken: true })
+    return removed.write(sharedKey, copy)
+  }
+
+  /**
+   * The peer drops the messages of a member that it has removed, often a live one. Anybody can
+   * forge a message, so only a known member is listed again, and only with the path that it had.
+   * @type {(message: Decoded, from: Endpoint) => void}
+   */
+  readMessage(message, from) {
+    const partner = this.#known.get(message.usr4.toString('hex'))
+    if (!partner) return
+    if (!this.#core.getPeer(partner.peerId)) this.#core.peers.push(partner)
+    if (findAt([partner], from)) this.#elsewhere.delete(partner)
+    else this.#elsewhere.add(partner)
+  }
+
+  /** @param {Endpoint} from the source of any packet */
+  noteHeard(from) {
+    const sender = findAt(this.#core.peers, from)
+    if (sender) this.#heardMs.set(sender, Date.now())
+  }
+
+  /**
+   * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
+   * a dead direct path for ever, because it ignores introductions to a listed member.
+   * @param {Decoded} join
+   */
+  async expireDeadPath(join) {
+    const partner = this.#core.getPeer(join.message?.requesterPeerId)
+    const isDirect =
+      partner?.write && findAt(this.#core.peers, partner.proxy ?? partner) === partner
+    if (!isDirect) return
+    await Promise.resolve() // the peer handles the join first
+    const heardMs = this.#heardMs.get(partner)
+    if (this.#isOverdue(heardMs)) partner.lastUpdate = heardMs
+  }
+}
+
+/**
+ * A heartbeat removes each expired partner by its index, but each removal shifts the later ones.
+ * So the second removal would hit a live partner. At the end of the list, it hits none.
+ * @type {(core: Core) => Wrapper}
+ */
+function sortExpiredLast(core) {
+  const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
+  return onInterval => {
+    onInterval?.() // from the program's options
+    core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+  }
+}
+
+// --- pool.js ---
+// Lets the sockets for hole punching receive, and closes those that nobody uses any more.
+
+const SILENT_TICKS = 300 // ticks, because the clock also advances in a sleep, and can jump
+const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
+
+/**
+ * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
+ * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
+ * attempt, and replaces each socket that it keeps for a partner. It never closes one.
+ *
+ * @param {Core} core
+ * @returns {Wrapper} for `_onConnection`
+ */
+function listenOnPool(core) {
+  /** @type {Map<UdpSocket, PunchSocket>} */
+  const open = new Map()
+  let pool = core.socketPool
+  const isInPool = socket => pool.includes(socket)
+  Object.defineProperty(core, 'socketPool', {
+    get() {
+      for (const socket of pool ?? []) {
+        if (!open.has(socket)) open.set(socket, new PunchSocket(core, socket, isInPool))
+      }
+      return pool
+    },
+    set(sockets) {
+      pool = sockets
+    }
+  })
+
+  const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
+
+  const closeSilent = () => {
+    const kept = listKept()
+    for (const each of kept) each.silentTicks += 1
+    const silent = kept.filter(each => each.silentTicks > SILENT_TICKS)
+    silent.sort((a, b) => a.silentTicks - b.silentTicks)
+    for (const each of silent.slice(SPARE_SOCKETS)) {
+      open.delete(each.socket)
+      each.close()
+    }
+  }
+  runEachTick(core, [closeSilent]).then(async () => {
+    await waitOneTick(core) // the program's last messages may still be in the send queue
+    open.forEach(each => each.close())
+  })
+
+  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
+  return (accept, ...values) => {
+    const [packet, peerId, port, address, proxy, given] = values
+    const isNew = !proxy && !core.getPeer(peerId)
+    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
+    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
+  }
+}
+
+/**
+ * Each bound socket checks every datagram of the page, so each is bound only at its first use.
+ * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
+ * ignores late replies of earlier targets until a partner keeps it.
+ */
+class PunchSocket {
+  silentTicks = 0
+  #target
+  #isClosed = false
+
+  /**
+   * @param {Core} core
+   * @param {UdpSocket} socket
+   * @param {(socket: UdpSocket) => boolean} isInPool
+   */
+  constructor(core, socket, isInPool) {
+    const { send, emit } = socket
+    this.socket = socket
+    socket.legacy = true // rc.8 would open a WebSocket for each
+    socket.send = (data, port, address, ...rest) => {
+      if (core.closing && isInPool(socket)) return
+      // A send would bind a closed socket again.
+      if (this.#isClosed) return core.socket.send(data, port, address, ...rest)
+      if (!this.#target) socket.bind(0)
+      this.#target = { address, port }
+      return send.call(socket, data, port, address, ...rest)
+    }
+    socket.emit = (event, ...values) => {
+      // The peer does not listen for errors here, so a failed punch would throw.
+      if (event === 'error' && socket.listenerCount(event) === 0) return false
+      if (event !== 'message') return emit.call(socket, event, ...values)
+      const isStray = !findAt([this.#target], values[1]) && isInPool(socket)
+      if (isStray || core.closing) return false
+      this.silentTicks = 0
+      return emit.call(socket, event, ...values)
+    }
+  }
+
+  /** @param {Endpoint} sender */
+  hasJustHeard(sender) {
+    return this.silentTicks === 0 && Boolean(this.#target && findAt([this.#target], sender))
+  }
+
+  close() {
+    this.#isClosed = true
+    if (this.#target) this.socket.close(() => {}) // a socket whose bind has failed would throw
+  }
+}
+
+// --- proof.js ---
+// Proves the access token to the servers.
+
+const TYPE_AT = 4
+const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
+
+/**
+ * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
+ * linked server also serves us without being an entry. Only those to a server have the proof.
+ * We add no cookie, because the server would then stop working around the faults of this peer.
+ */
+class Prover {
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #credential
+  #lastResponses = new Map() // by entry, without a proof
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {TokenSupply} credential
+   */
+  constructor(core, entries, relays, credential) {
+    this.#entries = entries
+    this.#relays = relays
+    this.#credential = credential
+    // A server accepts a further response to its last ping, so a new token need not wait.
+    credential.onChange = () => {
+      if (core.closing) return
+      for (const [entry, data] of this.#lastResponses) core.send(data, entry.port, entry.address)
+      for (const entry of entries) entry.verdict.reset()
+    }
+  }
+
+  /**
+   * Returns the changed datagram, or undefined if it is no such response.
+   * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
+   */
+  prove(data, to) {
+    const pong = data[TYPE_AT] === PONG && Packet.decode(data)
+    if (!pong?.message?.pingId) return undefined
+    pong.usr2 = Buffer.from([HAS_OUTBOX])
+    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+    const entry = findAt(this.#entries, to)
+    if (entry) this.#lastResponses.set(entry, data)
+    const { token } = this.#credential
+    if (!token || !(entry ?? this.#relays.findLinked(to))) return Packet.encode(pong)
+    // Only a shipped entry gets a proof without its endpoint. Any other host, such as one that a
+    // false DNS answer or a join names, must not be able to pass the proof on to the real server.
+    const isShipped = entry?.isAsShipped(pong.message.requesterPeerId)
+    return addProof(pong, token, isShipped ? undefined : to)
+  }
+}
+
+/**
+ * @param {Decoded} pong
+ * @param {TokenSupply['token']} token
+ * @param {Endpoint | undefined} destination where alone the proof is valid
+ * @returns {Promise<Uint8Array>}
+ */
+async function addProof(pong, { claims, key }, destination) {
+  const { pingId, requesterPeerId, responderPeerId } = pong.message
+  const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
+  const context = [Buffer.from(`srp-access1${pingId}`), ids]
+  if (destination) {
+    const { address, port } = destination
+    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...address.split('.')]
+    pong.usr3 = Buffer.from([...mappedAddress, port >> 8, port & 0xff].map(Number))
+    context.push(pong.usr3)
+  }
+  return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
+}
+
+/**
+ * HMAC-SHA-256 of RFC 2104, for a key of at most one block.
+ * @type {(key: Uint8Array, parts: Uint8Array[]) => Promise<Uint8Array>}
+ */
+async function hmac(key, parts) {
+  const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
+  const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))
+  return hash(pad(0x5c), await hash(pad(0x36), ...parts))
+}
+
+// --- punches.js ---
+// Keeps the datagrams that open our NAT for a member from delaying all others.
+
+const PUNCH_BYTES = 1
+const PUNCH_MS = 10_240 // the member gives up after that long
+
+/**
+ * The peer has one send queue, from which a timer takes one datagram at a time. It adds 1024 for
+ * each member behind a symmetric NAT. These get a queue of their own, with the same pace.
+ * @type {(core: Core) => Wrapper}
+ */
+function queuePunchesApart(core) {
+  let waiting = []
+
+  return (send, data, port, address, socket) => {
+    if (data.length !== PUNCH_BYTES) return send(data, port, address, socket)
+    if (waiting.length === 0) core._setTimeout(sendNext, 0)
+    waiting.push({ data, port, address, untilMs: Date.now() + PUNCH_MS })
+  }
+
+  function sendNext() {
+    const isUseful = punch => Date.now() < punch.untilMs && !core.closing
+    if (!isUseful(waiting[0])) waiting = waiting.filter(isUseful)
+    const punch = waiting.shift()
+    if (waiting.length > 0) core._setTimeout(sendNext, 0)
+    // A punch that fails is no error, because the two members then use a relay.
+    if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
+  }
+}
+
+// --- relays.js ---
+// Knows which servers can relay to each member. Each identity of a server relays only to its own
+// peers, and a member's program may name other servers than ours.
+
+const LINKED_SERVERS = 16
+const SIGN_HEARTBEATS = 2 // a server takes only every second join
+
+class Relays {
+  #core
+  #entries
+  #linked = new Map() // by endpoint: the servers that are no entries, but whose joins one passes on
+  #signs = new Map() // by peer ID: when each server last introduced it, or relayed its message
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    const entry = findAt(this.#entries, from)
+    const linked = this.findLinked(from)
+    if (linked) linked.lastUpdate = Date.now()
+    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
+    const server = entry ?? linked
+    if (server && packet.type === INTRO) this.#addSign(packet.message?.requesterPeerId, server)
+    if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
+  }
+
+  /**
+   * A member without a NAT also names itself as a rendezvous peer, but is no server.
+   * @type {(at: Endpoint) => Partner | undefined}
+   */
+  findLinked(at) {
+    const server = this.#linked.get(endpointOf(at))
+    const listed = server && this.#core.getPeer(server.peerId)
+    return listed && isMemberOfRoom(listed) ? undefined : server
+  }
+
+  /**
+   * Returns the given relay, unless only another server is known to reach the member.
+   * @type {(peerId: string, relay: Partner) => Partner}
+   */
+  choose(peerId, relay) {
+    const known = [...this.#readSigns(peerId).keys()].filter(each => !isLost(this.#core, each))
+    return known.includes(relay) ? relay : (known[0] ?? relay)
+  }
+
+  /** After a move, only the servers that we hear from again know our endpoint. */
+  forgetSigns() {
+    this.#signs.clear()
+  }
+
+  /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
+  #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
+    const isValid = typeof address === 'string' && Number.isInteger(port)
+    if (!isValid || findAt(this.#entries, { address, port })) return
+    const key = endpointOf({ address, port })
+    const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
+    server.peerId = peerId
+    setNewest(this.#linked, key, server, LINKED_SERVERS)
+  }
+
+  /** @type {(peerId: string, server: Partner) => void} */
+  #addSign(peerId, server) {
+    const signs = this.#readSigns(peerId).set(server, steadyMs())
+    setNewest(this.#signs, peerId, signs, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Map<Partner, number>} only the recent ones */
+  #readSigns(peerId) {
+    const sinceMs = steadyMs() - SIGN_HEARTBEATS * this.#core.config.keepalive
+    return new Map([...(this.#signs.get(peerId) ?? [])].filter(([, atMs]) => atMs >= sinceMs))
+  }
+}
+
+// --- retries.js ---
+// Keeps a pair whose punches fail from repeating them every minute.
+
+const PUNCHING = [NAT.STRATEGY_TRAVERSAL_OPEN, NAT.STRATEGY_TRAVERSAL_CONNECT]
+const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
+const FALLBACK_MS = 3000 // by then the peer has taken the relay
+const PAUSE_HEARTBEATS = 60
+
+/**
+ * 0.5.4 removes an idle relayed partner, and punches again at the next introduction. The two ends
+ * do so at different times, so a NAT that forgets quickly makes each attempt fail. After two
+ * failures, a pair gets one attempt in PAUSE_HEARTBEATS, until either end has another address.
+ *
+ * A NAT may show each entry another address. The end behind it then pauses first, and takes the
+ * relay at once. So our punch has also failed if the partner arrives through the relay meanwhile.
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
+ */
+function pauseFailingPunches(core, entries) {
+  const countFailure = (peerId, key) => {
+    const partner = core.getPeer(peerId)
+    const isDirect = partner && !partner.proxy && !findAt(entries, partner)
+    if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
+  }
+
+  return (introduce, ...values) => {
+    const [packet, port, address, data, progress] = values
+    const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
+    const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
+    const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
+    if (progress || !needsPunch || core.getPeer(peerId)) return introduce(...values)
+    const key = `punch ${core.address} ${itsAddress} ${peerId}`
+    if (core.gate.get(key) > PAUSE_HEARTBEATS) {
+      return introduce(packet, port, address, data, { attempts: FALLBACK_ATTEMPTS })
+    }
+    const wasTrying = isTrying()
+    const attempt = introduce(packet, port, address, data)
+    if (isTrying() && !wasTrying) core._setTimeout(() => countFailure(peerId, key), FALLBACK_MS)
+    return attempt
+  }
+}
+
+// --- rooms.js ---
+// Lets the members of each room meet.
+
+const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
+const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
+
+const watchedRooms = new WeakMap() // with their members
+
+/**
+ * Members of two linked servers may be introduced in only one of their rooms. Then only their own
+ * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
+ * @type {(core: Core, packet: Decoded, from: Endpoint) => boolean}
+ */
+function isOwnJoinOfPartner(core, { type, message }, from) {
+  const partner = type === JOIN && core.getPeer(message?.requesterPeerId)
+  return Boolean(partner && findAt([partner], from) && !message.rendezvousRequesterPeerId)
+}
+
+/**
+ * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
+ * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
+ * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet that we believe
+ */
+async function meetInEveryRoom(peer, core, packet) {
+  const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
+  const { type, usr3 } = packet
+  const namesMember =
+    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
+  if (!namesMember) return
+  const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
+  // In 0.5.4, a further item of `room.peers` would spoil the room's events.
+  const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
+  if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
+  const peerId = packet.message?.requesterPeerId
+  for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
+  const partner = core.getPeer(peerId)
+  const isNew = partner?.write && members.get(peerId)?._peer !== partner
+  if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
+}
+
+/**
+ * A room may name another cluster, but its events still carry that of the peer. A server sends them
+ * only to those who have joined the room there.
+ * @type {(core: Core) => Wrapper}
+ */
+function joinInOwnCluster(core) {
+  const own = Buffer.from(core.clusterId ?? '')
+  return (join, sharedKey, room) => {
+    const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
+    if (isElsewhere) join(sharedKey)
+    return join(sharedKey, room)
+  }
+}
+
+// --- saved.js ---
+// What we add to the peer's saved state.
+
+const SHORT_ID_DIGITS = 12
+
+/** @type {(packet: Decoded) => string} */
+function shortenId(packet) {
+  return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * The value goes into `config`, because the peer restores no further key of a state.
+ * @type {(core: Core, key: string, read: () => unknown) => void}
+ */
+function addToSavedState(core, key, read) {
+  Object.defineProperty(core.config, key, { enumerable: true, configurable: true, get: read })
+}
+
+// --- servers.js ---
+// Finds the entries that respond.
+
+const DISCOVERY_ENTRIES = 2
+const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+const PROBE_TICKS = 3
+const NO_CLUSTER = 'AA==' // what a server's connection ping names
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isSilent(core, other) {
+  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
+}
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isLost(core, other) {
+  return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
+}
+
+/**
+ * After the clock is set back, a time in the future would hide a silence.
+ * @param {Core} core
+ */
+function correctFutureTimes(core) {
+  for (const each of [core, ...core.peers]) each.lastUpdate = Math.min(each.lastUpdate, Date.now())
+}
+
+/**
+ * All members prefer the same entry, so that it knows both ends of a relayed pair.
+ * @type {(core: Core, entries: Entry[]) => Entry | undefined}
+ */
+function findLive(core, entries) {
+  return entries.find(entry => !isLost(core, entry))
+}
+
+/**
+ * Returns a function that finds out within PROBE_TICKS whether an entry has died. If no other
+ * server responds either, the fault is probably ours, and nothing changes.
+ * @type {(core: Core, entries: Entry[]) => (entry: Entry) => Promise<void>}
+ */
+function makeProbe(core, entries) {
+  const probed = new Set()
+  return async entry => {
+    const isElsewhere = other => other.address !== entry.address && !isLost(core, other)
+    if (probed.has(entry) || !isOnline() || !entries.some(isElsewhere)) return
+    probed.add(entry)
+    const askedMs = Date.now()
+    const isDead = other => other.lastUpdate < askedMs
+    for (let tick = 0; tick < PROBE_TICKS && isDead(entry); tick++) {
+      for (const other of tick === 0 ? [entry] : entries) other.ping(core)
+      await waitOneTick(core)
+    }
+    if (isDead(entry)) skipEntries(entries, isDead)
+    probed.delete(entry)
+  }
+}
+
+/**
+ * The peer sends joins and events to a dead entry for two minutes, and probes it for ever.
+ * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
+ */
+function skipEntries(entries, isDead) {
+  if (!canSpare(entries, isDead)) return
+  for (const entry of entries.filter(isDead)) entry.skipUntilHeard()
+}
+
+/** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
+function canSpare(entries, isDead) {
+  return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+/**
+ * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
+ * server pings us from a new address, and we would never look that address up.
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
+ */
+function creditEntriesByAddress(core, entries) {
+  return async (accept, ...values) => {
+    const [, peerId, port, address] = values
+    const named = core.getPeer(peerId)
+    const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
+    if (!isElsewhere) await accept(...values)
+  }
+}
+
+// --- start.js ---
+// Creates the peer, also from stored options or a saved state.
+
+let lastStart = Promise.resolve()
+
+/**
+ * Returns the peer, and the `Peer` object behind it as `core` if this call has created one.
+ * @param {any} options
+ * @param {Entry[]} entries
+ * @param {(core: Core) => void} onCore is called before the peer binds its ports
+ * @returns {Promise<{peer: Bus, core?: Core}>}
+ */
+function startPeer(options, entries, onCore) {
+  // 0.5.4 means to have one peer in a page, but creates two if the calls overlap. rc.8 may have
+  // several, so its next start waits only until this one has read its options.
+  const earlier = lastStart
+  let release
+  lastStart = new Promise(resolve => (release = resolve))
+  const onCreated = (/** @type {Core} */ core) => {
+    if (core.dgram) release()
+    onCore(core)
+  }
+  return earlier.then(() => createPeer(options, entries, onCreated)).finally(release)
+}
+
+/** @type {typeof startPeer} */
+async function createPeer(options, entries, onCore) {
+  // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
+  const config = options.config ?? options
+  config.peers = entries.filter(entry => entry.address)
+  restoreBuffer(options, 'clusterId')
+  restoreBuffer(config, 'clusterId')
+
+  // The core takes its options as properties. rc.8 must run it outside its worker thread.
+  let core
+  options.worker = false
+  config._listen = function () {
+    core = this
+    delete core._listen
+    removeOurKeys(core.config)
+    restoreCache(core)
+    onCore(core)
+    return listen(core)
+  }
+  const peer = await network(options).finally(() => removeOurKeys(config))
+  return { peer, core }
+}
+
+/**
+ * The state could not be saved with these keys.
+ * @param {any} config
+ */
+function removeOurKeys(config) {
+  delete config.peers
+  delete config._listen
+}
+
+/**
+ * IndexedDB returns a buffer as a plain Uint8Array, and JSON as an object.
+ * @type {(holder: any, key: string) => void}
+ */
+function restoreBuffer(holder, key) {
+  const value = holder[key]
+  if (value instanceof Uint8Array || value?.type === 'Buffer') holder[key] = Buffer.from(value)
+}
+
+/** @param {Core} core */
+function restoreCache(core) {
+  for (const [id, packet] of core.cache.data) {
+    for (const key of Object.keys(packet)) restoreBuffer(packet, key)
+    if (id in core.unpublished) packet.hops = 0 // so the outbox takes it for a new event
+  }
+}
+
+/**
+ * After a reload, the runtime keeps the ports of the old page bound.
+ * @type {(core: Core) => Promise<void>}
+ */
+function listen(core) {
+  return new Promise((resolve, reject) => {
+    for (const socket of [core.socket, core.probeSocket]) {
+      const bind = socket.bind.bind(socket)
+      socket.bind = port =>
+        bind(port, error => {
+          if (error && !port) return reject(error)
+          if (!error) return
+          warnOnce('a port that the options name is in use, so the peer takes a free one.')
+          socket.bind(0)
+        })
+    }
+    core._listen().then(resolve, reject)
+  })
+}
+
+// --- verdict.js ---
+// Whether one entry admits the program.
+
+const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
+const DENIED = 'denied' // a refusal of the token, for any reason
+const QUOTA_CODE = 8
+const DENIAL_CODES = {
+  3: 'token_invalid',
+  4: 'token_expired',
+  5: 'token_revoked',
+  6: 'subject_full',
+  7: 'node_full'
+}
+// The packet ID of a server's pong has the label, and a mark with these bits.
+const LABEL = 'srp1'
+const LABEL_AT = 20
+const MARK_AT = 25
+const MARK_CHECKS_TOKENS = 0x01
+const MARK_ADMITTED = 0x02
+const MARK_CLUSTER_REFUSED = 0x20
+const MARK_APPLICATION_FULL = 0x40
+
+/**
+ * The states are admitted, in doubt and refused.
+ *
+ * Anybody can forge a pong, so one without our challenge can only put the verdict in doubt. The
+ * entry then gets the challenge once a tick. One echo without a refusal admits us, and REFUSALS
+ * echoes with the same refusal refuse us. One echo is enough for the quota, which is told seldom.
+ */
+class Verdict {
+  /** A server forgets the rooms of a peer that it has not admitted. */
+  needsJoin = false
+  isInDoubt = false
+  doubtedMs = 0
+  lastPongMs = 0
+  #shown // the refusal in the last echo
+  #refusals = 0
+  #countedMs = 0
+  #denialCode
+
+  get isAdmitted() {
+    return !this.#shown && !this.isInDoubt
+  }
+
+  get isDenied() {
+    return this.#believed === DENIED
+  }
+
+  /** @returns {string | undefined} its code. Servers up to 0.14.0 seldom tell that of a denial. */
+  get refusal() {
+    return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
+  }
+
+  /** The refusal `cluster` may concern only one of several rooms. */
+  get refusesAll() {
+    return Boolean(this.#believed) && this.#believed !== 'cluster'
+  }
+
+  get #believed() {
+    return this.#refusals >= REFUSALS ? this.#shown : undefined
+  }
+
+  doubt() {
+    this.isInDoubt = true
+    this.doubtedMs = steadyMs()
+  }
+
+  /** Earlier refusals say nothing about a new token or a new address. */
+  reset() {
+    this.#refusals = 0
+    this.doubt()
+  }
+
+  /** @type {(pong: Decoded, isEchoed: boolean) => void} */
+  readPong(pong, isEchoed) {
+    this.lastPongMs = steadyMs()
+    const shown = readRefusal(pong)
+    const isNews = shown !== this.#believed
+    if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]
+    if (!isEchoed) {
+      if (isNews) this.doubt()
+      return
+    }
+    // A forged join can cause the mark of a refused join. A real join then clears it.
+    if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
+    if (shown !== this.#shown) this.#refusals = 0
+    this.#countEcho()
+    if (shown === 'quota') this.#refusals = REFUSALS
+    this.#shown = shown
+    this.isInDoubt = Boolean(shown) && !this.#believed
+  }
+
+  /** A stalled line delivers many echoes at once, before we could answer any with our proof. */
+  #countEcho() {
+    if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
+    this.#refusals += 1
+    this.#countedMs = steadyMs()
+  }
+}
+
+/** @type {(pong: Decoded) => boolean} */
+function showsQuota(pong) {
+  return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
+}
+
+/** @type {(pong: Decoded) => string | undefined} */
+function readRefusal(pong) {
+  if (showsQuota(pong)) return 'quota'
+  const label = pong.packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length)
+  const mark = label === LABEL ? pong.packetId[MARK_AT] : 0
+  if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
+  if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
+  if (mark & MARK_APPLICATION_FULL) return 'application_full'
+}
