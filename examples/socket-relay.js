@@ -36,6 +36,7 @@
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
 // _onSync                outbox.js       The peer never learns whether a server has its event.
+// _onSync, mcast         catchup.js      The peer never asks for the events that it has missed.
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onConnection          pool.js         A partner that returns to a punch socket gets another one.
 //                        servers.js      A server's ping from a new address keeps its old one.
@@ -104,7 +105,7 @@ export async function connect(options, nodes, access) {
     reuseFirstPeer(peer, options, access?.token)
   } else if (CORE_METHODS.every(name => core?.[name])) {
     credentials.set(peer, credential)
-    attachParts(peer, core, entries, credential)
+    attachParts(peer, core, entries, credential, 'data' in options)
   } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
   }
@@ -159,12 +160,14 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
-function attachParts(peer, core, entries, credential) {
+/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply, hasState: boolean) => void} */
+function attachParts(peer, core, entries, credential, hasState) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, entries, probe)
-  const eviction = new Eviction(core, outbox)
+  const visits = new Visits(core, hasState)
+  const eviction = new Eviction(core, outbox, visits, hasState)
+  const catchUp = new CatchUp(core, entries, eviction, visits)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -176,6 +179,7 @@ function attachParts(peer, core, entries, credential) {
     credential,
     outbox,
     eviction,
+    catchUp,
     relays,
     prover,
     gossip,
@@ -194,9 +198,11 @@ function attachParts(peer, core, entries, credential) {
  * A call passes through the wrappers from left to right, and then reaches the peer's own method.
  * @param {Parts} parts
  */
-function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners, moves }) {
+function wrapMethods(parts) {
+  const { core, entries, outbox, eviction, catchUp, prover, gossip, partners, moves } = parts
+  const readers = [takeListings(catchUp), takeConfirmations(outbox)]
   wrap(core, 'send', queuePunchesApart(core), proveAndRoute(core, prover))
-  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, outbox))
+  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, outbox, catchUp))
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
   wrap(core, 'join', joinInOwnCluster(core))
@@ -205,10 +211,12 @@ function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners
   wrap(core, 'onPacket', composeOwnEvents(core))
   wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
   wrap(core.cache, 'insert', evictFirst(eviction))
+  wrap(core.cache, 'delete', keepFragments(core))
   wrap(core, '_onPublish', skipEvicted(eviction))
   wrap(core, 'onDelete', rememberExpired(eviction))
+  wrap(core, 'cachePredicate', withholdRetained(core))
   wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
-  wrap(core, '_onSync', takeConfirmations(outbox), compareCommonRooms(core, gossip))
+  wrap(core, '_onSync', ...readers, compareCommonRooms(core, gossip))
   wrap(core, '_onIntro', pauseFailingPunches(core, entries))
   wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
   wrap(core, 'onInterval', sortExpiredLast(core))
@@ -253,7 +261,7 @@ function startChecks({ core, entries, credential, outbox, moves }) {
   runEachTick(core, [
     () => correctFutureTimes(core),
     () => dropLeftovers(core),
-    fetchAfterOutages(core, entries),
+    noticeOutages(core, entries),
     () => outbox.check(),
     () => moves.check(),
     rejoinWhenAdmitted(core, entries),
@@ -458,10 +466,189 @@ async function reportError(core, text, fields) {
   core.onError(Object.assign(new Error(text), fields))
 }
 
+// --- catchup.js ---
+// Fetches the events that the program lacks. core/cache/pages.pxd has the format.
+//
+// Each join of a room begins a walk. The peer joins at each heartbeat, and we do after a mishap.
+//
+// 1. We request the page after our cursor, and the server lists the IDs of its packets.
+// 2. We request the same page again, with the packets that we lack, until we have them all.
+// 3. The cursor moves on, and we continue while more follows.
+//
+// So we have had each packet before a cursor. A server that does not know a cursor begins with its
+// oldest packet since a time (visits.js). That costs only listings, so we save no cursors.
+
+const PAGE_REQUEST = 8 // labels, in `usr1`
+const PAGE_LISTING = 2
+const FIRST_CURSOR = '00'.repeat(8)
+const WINDOW_PACKETS = 32 // on their way, for all rooms together
+const TIMEOUTS_MS = [400, 600, 900, 1400, 2000, 3000] // after them, the next join tries again
+const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+
+class CatchUp {
+  #core
+  #entries
+  #eviction
+  #visits
+  /** @type {Map<string, Walk>} by cluster and subcluster */
+  #walks = new Map()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Eviction} eviction
+   * @param {Visits} visits
+   */
+  constructor(core, entries, eviction, visits) {
+    this.#visits = visits
+    this.#core = core
+    this.#entries = entries
+    this.#eviction = eviction
+  }
+
+  /** @param {Decoded} join our own */
+  begin({ clusterId, subclusterId }) {
+    const key = Buffer.concat([clusterId, subclusterId].map(id => Buffer.from(id))).toString('hex')
+    const room = { clusterId, subclusterId }
+    const walk = this.#walks.get(key) ?? { key, room, places: new Map(), copies: new Map(), wanted: [] }
+    walk.visitS ??= this.#visits.read(key)
+    this.#walks.set(key, walk)
+    if (!walk.token) this.#turnToNextEntry(walk)
+    walk.timeouts = 0
+    if (walk.wanted.length === 0) this.#request(walk, [])
+  }
+
+  /**
+   * Each identity has a cache of its own, so they take turns.
+   * @param {Walk} walk
+   */
+  #turnToNextEntry(walk) {
+    const live = this.#entries.filter(entry => !isLost(this.#core, entry))
+    walk.entry = live[(live.indexOf(walk.entry) + 1) % live.length]
+  }
+
+  /** @type {(walk: Walk, wanted: Listed[]) => Promise<void>} */
+  async #request(walk, wanted) {
+    const { entry, room } = walk
+    const core = this.#core
+    this.#rest(walk)
+    if (!entry || !isOnline() || core.closing || walk.timeouts === TIMEOUTS_MS.length) return
+    walk.wanted = wanted
+    walk.token = Buffer.from(randomBytes(8)).toString('hex')
+    walk.timer = core._setTimeout(() => this.#repeat(walk), TIMEOUTS_MS[walk.timeouts])
+    const bits = wanted.reduce((sum, { place }) => sum | (1n << BigInt(place)), 0n)
+    if (!walk.places.has(entry)) walk.places.set(entry, { cursor: FIRST_CURSOR })
+    const { cursor, sinceS: lastS = walk.visitS } = walk.places.get(entry)
+    const sinceS = this.#visits.chooseSince(walk.key, lastS)
+    const text = walk.token + cursor + toHex(bits, 8) + toHex(entry.cookie ?? 0, 4)
+    const message = Buffer.from(text + toHex(sinceS, 4), 'hex')
+    const request = new Packet({ type: SYNC, ...room, usr1: [PAGE_REQUEST], message })
+    core.send(await Packet.encode(request), entry.port, entry.address)
+  }
+
+  /** @param {Walk} walk */
+  #rest(walk) {
+    if (walk.timer) this.#core._clearTimeout(walk.timer)
+    Object.assign(walk, { token: undefined, timer: undefined, wanted: [] })
+  }
+
+  /**
+   * It asks only for the listing, because the packets may still be on a slow line.
+   * @param {Walk} walk
+   */
+  #repeat(walk) {
+    walk.timeouts += 1
+    if (walk.timeouts % 2 === 0) this.#turnToNextEntry(walk)
+    this.#request(walk, [])
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  readListing({ message }, from) {
+    const [token, next, more, sent, ids, mark] = splitListing(message)
+    const walk = [...this.#walks.values()].find(each => each.token === token)
+    if (!walk || !findAt([walk.entry], from)) return
+    const { copies, wanted } = walk
+    walk.timeouts = 0
+    for (const { id } of wanted.slice(0, sent)) copies.set(id, (copies.get(id) ?? 0) + 1)
+    const unknown = this.#listUnknown(ids)
+    const lacking = unknown.filter(({ id }) => !(copies.get(id) >= COPIES_MAX))
+    if (lacking.length > 0) {
+      if (sent < wanted.length) return // the server is at a limit, so we wait for the timeout
+      const walking = [...this.#walks.values()].filter(each => each.token).length
+      this.#request(walk, lacking.slice(0, Math.ceil(WINDOW_PACKETS / walking)))
+      return
+    }
+    const hasSkipped = unknown.length > 0 && !this.#core.firewall
+    if (hasSkipped) warnOnce('some events of a server never arrive, and are skipped.')
+    walk.hasSkipped ||= hasSkipped // so the next start tries again
+    copies.clear()
+    this.#advance(walk, next, mark, more)
+  }
+
+  /** @type {(walk: Walk, cursor: string, mark: Mark, more: number) => void} */
+  #advance(walk, cursor, mark, more) {
+    const place = walk.places.get(walk.entry)
+    place.isUnsure ||= mark.timeS === 0 // the server is still fetching from another one
+    place.cursor = place.isUnsure && !more ? FIRST_CURSOR : cursor
+    if (!place.isUnsure && !walk.hasSkipped) {
+      if (!more) place.sinceS = mark.sinceS
+      if (!more || !(mark.timeS < walk.timeS)) this.#visits.write(walk.key, mark)
+      walk.timeS = Math.max(mark.timeS, walk.timeS ?? 0)
+    }
+    if (!more) place.isUnsure = false
+    const unread = this.#entries.find(each => !walk.places.has(each) && !isLost(this.#core, each))
+    if (!more && !unread) return this.#rest(walk)
+    if (!more) walk.entry = unread
+    this.#request(walk, [])
+  }
+
+  /** @type {(ids: string[]) => Listed[]} */
+  #listUnknown(ids) {
+    const unknown = new Map(ids.map((id, place) => [id, { id, place }]))
+    for (const id of ids.length > 0 ? this.#core.cache.data.keys() : []) {
+      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
+    }
+    return [...unknown.values()].filter(({ id }) => !this.#eviction.hasDropped(id))
+  }
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(message: Uint8Array) => [string, string, number, number, string[], Mark]} */
+function splitListing(message) {
+  const text = Buffer.from(message).toString('hex')
+  const ids = (text.slice(36, -16).match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
+  const [timeS, sinceS] = [text.slice(-16, -8), text.slice(-8)].map(each => parseInt(each, 16))
+  return [text.slice(0, 16), text.slice(16, 32), message[16], message[17], ids, { timeS, sinceS }]
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function takeListings(catchUp) {
+  return async (onSync, packet, port, address) => {
+    if (packet.usr1[0] === PAGE_LISTING) catchUp.readListing(packet, { address, port })
+    else await onSync(packet, port, address)
+  }
+}
+
 // --- comparisons.js ---
 // Limits a comparison of caches with a member to the rooms that the two have in common.
 //
 // rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+
+const RETAINED_TTL_MS = 60_000 // core/cache/retention.pxd
+
+/**
+ * The peer offers a packet for six hours after it has got it, also one that is a week old.
+ * @type {(core: Core) => Wrapper}
+ */
+function withholdRetained(core) {
+  const isOld = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
+  const restrict = isCurrent => packet => isCurrent(packet) && !isOld(packet)
+  return (predicate, value) => (core.dgram ? restrict(predicate(value)) : restrict(predicate)(value))
+}
 
 /** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
 function offerCommonRooms(core, entries, gossip) {
@@ -823,6 +1010,7 @@ class Entry {
   #resolvedAddress
   #challenge = makeChallenge()
   #verdict = new Verdict()
+  #cookie
 
   /** @param {any} node */
   constructor(node) {
@@ -851,6 +1039,11 @@ class Entry {
 
   get verdict() {
     return this.#verdict
+  }
+
+  /** @returns {number | undefined} it shows the server that a request comes from our endpoint */
+  get cookie() {
+    return this.#cookie
   }
 
   /** @returns {string | undefined} */
@@ -919,6 +1112,7 @@ class Entry {
   /** @param {Decoded} pong */
   readPong(pong) {
     const isEchoed = this.isEchoedIn(pong)
+    this.#cookie = pong.clock
     // A server that is installed again has new IDs. The peer would not use it as a relay.
     if (isEchoed) this.peerId = pong.message.responderPeerId
     if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
@@ -944,25 +1138,29 @@ class Eviction {
   #cache
   #outbox
   #ids
+  #visits
 
   /**
    * @param {Core} core
    * @param {Outbox} outbox
+   * @param {Visits} visits
+   * @param {boolean} hasState
    */
-  constructor(core, outbox) {
+  constructor(core, outbox, visits, hasState) {
+    this.#visits = visits
     this.#cache = core.cache
     this.#outbox = outbox
     // A program that has kept only the `config` of its state expects all events again.
-    this.#ids = new Set(core.cache.data.size > 0 ? core.config.srpEvicted : [])
+    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
     addToSavedState(core, 'srpEvicted', () => [...this.#ids])
     // The state of an earlier release may be full. A larger one is from a program that raises
     // `maxSize`, which it can do only after this.
     if (core.cache.data.size === core.cache.maxSize) this.makeRoom()
   }
 
-  /** @param {Decoded} packet */
-  hasDropped(packet) {
-    return this.#ids.has(shortenId(packet))
+  /** @param {string} id a short one */
+  hasDropped(id) {
+    return this.#ids.has(id)
   }
 
   /** Leaves room for one more packet, and for another one, so that the cache is never full. */
@@ -981,7 +1179,9 @@ class Eviction {
   /** @param {Decoded} packet one that leaves the cache */
   remember(packet) {
     this.#ids.add(shortenId(packet))
-    if (this.#ids.size > REMEMBERED_IDS) this.#ids.delete(this.#ids.values().next().value)
+    if (this.#ids.size <= REMEMBERED_IDS) return
+    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
+    this.#visits.closePast()
   }
 }
 
@@ -996,7 +1196,7 @@ function evictFirst(eviction) {
 /** @type {(eviction: Eviction) => Wrapper} */
 function skipEvicted(eviction) {
   return async (onPublish, packet, ...rest) => {
-    if (!eviction.hasDropped(packet)) await onPublish(packet, ...rest)
+    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
   }
 }
 
@@ -1009,9 +1209,18 @@ async function skipExpired(mcast, packet, ...rest) {
   return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
 }
 
+/**
+ * The other fragments of its event may come in a later visit.
+ * @type {(core: Core) => Wrapper}
+ */
+function keepFragments({ cache }) {
+  return (remove, id) => !(cache.data.get(id)?.index >= 0) && remove(id)
+}
+
 /** @type {(eviction: Eviction) => Wrapper} */
 function rememberExpired(eviction) {
   return (onDelete, packet) => {
+    if (packet.index >= 0) return
     eviction.remember(packet)
     onDelete?.(packet) // from the program's options
   }
@@ -1537,42 +1746,23 @@ async function resolveName(name, named) {
 }
 
 // --- outages.js ---
-// Fetches the events that the program has missed in an outage.
-
-const FETCH_TICKS = 2 // after a server has responded; it needs that time for our proof and joins
-const FETCH_PAUSE_MS = 60_000 // for outages that `navigator.onLine` does not report
+// Notices an outage, so that the program joins its rooms again as soon as a server responds.
 
 /**
- * Returns a check that compares our cache with a server's once the outage is over. A server may
- * offer its cache by itself, but only after minutes, and never if ours is very large.
+ * Returns a check that puts the verdicts in doubt. The joins that follow also fetch missed events.
  * @type {(core: Core, entries: Entry[]) => () => void}
  */
-function fetchAfterOutages(core, entries) {
+function noticeOutages(core, entries) {
   let wasOnline = isOnline()
-  let isDue = false
-  let earliestMs = 0
-  let servedTicks = 0
+  let wereSilent = false
   return () => {
     const hasReturned = isOnline() && !wasOnline
+    const areSilent = Boolean(core.natType) && entries.every(entry => isSilent(core, entry))
+    if (hasReturned || (areSilent && !wereSilent)) for (const each of entries) each.verdict.doubt()
+    // The peer does this after a long silence, but not once our pings have been answered.
+    if (hasReturned) core.requestReflection()
     wasOnline = isOnline()
-    if (hasReturned) {
-      earliestMs = 0
-      for (const entry of entries) entry.verdict.doubt()
-      // The peer does this after a long silence, but not once our pings have been answered.
-      core.requestReflection()
-    }
-    if (!core.natType) return // a server offers its cache to a new peer at once
-    const areSilent = entries.every(entry => isSilent(core, entry))
-    // The doubt makes us join again first, because the server may have forgotten our rooms.
-    if (areSilent && !isDue) for (const entry of entries) entry.verdict.doubt()
-    if (hasReturned || areSilent) isDue = true
-
-    const entry = entries.find(each => !isSilent(core, each) && each.verdict.isAdmitted)
-    servedTicks = isDue && entry && isOnline() ? servedTicks + 1 : 0
-    if (servedTicks < FETCH_TICKS || steadyMs() < earliestMs) return
-    isDue = false
-    earliestMs = steadyMs() + FETCH_PAUSE_MS
-    core.sync(entry)
+    wereSilent = areSilent
   }
 }
 
@@ -1772,12 +1962,13 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
-/** @type {(gossip: Gossip, outbox: Outbox) => Wrapper} */
-function noteOwnPackets(gossip, outbox) {
+/** @type {(gossip: Gossip, outbox: Outbox, catchUp: CatchUp) => Wrapper} */
+function noteOwnPackets(gossip, outbox, catchUp) {
   return (mcast, packet, ...rest) => {
     const isOwn = packet.hops === 0
     if (isOwn && packet.type === PUBLISH) outbox.add(packet)
     if (isOwn && packet.type === JOIN) gossip.mark(packet)
+    if (isOwn && packet.type === JOIN) catchUp.begin(packet)
     return mcast(packet, ...rest)
   }
 }
@@ -2035,6 +2226,7 @@ class PunchSocket {
 
 const TYPE_AT = 4
 const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
+const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
 
 /**
  * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
@@ -2074,6 +2266,7 @@ class Prover {
     const pong = data[TYPE_AT] === PONG && Packet.decode(data)
     if (!pong?.message?.pingId) return undefined
     pong.usr2 = Buffer.from([HAS_OUTBOX])
+    pong.nextId = Buffer.from([REQUESTS_PAGES])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     const entry = findAt(this.#entries, to)
     if (entry) this.#lastResponses.set(entry, data)
@@ -2637,4 +2830,48 @@ function readRefusal(pong) {
   if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
   if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
   if (mark & MARK_APPLICATION_FULL) return 'application_full'
+}
+
+// --- visits.js ---
+// Remembers up to when the program has had all packets of each room, by the servers' clock.
+//
+// Each listing also tells where the next start shall begin: at the first packet that we have not
+// read, but at least six hours back.
+// The times are in the saved state as `config.srpVisits`, or without one in localStorage.
+
+class Visits {
+  /** @type {Record<string, { sinceS: number, timeS?: number, floorS?: number }>} by room */
+  #rooms
+  #storage
+
+  /** @type {(core: Core, hasState: boolean) => void} */
+  constructor(core, hasState) {
+    this.#rooms = (hasState && core.config.srpVisits) || {}
+    this.#storage = hasState ? undefined : globalThis.localStorage
+    addToSavedState(core, 'srpVisits', () => structuredClone(this.#rooms))
+  }
+
+  /** @type {(room: string) => number} 0 before the first visit */
+  read(room) {
+    this.#rooms[room] ??= { sinceS: Number(this.#storage?.getItem(`srpVisit ${room}`)) || 0 }
+    return this.#rooms[room].sinceS
+  }
+
+  /** @type {(room: string, mark: Mark) => void} */
+  write(room, mark) {
+    Object.assign(this.#rooms[room], mark)
+    try {
+      this.#storage?.setItem(`srpVisit ${room}`, String(mark.sinceS))
+    } catch {} // the next start then gets more events again
+  }
+
+  /** @type {(room: string, sinceS: number) => number} */
+  chooseSince(room, sinceS) {
+    return Math.max(sinceS, this.#rooms[room].floorS ?? 0)
+  }
+
+  /** We have forgotten IDs, so we would take earlier packets for new. */
+  closePast() {
+    for (const each of Object.values(this.#rooms)) each.floorS = each.timeS
+  }
 }
