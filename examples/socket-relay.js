@@ -1,5 +1,6 @@
 // @ts-nocheck
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
+// @ts-nocheck
 /*! From srpnode 0.19.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
 // It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
@@ -467,6 +468,7 @@ async function reportError(core, text, fields) {
 }
 
 // --- catchup.js ---
+// @ts-nocheck
 // Fetches the events that the program lacks. core/cache/pages.pxd has the format.
 //
 // Each join of a room begins a walk. The peer joins at each heartbeat, and we do after a mishap.
@@ -634,6 +636,7 @@ function takeListings(catchUp) {
 }
 
 // --- comparisons.js ---
+// @ts-nocheck
 // Limits a comparison of caches with a member to the rooms that the two have in common.
 //
 // rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
