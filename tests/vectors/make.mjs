@@ -38,6 +38,8 @@ const {
   Peer, Cache, Encryption, NAT, PACKET_SPEC, sha256
 } = ref
 
+const { sodium } = await import('../reference/shims/crypto.mjs')
+
 const write = (name, what, vectors) => {
   const lines = vectors.map(v => '  ' + JSON.stringify(v)).join(',\n')
   writeFileSync(path.join(OUT, `${name}.json`), `{"what": ${JSON.stringify(what)}, "vectors": [\n${lines}\n]}\n`)
@@ -229,16 +231,20 @@ for (const [i, size] of [0, 1, 63, 64, 65, 100, 864].entries()) {
   const message = bytes(`message ${i}`, size)
   const box = encryption.seal(message, pair)
   if (Buffer.compare(Buffer.from(encryption.open(box, pair)), message) !== 0) throw new Error('the reference does not open its own box')
+  const sig = Encryption.sign(message, user.privateKey)
+  const mask = sodium.crypto_generichash(64, box, pair.privateKey)
+  mask[63] |= 0x80
   sealed.push({
     shared_key: hex(shared),
     message: hex(message),
     sealed: hex(box),
     user_public_key: hex(user.publicKey),
-    sig: hex(Encryption.sign(message, user.privateKey)),
+    sig: hex(sig),
+    masked_sig: hex(mask.map((byte, at) => byte ^ sig[at])),
     event_id: hex(await sha256('greeting', { bytes: true }))
   })
 }
-write('sealed', 'Messages sealed for the key pair of a shared key, and signed by a user. sig covers the message from byte 64 on.', sealed)
+write('sealed', 'Messages sealed for the key pair of a shared key, and signed by a user. sig covers the message from byte 64 on. masked_sig is its form on the wire, from our extension.', sealed)
 
 // ----------------------------------------------------------- strategies
 
