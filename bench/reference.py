@@ -24,7 +24,7 @@ from tests.support.lab.introducers import introducers
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import Run, count, describe
 from tests.support.lab.model.populations import POPULATIONS, Disruption, Population
-from tests.support.lab.model.runner import RELEASES, SERVERS, Model
+from tests.support.lab.model.runner import RELEASE, SERVERS, Model
 from tests.support.lab.model.users import USERS, add_absences
 from tests.support.lab.population import Homes
 from tests.support.lab.world import World
@@ -173,10 +173,10 @@ def main() -> None:
     parser.add_argument(
         "--module",
         nargs="?",
-        choices=RELEASES,
+        choices=[RELEASE],
         const=True,
         default=False,
-        help="use connect() of socket-relay.js, or of a release's copy",
+        help="use connect() of socket-relay.js, or of the last release's copy",
     )
     parser.add_argument("--watch", action="store_true", help="use watchMembers() in each room")
     parser.add_argument("--linked", type=int, metavar="N", help="use N linked servers")

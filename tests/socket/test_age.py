@@ -14,7 +14,7 @@ from tests.support.core.world import Peer, named
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage, Population
-from tests.support.lab.model.runner import RELEASES
+from tests.support.lab.model.runner import RELEASE
 from tests.support.lab.model.scripted import Scripted
 from tests.support.lab.model.watched import Watched, read_type
 
@@ -27,7 +27,6 @@ AGED_S = 60 * AGED_MINUTES
 # With only one room, a device's summary could equal the server's.
 MEMBERS = [Member(PORT, [room]) for room in "aabb"]
 AGED = Population(MEMBERS, every_s=20, turns_per_publish=1, arrival_s=1, length_s=AGED_S + 120)
-UNMARKED = False, "0.13.0", "0.14.0", "0.15.0", "0.16.0"
 OUTAGE = disrupt("disconnect", AGED_S, 45)
 HOUR_S = 3600
 
@@ -68,13 +67,13 @@ def test_no_event_goes_round_when_the_caches_are_full(model):
     assert min(each["cache_ejected"] for each in run.counters) > 150
 
 
-@pytest.mark.parametrize("module", [RELEASES[-1], *map(in_long_tier, [False, *RELEASES[:-1]])])
+@pytest.mark.parametrize("module", [RELEASE, in_long_tier(False)])
 def test_the_server_takes_no_old_event_from_a_plain_peer_or_a_released_module(model, module):
     """Their caches have the real size, because no server can calm them once they are full.
 
     Without the mark in its pongs, only `separate_rooms` tells that a peer keeps to its rooms.
     """
-    cores = make_servers(separate_rooms=module in UNMARKED)
+    cores = make_servers(separate_rooms=not module)
     mishaps = [disrupt("changePorts", AGED_S - 360)]
 
     run = play_aged(model, cores, None, module, disruptions=mishaps, length_s=AGED_S)

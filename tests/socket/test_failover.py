@@ -7,7 +7,7 @@ import pytest
 from tests.socket.scenes import MODULE
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import MIXED, POPULATIONS, Disruption, Outage
-from tests.support.lab.model.runner import RELEASES, Cores
+from tests.support.lab.model.runner import RELEASE, Cores
 
 pytestmark = pytest.mark.full
 
@@ -45,7 +45,7 @@ CUTS = {
     "the only one, between heartbeats": {"servers": 1, "outages": [Outage(0, 35, 55)]},
     "the only one, twice": {"servers": 1, "outages": [Outage(0, 20, 45), Outage(0, 55, 70)]},
 }
-COPIES = [pytest.param(True, id="now"), *RELEASES]
+COPIES = [pytest.param(True, id="now"), RELEASE]
 
 
 class Reinstalled(Cores):
@@ -79,9 +79,7 @@ def test_peers_start_and_meet_through_any_server_that_responds(model, case, modu
     assert run.errors == []
 
 
-@pytest.mark.parametrize(
-    "module", [True, *(pytest.param(each, marks=pytest.mark.long) for each in RELEASES)]
-)
+@pytest.mark.parametrize("module", [True, pytest.param(RELEASE, marks=pytest.mark.long)])
 @pytest.mark.parametrize("population", LOSSES)
 def test_relayed_peers_talk_again_within_a_minute(model, population, module):
     run = model.run(population, SEED, module=module)

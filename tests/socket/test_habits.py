@@ -4,8 +4,7 @@ import dataclasses
 
 import pytest
 
-from tests.socket import earlier_samples as earlier
-from tests.support.lab.model.habits import WATCH_LOBBY, WATCH_MEMBERS
+from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import POPULATIONS, PORT, Member, Population
 from tests.support.lab.model.runner import Model
@@ -13,7 +12,6 @@ from tests.support.lab.model.runner import Model
 pytestmark = pytest.mark.full
 
 WITHOUT_SAMPLE = "return { publish: (event, value) => room.emit(event, value) }"
-EARLIER = {"habit": earlier.WATCH_MEMBERS + WATCH_LOBBY}
 MODULE = {"habit": WATCH_MEMBERS, "module": True}
 # The peer asks its `firewall` about each packet. The NAT discovery needs two of these pongs.
 LOSE_ONE_PONG = """
@@ -29,18 +27,15 @@ def run(name, seeds, **program):
 
 
 @pytest.mark.parametrize(
-    ("name", "advice", "seeds"),
+    ("name", "seeds"),
     [
-        ("phone", MODULE, [1]),
+        ("phone", [1]),
         # It sends few messages, so the losses of one seed vary by more than the margin.
-        pytest.param("forgetful", MODULE, [1, 2, 3], marks=pytest.mark.long),
-        ("forgetful", EARLIER, [1]),
-        pytest.param("phone", EARLIER, [1], marks=pytest.mark.long),
-        pytest.param("rooms", EARLIER, [1], marks=pytest.mark.long),
+        pytest.param("forgetful", [1, 2, 3], marks=pytest.mark.long),
     ],
 )
-def test_the_sample_saves_the_events_and_nearly_all_direct_messages(name, advice, seeds):
-    plain, advised = run(name, seeds, habit=WITHOUT_SAMPLE), run(name, seeds, **advice)
+def test_the_sample_saves_the_events_and_nearly_all_direct_messages(name, seeds):
+    plain, advised = run(name, seeds, habit=WITHOUT_SAMPLE), run(name, seeds, **MODULE)
 
     before, after = count(plain), count(advised)
 
@@ -68,26 +63,18 @@ def test_a_room_without_the_function_gets_no_further_members():
     members = [Member(PORT, ["lobby", "private"])] * 2
 
     with Model("0.5.4") as model:
-        runs = [
-            model.run(Population(members, length_s=70), seed=1, module=module)
-            for module in (True, "0.14.0")
-        ]
+        result = model.run(Population(members, length_s=70), seed=1, module=True)
 
-    now, before = ([{room for _, room, _ in each.joins} for each in r.journals] for r in runs)
-    assert now == before == [{"lobby"}] * 2
+    assert [{room for _, room, _ in each.joins} for each in result.journals] == [{"lobby"}] * 2
 
 
 @pytest.mark.parametrize(
-    ("module", "remedy", "lost_percent"),
-    [(False, "", 100), (False, earlier.RETRY, 0), (True, "", 0)],
-    ids=["plain", "earlier", "module"],
+    ("module", "lost_percent"), [(False, 100), (True, 0)], ids=["plain", "module"]
 )
-def test_a_start_that_loses_a_pong_needs_the_retry(module, remedy, lost_percent):
+def test_a_start_that_loses_a_pong_needs_the_retry(module, lost_percent):
     population = dataclasses.replace(POPULATIONS["homes"], length_s=60)
 
     with Model("0.5.4") as model:
-        outcome = count(
-            [model.run(population, seed=1, habit=LOSE_ONE_PONG + remedy, module=module)]
-        )
+        outcome = count([model.run(population, seed=1, habit=LOSE_ONE_PONG, module=module)])
 
     assert outcome.lost_percent == lost_percent

@@ -14,6 +14,7 @@ from tests.socket.scenes import (
     play,
 )
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member
+from tests.support.lab.model.runner import RELEASE
 
 pytestmark = pytest.mark.full
 
@@ -46,7 +47,7 @@ def test_members_with_a_released_module_meet_in_both_of_their_rooms(model, seed)
     members = [Member(PORT, ["a", "b"], start=start) for start in starts]
     changes = {"members": members, "servers": 2, "length_s": 150, "every_s": 5, "arrival_s": 12}
 
-    run = play(model, cores=Servers(ACCESS["public"]), seed=seed, module="0.17.0", **changes)
+    run = play(model, cores=Servers(ACCESS["public"]), seed=seed, module=RELEASE, **changes)
 
     assert [{room for _, room, _ in each.joins} for each in run.journals] == [{"a", "b"}] * 2
 

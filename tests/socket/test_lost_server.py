@@ -8,6 +8,7 @@ import pytest
 from tests.socket.scenes import ANN, BOB, PHONE, Servers, disrupt, measure_gap_s, play
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import Outage
+from tests.support.lab.model.runner import RELEASE
 
 pytestmark = pytest.mark.full
 
@@ -58,7 +59,7 @@ def test_a_lost_private_server_costs_no_more(model, server):
 def test_there_is_no_further_ping_without_messages(model, servers):
     now, before = (
         play(model, NOTE_PINGS, length_s=95, module=module, servers=servers, is_idle=True)
-        for module in (True, "0.15.0")
+        for module in (True, RELEASE)
     )
 
     for member, earlier in zip(now.journals, before.journals, strict=True):

@@ -140,16 +140,14 @@ def test_a_refusal_by_one_of_two_servers_fires_no_error(model, code):
     assert_messages_arrive_from(run, 60)
 
 
-@pytest.mark.parametrize(("access", "token"), [(PUBLIC, ""), (PRIVATE, TOKEN)], ids=["", "private"])
 @pytest.mark.parametrize("code", CODES)
-def test_the_copy_of_0_15_0_notices_no_refusal(model, code, access, token):
-    cores = Refusing({0: code, 70: None}, access)
+def test_a_plain_peer_notices_no_refusal(model, code):
+    cores = Refusing({0: code, 70: None})
 
-    run = talk(model, cores, token, "0.15.0", length_s=150)
+    run = talk(model, cores, module=False, length_s=150)
 
     assert all(core.counters()[CODES[code]] for core in cores.nodes)
     assert (run.errors, list_codes(run)) == ([], [[], []])
-    assert [len(each.token_calls_ms) for each in run.journals] == [1 if token else 0] * 2
     assert_messages_arrive_from(run, 115)
 
 

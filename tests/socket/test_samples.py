@@ -8,7 +8,6 @@ import subprocess
 import pytest
 
 from srpnode import Encryption, network
-from tests.socket import earlier_samples as earlier
 from tests.support.base.needs import ROOT
 from tests.support.base.waiting import DEADLINE_S, eventually_async
 from tests.support.clients.manual import blocks, shell, substitute, talking
@@ -51,7 +50,11 @@ peer.on('#ready', async () => {
 })
 """
 MOVED = OPTIONS + MOVE + PRINT_STATE.replace("PREPARE", "delete state.peers")
-MOVED_EARLIER = OPTIONS + earlier.MOVE + PRINT_STATE.replace("PREPARE", "delete state.config.peers")
+WITHOUT_MODULE = """
+options.peers = NODES.map(node => ({ ...node, clusters: {} }))
+const peer = await network(options)
+"""
+PLAIN = OPTIONS + WITHOUT_MODULE + PRINT_STATE.replace("PREPARE", "delete state.config.peers")
 
 
 @pytest.mark.parametrize("blank", ["NODES", "SECRET"])
@@ -77,15 +80,12 @@ def test_three_members_get_each_others_events_and_direct_messages(version, node)
                 member.wait_for(f"message of {other}")
 
 
-@pytest.mark.parametrize(
-    "sample", [WHOLE_FIRST_PROGRAM, earlier.FIRST_PROGRAM], ids=["now", "earlier"]
-)
-def test_the_first_program_and_the_commands_hear_each_other(version, node, sample):
+def test_the_first_program_and_the_commands_hear_each_other(version, node):
     entries = node.ask("info")
     places = ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
     room = "--cluster=hello", "--subcluster=lobby", f"--via={places}"
 
-    with talking(make_command(version, fill_in_sample(entries, sample))) as program:
+    with talking(make_command(version, fill_in_sample(entries, WHOLE_FIRST_PROGRAM))) as program:
         program.wait_for("hello from JavaScript")
         assert "hello from JavaScript" in srpnode("listen", "said", "-n1", *room).stdout
         srpnode("publish", "said", "hello from Python", *room, check=True)
@@ -119,15 +119,11 @@ def run_until_ready(version, node, sample, saved):
         return json.loads(program.wait_for('"config"'))
 
 
-@pytest.mark.parametrize(
-    ("saver", "loader"),
-    [(MOVED, MOVED), (MOVED_EARLIER, MOVED), (MOVED_EARLIER, MOVED_EARLIER)],
-    ids=["now", "updated", "earlier"],
-)
-def test_a_moved_program_arrives_with_and_without_a_saved_state(version, node, saver, loader):
+@pytest.mark.parametrize("saver", [MOVED, PLAIN], ids=["module", "plain"])
+def test_a_moved_program_arrives_with_and_without_a_saved_state(version, node, saver):
     first = run_until_ready(version, node, saver, None)
     listed = shell("srpnode peers", node)
-    second = run_until_ready(version, node, loader, first)
+    second = run_until_ready(version, node, MOVED, first)
 
     assert first["config"]["peerId"][:12] in listed
     assert second["config"]["peerId"] == first["config"]["peerId"]

@@ -9,7 +9,7 @@ from tests.socket.scenes import MODULE, PAIR, PHONE, assert_no_loss, disrupt, li
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage
-from tests.support.lab.model.runner import Model
+from tests.support.lab.model.runner import RELEASE, Model
 from tests.support.lab.model.users import make_users
 
 pytestmark = pytest.mark.full
@@ -83,8 +83,8 @@ def test_members_complete_a_room_that_is_too_large_for_the_server(model):
     assert max(count([run]).meetings_s) < 90
 
 
-@pytest.mark.parametrize("other", [False, "0.13.0", "0.16.0", "0.17.0"])
-def test_a_room_may_have_older_copies_and_plain_peers(model, other):
+@pytest.mark.parametrize("other", [False, RELEASE])
+def test_a_room_may_have_released_copies_and_plain_peers(model, other):
     members = [Member(PORT, ["a"], module=other), Member(PORT, ["a", "b"]), Member(PORT, ["b"])]
 
     assert_no_loss(serve(model, replace(make_users(6), members=members * 2)))

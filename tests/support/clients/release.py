@@ -83,6 +83,7 @@ WITH_SIBLING_RELAY = BY_VERSION["0.14.0"]
 RELEASES = list(BY_VERSION.values())
 OLDEST = RELEASES[0]
 NEWEST = RELEASES[-1]
+RELEASED = NEWEST  # the only release that tests run
 
 # The default release is the one that differs most from today's code.
 WEB, PYTHON, require = BEST_EFFORT.web, BEST_EFFORT.python, BEST_EFFORT.require

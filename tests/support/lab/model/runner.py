@@ -20,8 +20,7 @@ from tests.support.lab.model.populations import Population
 from tools.node import node, reference_dir
 
 SERVERS = "srpnode", "reference"
-# tests/reference has the socket-relay.js of these releases.
-RELEASES = "0.13.0", "0.14.0", "0.15.0", "0.16.0", "0.17.0"
+RELEASE = "0.18.0"  # tests/reference has its socket-relay.js
 NODE_OPTIONS = "--min-semi-space-size=16", "--single-threaded-gc"  # less CPU time for garbage
 ISSUER = Issuer("node", bytes(range(32)))  # of the members' tokens
 MAIN = Path(__file__).with_name("main.mjs")
