@@ -9,6 +9,7 @@
 import { EventEmitter } from 'node:events'
 import { RELEASE } from '../../../reference/load.mjs'
 import { uniform } from './standins.mjs'
+import { Storage } from './storage.mjs'
 
 // This import needs the hooks that load.mjs has registered.
 const { enterPage, makePage } = await import('../../../reference/shims/page.mjs')
@@ -27,10 +28,12 @@ const drawPort = range => Math.floor(uniform(...range))
 // The program whose code runs. Its promises settle before the clock calls another program.
 let running = null
 Object.defineProperty(navigator, 'onLine', { get: () => running.host.seemsOnline })
+Object.defineProperty(globalThis, 'localStorage', { get: () => running?.host.storage })
 Date.now = () => running?.host.wallMs ?? 0
 
 export class Host {
   sockets = new Map() // listeners by port
+  storage = new Storage() // undefined on a device without `localStorage`
   sentBytes = 0
   sentDatagrams = 0
   receivedBytes = 0
