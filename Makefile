@@ -76,7 +76,7 @@ make docs       Build the manual, in build/docs.
 make test-relay Run the tests of the relay. They take minutes; `pytest FILE` takes seconds.
 make test       Run the tests for everybody. They take four to seven minutes.
 make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
-make test-long  Also run all combinations, releases and platforms, in parts.
+make test-long  Also run all combinations and platforms, in parts.
 make repeat     Run the tests in ARGS until one fails.
 make mutants    List the conditions of the core's guards that no test notices.
 make lint       Run the linters and the type checks.
@@ -181,9 +181,8 @@ WANTED_PYTHON  := $(if $(filter file,$(origin PYTHON)),$(VENV)/bin/python,$(BASE
 PYTHON_VERSION := $(shell $(WANTED_PYTHON) -S -c 'import sys; print(*sys.version_info[:2], sep=".")' 2>/dev/null)
 
 # make deletes only a venv that it has created, a link to another one, or an empty folder.
-# Its own has the file made-by-make. Up to 0.11.0, it had srpnode.pth instead.
-MAY_DELETE_VENV = [ -L $(VENV) ] || [ -z "$$(ls -A $(VENV) 2>/dev/null)" ] || [ -e $(VENV)/made-by-make ] \
-  || ls $(VENV)/lib/python*/site-packages/srpnode.pth >/dev/null 2>&1
+# Its own has the file made-by-make.
+MAY_DELETE_VENV = [ -L $(VENV) ] || [ -z "$$(ls -A $(VENV) 2>/dev/null)" ] || [ -e $(VENV)/made-by-make ]
 
 $(VENV)/pyvenv.cfg: $(if $(wildcard $(VENV)/lib/python$(PYTHON_VERSION)),,always) | $(STAMPS)/base-packages
 	@$(CHECK_PYTHON)
@@ -378,7 +377,7 @@ quick: test-relay
 # For everybody: it needs no privileges, no browser, and no Debian package beyond those of the build.
 test: basic-tools
 	$(PYTEST) --numprocesses=4 --tier=basic $(or $(ARGS),tests)
-	@echo "make test-all adds lint, the manual, browsers, kernel NATs, a lossy link, NATS, attacks, old releases and the packages."
+	@echo "make test-all adds lint, the manual, browsers, kernel NATs, a lossy link, NATS, attacks, the last release and the packages."
 
 # What every change must pass.
 test-all: test
@@ -401,7 +400,7 @@ test-rest: test-builds
 	$(PYTEST) --numprocesses=auto --tier=rest $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),tests)
 	@[ -e $(STAMPS)/systemd ] || echo "Left out without the Debian packages $(TEST_PACKAGES): make lint."
 	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: the lossy link, and the skipped tests above.")
-	@$(if $(ABSENT_RELEASES),echo "Left out without git history: the tests with $(ABSENT_RELEASES).")
+	@$(if $(ABSENT_RELEASE),echo "Left out without git history: the tests with $(ABSENT_RELEASE).")
 
 prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg) released test-tools nats proxies compiled-tests $(if $(LONG_PART),,docs)
 # Its prerequisites inherit this shell, so each slow step prints its time.
@@ -434,16 +433,14 @@ repeat: basic-tools
 	  SRPNODE_SEED=$(NEW_SEED) SRPNODE_LOSS=$(LOSS) $(PYTEST) --numprocesses=2 $(ARGS) || exit; \
 	done
 
-# Earlier releases, from git history, for the tests of interoperation and upgrade.
-# The gates run the oldest and the newest; the stored data and the surface of all are in tests/compat.
-ALL_RELEASES    := $(shell cut -d ' ' -f 2 tests/compat/releases.txt)
-RELEASES        := $(if $(SRPNODE_LONG),$(ALL_RELEASES),$(firstword $(ALL_RELEASES)) $(lastword $(ALL_RELEASES)))
-ABSENT_RELEASES := $(shell for commit in $(RELEASES); do git cat-file -e $$commit 2>/dev/null || echo $$commit; done)
+# The last release, from git history, for the tests of interoperation and upgrade.
+RELEASE         := $(lastword $(shell cat tests/compat/releases.txt))
+ABSENT_RELEASE  := $(shell git cat-file -e $(RELEASE) 2>/dev/null || echo $(RELEASE))
 RELEASE_STAMP   := $(if $(IS_PRIVILEGED),packaged,compiled)
 RELEASE_TOOLS   := $(if $(IS_PRIVILEGED),build-root $(STAMPS)/ngtcp2-source $(STAMPS)/vendor,$(STAMPS)/ngtcp2)
 
-released: $(patsubst %,build/released/%/$(RELEASE_STAMP),$(filter-out $(ABSENT_RELEASES),$(RELEASES)))
-	@$(if $(ABSENT_RELEASES),echo "cannot build $(ABSENT_RELEASES): that needs a full git clone")
+released: $(if $(ABSENT_RELEASE),,build/released/$(RELEASE)/$(RELEASE_STAMP))
+	@$(if $(ABSENT_RELEASE),echo "cannot build $(ABSENT_RELEASE): that needs a full git clone")
 
 build/released/%/$(RELEASE_STAMP): tests/compat/build-release | $(STAMPS)/test-tools web $(RELEASE_TOOLS)
 	tests/compat/build-release $*

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 from tests.support.clients.members import Room
-from tests.support.clients.release import TODAY, WITH_HISTORY
+from tests.support.clients.release import TODAY
 from tests.support.servers.site import Site
 from tools.node import node, web_dir
 
@@ -35,11 +35,11 @@ def measure(title: str, command: list[str], state: Path, *step: object) -> None:
     print(f"| {title} | {cost['cpu_s']:.2f} s | {' | '.join(megabytes)} |", flush=True)
 
 
-def make_command(client: str, is_released: bool) -> list[str]:
+def make_command(client: str) -> list[str]:
     here = Path(__file__).with_name("support")
     if client == "python":
-        return [*(WITH_HISTORY if is_released else TODAY).python, str(here / "aging_reader.py")]
-    module = (WITH_HISTORY.web if is_released else web_dir()) / "src/node.js"
+        return [*TODAY.python, str(here / "aging_reader.py")]
+    module = web_dir() / "src/node.js"
     return [node(), "--expose-gc", str(here / "aging.mjs"), str(module)]
 
 
@@ -49,10 +49,9 @@ def main() -> None:
     parser.add_argument("--rooms", type=int, default=10)
     parser.add_argument("--events", type=int, default=40_000, help="in each room")
     parser.add_argument("--forgotten", type=int, default=5000, help="rooms")
-    parser.add_argument("--released", action="store_true", help="measure the client of 0.3.0")
     options = parser.parse_args()
     with Site(APPLICATION) as site, tempfile.TemporaryDirectory() as folder:
-        command = [*make_command(options.client, options.released), site.url, "chat"]
+        command = [*make_command(options.client), site.url, "chat"]
         reader, worker = Path(folder, "reader"), Path(folder, "worker")
         print("| client | CPU time | resident | live objects | state |\n|---|---|---|---|---|")
         measure("new", command, worker, "read", options.rooms, 0)
@@ -63,7 +62,7 @@ def main() -> None:
         measure("has read everything", command, reader, "read", options.rooms, options.events)
         measure("starts again", command, reader, "read", options.rooms, 0)
         measure("new, in no room", command, worker, "read", 0)
-        if options.forgotten and not options.released:
+        if options.forgotten:
             measure("has forgotten its rooms", command, worker, "forget", options.forgotten)
             measure("starts again, in no room", command, worker, "read", 0)
 

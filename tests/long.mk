@@ -1,5 +1,5 @@
-# The part of the Makefile that searches for new faults: with a new seed, all combinations and
-# releases, and the newest dependencies. `make test-long-PART` runs one of these parts.
+# The part of the Makefile that searches for new faults: with a new seed, all combinations
+# and the newest dependencies. `make test-long-PART` runs one of these parts.
 LONG_PARTS := basic builds browser compat history network packaging platforms rooms other small-server alone
 
 .PHONY: test-long $(LONG_PARTS:%=test-long-%)

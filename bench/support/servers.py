@@ -46,15 +46,6 @@ UNLIMITED = (
 )
 
 
-# Limits of earlier versions, which are raised too when such a version is compared.
-FORMER_LIMITS = (
-    "address_per_minute",
-    "prefix_per_minute",
-    "carried_per_minute",
-    "unproven_per_second",
-)
-
-
 @dataclass(frozen=True)
 class Spec:
     """How to start one server: `command` gets an empty directory and the ports it is to bind."""
@@ -244,9 +235,6 @@ def of_checkout(spec: Spec, checkout: Path) -> Spec:
 
     def command(directory: Path, ports: Sequence[int]) -> list[str]:
         file = spec.command(directory, ports)[-1]
-        former = "".join(f"{key} = 0\n" for key in FORMER_LIMITS if key not in UNLIMITED)
-        text = Path(file).read_text()
-        Path(file).write_text(text.replace("[limits]\n", f"[limits]\n{former}"))
         program = [str(checkout / ".venv/bin/python"), "-c", RUN_FROM, str(checkout)]
         remove_unknown_keys(program, Path(file))
         return [*program, "run", "-c", file]

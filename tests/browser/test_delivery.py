@@ -7,10 +7,12 @@ from functools import partial
 
 import pytest
 
-from tests.support.clients import reachability, release
+from tests.support.base.waiting import eventually
+from tests.support.clients import reachability
 from tests.support.clients.internet import EVENT, SUBCLUSTER, Internet, is_direct, wait_direct
 from tests.support.clients.pages import Handler, poll
 from tests.support.clients.pairings import BROWSERS, gather, join, set_links
+from tests.support.clients.release import RELEASED, ROOT
 from tests.support.lab.fixtures import laboratory
 from tests.support.lab.link import OUTAGE, PERFECT, REALISTIC
 from tests.support.wire.reference import reference_command
@@ -136,7 +138,7 @@ def test_all_members_see_the_same_thread_with_its_authors(members):
 
 def test_closing_after_an_outage_delivers_the_outbox_and_says_goodbye(internet, pages):
     reader = join(internet, pages["firefox"], "reader", "outage")
-    program = internet.terminal([node(), str(release.ROOT / "web/tests/driver.js")])
+    program = internet.terminal([node(), str(ROOT / "web/tests/driver.js")])
     writer = join(internet, program, "writer", "outage")
     reader.wait_join(writer)
     events = [os.urandom(100) for _ in range(10)]
@@ -183,12 +185,12 @@ def test_other_rooms_and_applications_are_not_listed(internet, pages):
 
 class ReleaseHandler(Handler):
     def translate_path(self, path):
-        return super().translate_path(path).replace(f"{self.directory}/released", str(release.WEB))
+        return super().translate_path(path).replace(f"{self.directory}/released", str(RELEASED.web))
 
 
 @pytest.fixture(scope="module")
 def released_page(internet):
-    release.require()
+    RELEASED.require()
     internet.web.RequestHandlerClass = ReleaseHandler
     return internet.page("chromium", "/released/tests/page.html")
 
@@ -196,8 +198,8 @@ def released_page(internet):
 @pytest.fixture
 def newest_script(monkeypatch):
     """The URL of the newest release's srpnode.js, also on connections that are open already."""
-    release.NEWEST.require()
-    files = {"/newest.js": str(release.NEWEST.web / "dist/srpnode.js")}
+    RELEASED.require()
+    files = {"/newest.js": str(RELEASED.web / "dist/srpnode.js")}
     serve = Handler.translate_path
     monkeypatch.setattr(
         Handler, "translate_path", lambda handler, path: files.get(path) or serve(handler, path)
@@ -225,18 +227,20 @@ def test_close_waits_for_a_callback_unless_it_may_be_the_caller(
 
 
 @pytest.mark.parametrize("kind", ["reference", "released page", "released node", "released python"])
-def test_older_peers_are_listed_as_best_effort_and_understood(internet, pages, kind, request):
-    release.require()
+def test_other_peers_are_understood_and_only_the_reference_is_best_effort(
+    internet, pages, kind, request
+):
+    RELEASED.require()
     commands = {
         "reference": reference_command(),
-        "released node": [node(), str(release.WEB / "tests/driver.js")],
-        "released python": [*release.PYTHON, str(release.ROOT / "tests/support/clients/driver.py")],
+        "released node": [node(), str(RELEASED.web / "tests/driver.js")],
+        "released python": [*RELEASED.python, str(ROOT / "tests/support/clients/driver.py")],
     }
     if kind in commands:
         program = internet.terminal(commands[kind])
     else:
         program = request.getfixturevalue("released_page")
-    set_links(internet, PERFECT)  # these peers repair no streams
+    set_links(internet, PERFECT)  # a reference peer repairs no streams
     old, page = (
         join(internet, program, "old", kind),
         join(internet, pages["chromium"], "page", kind),
@@ -256,14 +260,12 @@ def test_older_peers_are_listed_as_best_effort_and_understood(internet, pages, k
         old.wait_message(text.encode())
     page.flush()
 
-    assert page.has_session(old) is False
+    eventually(lambda: page.has_session(old) is (kind != "reference"), "the kind of delivery")
     for each in (old, page):
         each.close()
 
 
-def test_a_page_replaces_its_channel_to_a_released_page_that_never_redials(
-    internet, pages, released_page
-):
+def test_a_page_replaces_its_channel_to_a_released_page(internet, pages, released_page):
     set_links(internet, PERFECT)
     old = join(internet, released_page, "old", "redial", peer_id="1" * 64)  # the lower ID leads
     page = join(internet, pages["chromium"], "page", "redial", peer_id="2" * 64)

@@ -14,7 +14,7 @@ from srpnode import Encryption
 from tests.support.clients.internet import CLUSTER, Internet
 from tests.support.clients.manual import blocks
 from tests.support.clients.pages import PORT, Handler, poll
-from tests.support.clients.release import NEWEST, WITH_HISTORY, WITHOUT_HISTORY, case, since
+from tests.support.clients.release import RELEASED
 from tests.support.clients.visiting import leave, sees, visit
 from tests.support.lab.fixtures import laboratory
 from tests.support.lab.networks import allow_udp
@@ -258,13 +258,10 @@ def test_tiptap_saves_what_is_typed_after_an_oversized_paste_is_removed(
     sees(page, "a sentence")
 
 
-@pytest.mark.parametrize("release", [case(WITHOUT_HISTORY), NEWEST], ids=str)
-def test_a_released_provider_edits_along_and_its_document_enters_history(
-    internet, pages, title, release
-):
+def test_a_released_provider_edits_along_and_its_document_enters_history(internet, pages, title):
     """The released provider has no URL, so it uses only gossip."""
-    release.require()
-    terminal = start_terminal(internet, release.web)
+    RELEASED.require()
+    terminal = start_terminal(internet, RELEASED.web)
     old = Editor(terminal, title, internet.server.entries)
     old.do("type", text="stored")
     old.do("flush")
@@ -287,7 +284,7 @@ def test_a_released_provider_edits_along_and_its_document_enters_history(
     editor.do("type", text=" more")
     editor.do("flush")
     editor.do("close")
-    terminal = start_terminal(internet, release.web)
+    terminal = start_terminal(internet, RELEASED.web)
     Editor(terminal, title, internet.server.entries).wait(text="stored new old more")
     terminal.close()
 
@@ -324,16 +321,15 @@ def edit_through_faults(internet, pages, open_editor, released):
     return saved | set(typed[0])
 
 
-@pytest.mark.parametrize("release", since(WITH_HISTORY))
-def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title, release):
+def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
     """The edits exceed the quota, the pages' clocks are wrong, and a released provider joins in."""
 
     def open_editor(page):
         skew_ms = 9 * HOUR_MS * (1 if page is pages[0] else -1)
         return Editor(page, title, internet.url, cluster=TIGHT, skewMs=skew_ms)
 
-    release.require()
-    terminal = start_terminal(internet, release.web)
+    RELEASED.require()
+    terminal = start_terminal(internet, RELEASED.web)
     released = Editor(terminal, title, internet.url, cluster=TIGHT).wait(synced=True)
     saved = edit_through_faults(internet, pages, open_editor, released)
     for page in pages:

@@ -13,7 +13,6 @@ from tests.browser.front import PATH, Front
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.clients.manual import shell
 from tests.support.clients.pages import Browser, WebServer, poll
-from tests.support.clients.release import WITH_COPIES
 from tests.support.clients.visiting import leave, sees, visit
 from tests.support.lab.fixtures import laboratory
 from tests.support.servers.site import Site
@@ -441,38 +440,6 @@ def test_a_page_keeps_its_release_until_it_is_gone(front, user, secret):
 
     leave(old.page)
     poll(has_one_release, "the end of the old release", nap_s=1)
-
-
-@pytest.mark.long
-def test_a_page_of_0_8_0_shares_the_list_and_gets_its_repair(stage, front, user, secret):
-    def serve(path):
-        return lambda _: (200, (WITH_COPIES.web / "examples/list" / path).read_bytes())
-
-    WITH_COPIES.require()
-    old, new = user.tab, user.other_tab
-    # Today's worker would delete the cache that the older one fills while it installs.
-    old.page.request("forgetWorker", scope=front.origin + LIST)
-    files = {f"/{name}": serve(name) for name in ("page.js", "list.js", "worker.js")}
-    front.edits = files | {"/list/": serve("index.html"), "/srpnode.js": serve(LIBRARY)}
-    old.install(secret)
-    assert old.list_caches() == [front.origin + LIST]
-    old.visit_until(secret, "#room:not(:has(#lists))")
-    old.add("milk")
-    front.edits["/page.js"] = break_page
-    new.visit_until(secret, "#broken")
-
-    front.edits = {}
-
-    new.visit_until(secret, "#room:has(#lists) [data-synced=true]")
-    new.buy("milk")
-    old.shows("milk (bought)")
-    old.remove("milk")
-    new.shows()
-    with join(stage.site.url, "hello", secret) as room:
-        room.send("item", {"name": "milk", "status": "needed", "time": 1})
-        eventually(lambda: list_statuses(room)[-2:] == ["needed", "removed"], "the winner")
-    old.shows()
-    assert new.read() == []
 
 
 def test_the_server_has_the_manifest_and_its_icon(stage):

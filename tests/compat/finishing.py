@@ -1,45 +1,21 @@
-"""Runs the programs of tests/policy/finishing.json as real processes, with any version's client.
-
-`python -m tests.compat.finishing [PATTERN [VERSION…]]` prints how the clients of 0.3.0 to 0.5.0
-and today differ from the vectors, in all cases or in those whose name matches the pattern.
-"""
+"""Runs the programs of tests/policy/finishing.json as real processes."""
 
 import asyncio
 import contextlib
-import itertools
 import json
-import re
-import sys
 import tempfile
 import uuid
 from pathlib import Path
 
 from srpnode import Encryption, network
-from tests.support.clients.finishing import CASES, compare_warnings, expected_outcome
+from tests.support.clients.finishing import compare_warnings, expected_outcome
 from tests.support.clients.programs import parse_numbers
-from tests.support.clients.release import ROOT, TODAY, WITH_FEEDS, WITH_HISTORY, WITH_PUSH
+from tests.support.clients.release import ROOT, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"', "gossip = false"
-VERSIONS = {"0.3.0": WITH_HISTORY, "0.4.0": WITH_FEEDS, "0.5.0": WITH_PUSH, "today": TODAY}
 HANG_S = 200
-AT_ONCE = 12
-# Too large for virtual time. With its default memory, 0.3.0 has 400 events in each room.
-LARGE_ROOMS = {
-    "events": 400,
-    "size": 10_000,
-    "rooms": 5,
-    "runs": [
-        {
-            "program": "history_of_rooms",
-            "rooms": 5,
-            "handled": "",
-            "result": 400,
-            "warns": ["memory_?[bB]ytes"],  # unless it has all events
-        }
-    ],
-}
 
 
 @contextlib.asynccontextmanager
@@ -65,11 +41,11 @@ async def publish(net, case, name, numbers):
         room.leave()
 
 
-async def perform(version, language, arguments):
+async def perform(language, arguments):
     """Returns the outcome of one run, and its warnings."""
-    command = [*version.python, ROOT / "tests/support/clients/programs.py"]
+    command = [*TODAY.python, ROOT / "tests/support/clients/programs.py"]
     if language == "javascript":
-        command = [node(), ROOT / "web/tests/program.js", version.web / "src/node.js"]
+        command = [node(), ROOT / "web/tests/program.js", TODAY.web / "src/node.js"]
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         *command, json.dumps(arguments), stdout=pipe, stderr=pipe
@@ -88,7 +64,7 @@ async def perform(version, language, arguments):
     return outcome, errors.decode().splitlines()
 
 
-async def play(server, version, language, case):
+async def play(server, language, case):
     """For each run: what the vectors say, its outcome, and its missing warnings."""
     url, net = server
     name, count, results = uuid.uuid4().hex, case["events"], []
@@ -100,49 +76,7 @@ async def play(server, version, language, case):
             patient = {**run, "lasts_s": run.get("lasts_s", 8) + 12}  # a real start takes time
             arguments = {"case": case, "run": patient, "name": name, "url": url, "count": count}
             outcome, lines = await perform(
-                version, language, {**arguments, "state": str(Path(folder, "state"))}
+                language, {**arguments, "state": str(Path(folder, "state"))}
             )
             results.append((expected_outcome(run), outcome, compare_warnings(run, lines)[0]))
     return results
-
-
-def describe(outcome):
-    ranges = []
-    for number in outcome["handled"]:
-        if ranges and ranges[-1][1] == number - 1:
-            ranges[-1][1] = number
-        else:
-            ranges.append([number, number])
-    words = [f"{first}-{last}" if last > first else str(first) for first, last in ranges]
-    words += ["crash"] * outcome["crashes"]
-    words += [f"result={outcome['result']}"] * (outcome["result"] is not None)
-    return " ".join(words) or "nothing"
-
-
-async def compare(pattern="", *labels):
-    turn = asyncio.Semaphore(AT_ONCE)
-
-    async def report(server, name, case, language, label):
-        async with turn:
-            results = await play(server, VERSIONS[label], language, case)
-        verdict = "as the vectors"
-        if any(expected != outcome for expected, outcome, _ in results):
-            verdict = " | ".join(describe(outcome) for _, outcome, _ in results)
-        if any(missing for _, _, missing in results):
-            verdict += ", without a warning"
-        print(f"{name}; {language} {label}: {verdict}", flush=True)
-
-    # The default memory holds the events of the small case.
-    cases = {name: case for name, case in CASES.items() if "memory_bytes" not in case}
-    cases["history() in five large rooms"] = LARGE_ROOMS
-    async with serving() as server, asyncio.TaskGroup() as group:
-        for name, case in cases.items():
-            is_new = case.get("inbox") or case.get("ordered")
-            languages = [case["only"]] if "only" in case else ["python", "javascript"]
-            for language, label in itertools.product(languages, labels or VERSIONS):
-                if re.search(pattern, name) and not (is_new and label == "0.3.0"):
-                    group.create_task(report(server, name, case, language, label))
-
-
-if __name__ == "__main__":
-    asyncio.run(compare(*sys.argv[1:]))

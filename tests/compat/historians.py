@@ -1,27 +1,22 @@
-"""Members of a room with history, from a release and from today's code."""
+"""Members of a room with history, from the last release and from today's code."""
 
 from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.support.clients.release import TODAY, WITH_HISTORY, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.wire.reference import ReferenceProcess
 from tools.node import node
 
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"'
 
 
-@pytest.fixture(scope="module", params=since(WITH_HISTORY))
-def release(request):
-    request.param.require()
-    return request.param
-
-
 @pytest.fixture(scope="module")
-def drivers(release):
+def drivers():
     """Each version runs its own historian, which uses nothing newer."""
+    RELEASED.require()
     commands = {}
-    for age, version in {"old": release, "new": TODAY}.items():
+    for age, version in {"old": RELEASED, "new": TODAY}.items():
         commands[f"{age} python"] = version.historian()
         commands[f"{age} node"] = [node(), version.web / "tests/historian.js"]
     with ExitStack() as stack:

@@ -6,7 +6,6 @@ import pytest
 
 from tests.compat import finishing
 from tests.support.clients.finishing import CASES
-from tests.support.clients.release import TODAY
 
 pytestmark = pytest.mark.full
 
@@ -25,7 +24,7 @@ pytestmark = pytest.mark.full
 def test_a_real_process_follows_the_shared_rule(language, name):
     async def play():
         async with finishing.serving() as server:
-            return await finishing.play(server, TODAY, language, CASES[name])
+            return await finishing.play(server, language, CASES[name])
 
     expected, outcomes, missing_warnings = zip(*asyncio.run(play()), strict=True)
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.compat.historians import APPLICATION, drivers, hear_all, release
+from tests.compat.historians import APPLICATION, drivers, hear_all
 from tests.support.clients.members import Room
-from tests.support.clients.release import TODAY, WITH_HISTORY, case
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 
-__all__ = ["drivers", "release"]
+__all__ = ["drivers"]
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]
 
@@ -17,8 +17,8 @@ pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]
     [(True, "true"), pytest.param(False, "true", marks=pytest.mark.long), (False, "false")],
     ids=["old server", "new server", "new server without gossip"],
 )
-def test_every_member_gets_each_committed_event_once(release, drivers, is_old, gossip):
-    server = release if is_old else TODAY
+def test_every_member_gets_each_committed_event_once(drivers, is_old, gossip):
+    server = RELEASED if is_old else TODAY
     site = server.runs(Site(*APPLICATION, f"gossip = {gossip}", gateway=False))
     with site, Room(site, None) as room:
         members = {name: room.join(driver) for name, driver in drivers.items()}
@@ -39,8 +39,8 @@ def test_every_member_gets_each_committed_event_once(release, drivers, is_old, g
             assert driver.errors() == []
 
 
-def test_a_released_server_is_upgraded_under_running_clients_without_loss(release, drivers):
-    site = release.runs(Site(*APPLICATION, "gossip = false"))  # only the log delivers
+def test_a_released_server_is_upgraded_under_running_clients_without_loss(drivers):
+    site = RELEASED.runs(Site(*APPLICATION, "gossip = false"))  # only the log delivers
     with site, Room(site, None) as room:
         members = {name: room.join(driver) for name, driver in drivers.items()}
         written = {name: [f"{name} {n}" for n in ("before", "during", "later")] for name in members}
@@ -85,18 +85,3 @@ def test_a_released_client_keeps_reading_a_room_that_a_snapshot_trims(drivers, n
         assert hear_all(present, ["later"]) == ["all", "later", "missed", "read"]
         assert hear_all(room.join(state=str(tmp_path)), ["later"]) == ["#gap", "all", "later"]
         assert hear_all(room.join(), ["later"]) == ["all", "later"]
-
-
-@pytest.mark.parametrize("release", [case(WITH_HISTORY)], ids=str, indirect=True)
-def test_a_snapshot_at_a_released_service_is_refused_and_stores_nothing(release, drivers):
-    with release.runs(Site(*APPLICATION, gateway=False)) as site, Room(site, None) as room:
-        room.append("kept")
-        for name in "new python", "new node":
-            writer = room.join(drivers[name])
-            writer.hear()
-
-            assert writer.snapshot(text="all", replaces=max(writer.cursors())) == "denied", name
-            writer.commit(name)
-
-        everything = ["kept", "new node", "new python"]
-        assert hear_all(room.join(drivers["old python"]), everything) == everything

@@ -1,4 +1,4 @@
-"""Releases and today's server share a store, its exports and its daily limit."""
+"""The last release and today's server share a store, its exports and its daily limit."""
 
 import signal
 from contextlib import ExitStack
@@ -8,12 +8,12 @@ import pytest
 
 from srpnode.core.logwire import READER
 from srpnode.peer.crypto import Encryption
-from tests.compat.historians import APPLICATION, drivers, hear_all, release
+from tests.compat.historians import APPLICATION, drivers, hear_all
 from tests.compat.recorded import RECORDED, stored
 from tests.compat.stored import stage
 from tests.support.base.waiting import eventually
 from tests.support.clients.members import Room
-from tests.support.clients.release import TODAY, WITH_FEEDS, WITH_HISTORY, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.site import Site
 from tests.support.servers.stage import staged, until
@@ -21,7 +21,7 @@ from tests.support.wire.log_client import Client
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]
 
-__all__ = ["drivers", "release", "stored"]
+__all__ = ["drivers", "stored"]
 
 OWNER = Encryption.create_key_pair("owner")
 
@@ -67,18 +67,17 @@ def test_a_released_store_gets_an_identity_and_continues_its_export(stored, engi
 
 
 @pytest.mark.parametrize("engine", [pytest.param("sqlite", marks=pytest.mark.long), "nats"])
-@pytest.mark.parametrize("earlier", since(WITH_FEEDS))
 @staged
-async def test_a_release_works_on_with_todays_store_and_export(earlier, engine, tmp_path):
+async def test_a_release_works_on_with_todays_store_and_export(engine, tmp_path):
     """On NATS both run at once, as in a rolling upgrade. On SQLite it is the way back."""
-    earlier.require()
+    RELEASED.require()
     with ExitStack() as stack:
         nats = stack.enter_context(Cluster(1)) if engine == "nats" else None
-        old_site = stack.enter_context(make_site(earlier, nats))
+        old_site = stack.enter_context(make_site(RELEASED, nats))
         async with aiohttp.ClientSession() as session:
             old = await open_inbox(session, old_site)
             records, cursors = await old.fill(5)
-            stage.run_command(earlier, old_site, "history", "export", tmp_path / "old")
+            stage.run_command(RELEASED, old_site, "history", "export", tmp_path / "old")
             if nats:
                 new_site = stack.enter_context(make_site(TODAY, nats))
             else:
@@ -89,15 +88,15 @@ async def test_a_release_works_on_with_todays_store_and_export(earlier, engine, 
             imported = stage.run_command(TODAY, new_site, "history", "import", tmp_path / "old")
             stage.run_command(TODAY, new_site, "history", "export", tmp_path / "new")
             if not nats:
-                old = await open_inbox(session, restart(new_site, earlier))
+                old = await open_inbox(session, restart(new_site, RELEASED))
 
             records += (await old.fill(1))[0]
 
             assert imported == {"imported": 0, "erased": 2}
             assert await old.read_all() == records[2:]
             assert not old_site.status()["history"]["error"]
-            stage.run_command(earlier, old_site, "history", "purge", "--application=chat")
-            imported = stage.run_command(earlier, old_site, "history", "import", tmp_path / "new")
+            stage.run_command(RELEASED, old_site, "history", "purge", "--application=chat")
+            imported = stage.run_command(RELEASED, old_site, "history", "import", tmp_path / "new")
             assert imported == {"imported": 4}
 
 
@@ -107,7 +106,7 @@ def restart(site, version):
     return site
 
 
-def test_the_events_of_every_client_wait_for_the_daily_limit(release, drivers):
+def test_the_events_of_every_client_wait_for_the_daily_limit(drivers):
     site = Site(*APPLICATION, "gossip = false", "history_source_bytes = 20_000", gateway=False)
     with site, Room(site, None) as room:
         members = {name: room.join(driver) for name, driver in drivers.items()}
@@ -125,7 +124,5 @@ def test_the_events_of_every_client_wait_for_the_daily_limit(release, drivers):
         assert [member.flush() for member in members.values()] == [""] * len(members)
         reader = room.join(drivers["new python"])
         hear_all(reader, [text for texts in written.values() for text in texts])
-        for name, texts in written.items():
-            if release is WITH_HISTORY and name.startswith("old"):
-                continue  # it keeps no order across retries
+        for texts in written.values():
             assert [text for text in reader.heard() if text in texts] == texts

@@ -1,4 +1,4 @@
-"""Python's join() works with the server of 0.5.0, and shares a state with its client."""
+"""Python's join() works with the last release's server, and shares a state with its client."""
 
 import subprocess
 
@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.sync import create_secret, join
 from tests.support.base.waiting import DEADLINE_S, eventually
-from tests.support.clients.release import WITH_PUSH, since
+from tests.support.clients.release import RELEASED
 from tests.support.servers.site import Site
 
 pytestmark = pytest.mark.full
@@ -26,12 +26,11 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
-@pytest.mark.parametrize("release", since(WITH_PUSH))
-def test_a_state_keeps_identity_and_events_over_an_upgrade_and_a_downgrade(release, tmp_path):
-    release.require()
+def test_a_state_keeps_identity_and_events_over_an_upgrade_and_a_downgrade(tmp_path):
+    RELEASED.require()
     secret = create_secret()
-    site = release.runs(Site('[[application]]\nname = "chat"\nhistory = "1d"', gateway=False))
-    emit = [*release.python, "-c", EMIT_OFFLINE, site.url, secret, tmp_path]
+    site = RELEASED.runs(Site('[[application]]\nname = "chat"\nhistory = "1d"', gateway=False))
+    emit = [*RELEASED.python, "-c", EMIT_OFFLINE, site.url, secret, tmp_path]
     events = []
 
     author = subprocess.check_output([*emit, "before"], text=True, timeout=DEADLINE_S).strip()

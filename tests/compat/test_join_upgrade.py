@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.sync import create_secret, join
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.clients.release import TODAY, WITH_JOIN, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -49,14 +49,13 @@ def read_each(programs):
     return [program.stdout.readline().strip() for program in programs.values()]
 
 
-@pytest.mark.parametrize("release", since(WITH_JOIN))
-def test_released_programs_lose_and_repeat_nothing_during_an_upgrade(release, tmp_path):
-    release.require()
+def test_released_programs_lose_and_repeat_nothing_during_an_upgrade(tmp_path):
+    RELEASED.require()
     secret = create_secret()
-    site = release.runs(Site('[[application]]\nname = "chat"\nhistory = "1d"', gateway=False))
+    site = RELEASED.runs(Site('[[application]]\nname = "chat"\nhistory = "1d"', gateway=False))
     commands = {
-        "nodejs": [node(), "--input-type=module", "-e", NODEJS, release.web / "src/node.js"],
-        "python": [*release.python, "-c", PYTHON],
+        "nodejs": [node(), "--input-type=module", "-e", NODEJS, RELEASED.web / "src/node.js"],
+        "python": [*RELEASED.python, "-c", PYTHON],
     }
     with site, join(site.url, "chat", secret) as room, contextlib.ExitStack() as stack:
         programs = {

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.sync import create_secret, join
 from tests.support.base.waiting import DEADLINE_S, eventually
-from tests.support.clients.release import NEWEST, TODAY, WITH_JOIN, case
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -38,16 +38,16 @@ process.stdin.on('end', () => room.close()).resume()
 
 
 @pytest.mark.parametrize(
-    ("release", "server"), [case(NEWEST, TODAY), case(WITH_JOIN, TODAY), case(WITH_JOIN, WITH_JOIN)]
+    "server", [TODAY, pytest.param(RELEASED, marks=pytest.mark.long)], ids=["today", "released"]
 )
-def test_each_member_calls_all_others(release, server):
-    release.require()
+def test_each_member_calls_all_others(server):
+    RELEASED.require()
     secret = create_secret()
     site = server.runs(Site('[[application]]\nname = "chat"\nhistory = "1d"', gateway=False))
     script = [node(), "--input-type=module", "-e", NODEJS]
     programs = [
-        [*release.python, "-c", PYTHON],
-        [*script, release.web / "src/node.js"],
+        [*RELEASED.python, "-c", PYTHON],
+        [*script, RELEASED.web / "src/node.js"],
         [*script, TODAY.web / "src/node.js"],
     ]
     lists = [[]]

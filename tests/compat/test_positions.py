@@ -9,7 +9,7 @@ from srpnode.config.load import load
 from srpnode.history.engines import database_path
 from srpnode.sync import create_secret, join
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.clients.release import TODAY, WITH_JOIN, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -35,9 +35,8 @@ def run(*argv):
     return subprocess.check_output(argv, text=True, timeout=DEADLINE_S).split()
 
 
-@pytest.mark.parametrize("release", since(WITH_JOIN))
-def test_each_job_runs_once_over_versions_and_a_restore(release, tmp_path):
-    release.require()
+def test_each_job_runs_once_over_versions_and_a_restore(tmp_path):
+    RELEASED.require()
     secret = create_secret()
     site = Site('[[application]]\nname = "chat"\nhistory = "1d"', gateway=False)
 
@@ -55,7 +54,7 @@ def test_each_job_runs_once_over_versions_and_a_restore(release, tmp_path):
 
     with site, join(site.url, "chat", secret) as room:
         assert work(TODAY, "job", "first") == [["first"]] * 2
-        assert work(release, "job", "downgraded") == [["downgraded"]] * 2
+        assert work(RELEASED, "job", "downgraded") == [["downgraded"]] * 2
         history("export")
         assert work(TODAY, "reading", "lost", "skip") == [[]] * 2
         site.service.end()

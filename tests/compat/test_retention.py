@@ -11,7 +11,7 @@ from srpnode.core import codec
 from srpnode.daemon.commands import control
 from tests.support.base.c_files import built
 from tests.support.base.waiting import eventually
-from tests.support.clients.release import TODAY, WITH_COPIES, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.descriptor_store import DescriptorStore
 from tests.support.servers.fixtures import Clients
 from tests.support.servers.node import Node
@@ -25,9 +25,8 @@ DAY = 86_400
 APPLICATION = '[[application]]\nname = "cluster"\n'
 
 
-@pytest.mark.parametrize("release", since(WITH_COPIES))
-def test_it_gets_the_events_except_purged_ones(net, release):
-    release.require()
+def test_it_gets_the_events_except_purged_ones(net):
+    RELEASED.require()
     clients = Clients(net)
     with closing(Node()) as node, DescriptorStore(node) as systemd, closing(clients.process):
 
@@ -63,7 +62,7 @@ def test_it_gets_the_events_except_purged_ones(net, release):
         kept = [data for payload in payloads for data in pack("kept", payload)]
         (early,), (late,) = pack("early", b"purged"), pack("late", b"purged")
         node.write(APPLICATION)
-        start(release, 0)
+        start(RELEASED, 0)
         entries = [used.read_entry(each) for each in node.query("info")]
         publish()
         assert purge(early) == {"packets": 1, "unsaved": ""}

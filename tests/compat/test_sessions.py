@@ -1,4 +1,4 @@
-"""Sessions between earlier releases and today's clients are reliable across a lossy link."""
+"""Sessions between the last release and today's clients are reliable across a lossy link."""
 
 from contextlib import ExitStack, closing
 from itertools import product
@@ -6,7 +6,7 @@ from itertools import product
 import pytest
 
 from tests.support.base.waiting import eventually
-from tests.support.clients.release import TODAY, WITHOUT_HISTORY, Peers, since
+from tests.support.clients.release import RELEASED, TODAY, Peers
 
 pytestmark = pytest.mark.full
 LANGUAGES = ("python", "javascript")
@@ -32,9 +32,8 @@ def await_series(sender, receiver):
     return series()
 
 
-@pytest.mark.parametrize("release", since(WITHOUT_HISTORY))
-def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node, release):
-    release.require()
+def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node):
+    RELEASED.require()
     with ExitStack() as stack:
 
         def join(language, version, age):
@@ -44,7 +43,7 @@ def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node, r
             member.join("room")
             return member
 
-        old = [join(language, release, "old") for language in LANGUAGES]
+        old = [join(language, RELEASED, "old") for language in LANGUAGES]
         new = [join(language, TODAY, "new") for language in LANGUAGES]
         pairs = [*product(old, new), *product(new, old)]
         for pair in pairs:

@@ -7,7 +7,7 @@ import pytest
 from srpnode import create_secret
 from tests.compat.stored.stage import run_command
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.clients.release import TODAY, WITH_VALUES, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -43,7 +43,7 @@ await room.close()
 
 
 @pytest.mark.parametrize(
-    "version", [pytest.param(TODAY, id="today", marks=pytest.mark.long), *since(WITH_VALUES)]
+    "version", [TODAY, pytest.param(RELEASED, marks=pytest.mark.long)], ids=["today", "released"]
 )
 def test_a_device_starts_after_its_own_reading_has_expired(version, tmp_path):
     if version is not TODAY:

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.clients.release import NEWEST, TODAY, WITH_HISTORY, WITHOUT_HISTORY, case
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -72,21 +72,12 @@ def site():
 
 
 @pytest.mark.parametrize("language", WRITERS)
-@pytest.mark.parametrize(
-    ("release", "ending"),
-    [
-        case(NEWEST, "flush"),
-        case(WITHOUT_HISTORY, "flush"),
-        case(WITHOUT_HISTORY, "close"),
-        case(WITH_HISTORY, "close"),  # it does not tell that it lacks the URL
-    ],
-    ids=str,
-)
-def test_a_present_member_gets_every_confirmed_event(site, language, release, ending):
-    release.require()
+@pytest.mark.parametrize("ending", ["flush", "close"])
+def test_a_present_member_gets_every_confirmed_event(site, language, ending):
+    RELEASED.require()
     key = os.urandom(32).hex()
     entries = json.loads(site.get("/srp/peers").body)["peers"]
-    command = [*release.python, "-c", LISTENER, json.dumps(entries), key, str(COUNT)]
+    command = [*RELEASED.python, "-c", LISTENER, json.dumps(entries), key, str(COUNT)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as listener:
         try:
             assert listener.stdout.readline() == "ready\n"

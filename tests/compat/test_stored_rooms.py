@@ -12,7 +12,7 @@ import pytest
 from tests.compat.recorded import releases_with
 from tests.compat.stored import stage
 from tests.support.base.waiting import eventually
-from tests.support.clients.release import TODAY, WITH_RETENTION
+from tests.support.clients.release import TODAY
 from tests.support.servers.cluster import Cluster
 
 pytestmark = pytest.mark.full
@@ -246,7 +246,7 @@ def test_local_copies_show_offline_and_then_catch_up(commit, kind, tmp_path):
     assert online == expect([*stage.DATA, "new"])
 
 
-@pytest.mark.parametrize("writer", releases_with("copies", first=WITH_RETENTION))
+@pytest.mark.parametrize("writer", releases_with("copies", first="0.9.0"))
 @pytest.mark.parametrize("kind", ["nodejs", "page"])
 def test_a_list_with_latest_reads_on_from_its_copy(writer, kind, tmp_path):
     """The server's records are damaged, so a list that ignored its `since` would lack an event."""

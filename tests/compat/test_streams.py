@@ -1,4 +1,4 @@
-"""Tickets, byte streams and the TCP fallback work between earlier releases and today's code."""
+"""Tickets, byte streams and the TCP fallback work between the last release and today."""
 
 import os
 import shlex
@@ -8,22 +8,20 @@ import pytest
 
 from tests.support.clients.internet import CLUSTER, Internet, settle
 from tests.support.clients.reachability import talk
-from tests.support.clients.release import RELEASES, TODAY, case
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.lab.networks import block_udp
 from tests.support.servers.running import DEADLINE_S, Running
 from tests.support.wire.reference import Client
 
 pytestmark = pytest.mark.full
-with_each_release = pytest.mark.parametrize(
-    ("host", "guest"),
-    [case(*pair) for old in RELEASES[1:] for pair in ((old, TODAY), (TODAY, old))],
-    ids=lambda version: getattr(version, "commit", "today"),
+in_both_directions = pytest.mark.parametrize(
+    ("host", "guest"), [(RELEASED, TODAY), (TODAY, RELEASED)], ids=["old host", "old guest"]
 )
 
 
 @pytest.fixture(autouse=True)
-def _built(host, guest):
-    (guest if host is TODAY else host).require()
+def _built():
+    RELEASED.require()
 
 
 @pytest.fixture
@@ -31,7 +29,7 @@ def via(node):
     return "--via=" + ",".join(entry.endpoint for entry in node.entries)
 
 
-@with_each_release
+@in_both_directions
 def test_a_folder_is_sent_and_received(host, guest, via, tmp_path):
     data, offer, copy = os.urandom(300_000), tmp_path / "offer", tmp_path / "in/offer"
     (offer / "empty").mkdir(parents=True)
@@ -47,7 +45,7 @@ def test_a_folder_is_sent_and_received(host, guest, via, tmp_path):
     assert os.access(copy / "run", os.X_OK)
 
 
-@with_each_release
+@in_both_directions
 def test_an_exposed_port_carries_both_directions_and_a_half_close(host, guest, via):
     request, greeting = os.urandom(20_000), os.urandom(20_000)
     with (
@@ -65,7 +63,7 @@ def test_an_exposed_port_carries_both_directions_and_a_half_close(host, guest, v
             assert incoming.read() == request
 
 
-@with_each_release
+@in_both_directions
 def test_clients_fall_back_to_the_tcp_port_of_a_gateway(
     laboratory, host, guest, monkeypatch, tmp_path
 ):

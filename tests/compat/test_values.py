@@ -7,12 +7,11 @@ from unittest import mock
 
 import pytest
 
-from srpnode import NotAcceptedError
 from srpnode.sync import create_secret, join
 from tests.compat.stored.stage import run_command
 from tests.support.base.waiting import eventually
 from tests.support.clients.evaluator import Evaluator, start_node
-from tests.support.clients.release import TODAY, WITH_JOIN
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.site import Site
 
@@ -99,8 +98,8 @@ def test_listeners_get_an_imported_change_that_is_older_than_a_renewal(scene, tm
 
 @pytest.mark.long
 @pytest.mark.parametrize("engine", ["sqlite", "nats"])
-def test_values_outlast_a_rollback_whose_server_names_the_remedy(engine, tmp_path):
-    WITH_JOIN.require()
+def test_values_outlast_a_rollback(engine, tmp_path):
+    RELEASED.require()
     with Scene() as scene:
         lines = scene.start_nats() if engine == "nats" else ()
         scene.start(*lines)
@@ -111,11 +110,9 @@ def roll_back_and_return(scene, lines, tmp_path):
     scene.room.set_value("title", "first")
     scene.nodejs("await my.room.updateValue('title', title => title.repeat(1000))")
 
-    scene.restart(*lines, version=WITH_JOIN)
-    with pytest.raises(NotAcceptedError, match=r"upgrade it to srpnode 0\.7\.0"):
-        scene.room.set_value("title", "refused")
-    assert "upgrade it" in scene.nodejs("return failure(my.room.getValue('title'))")["message"]
-    assert scene.history("export", tmp_path / "old", version=WITH_JOIN)["exported"] == 1
+    scene.restart(*lines, version=RELEASED)
+    assert scene.room.get_value("title").data == "first" * 1000
+    scene.history("export", tmp_path / "old", version=RELEASED)
     scene.restart(*lines)
 
     scene.expect("first" * 1000)

@@ -1,4 +1,4 @@
-"""Clients of 0.7.0 and of today change one value together, on a server of either version."""
+"""Clients of the last release and of today change one value together, on either's server."""
 
 import json
 import subprocess
@@ -8,7 +8,7 @@ import pytest
 
 from srpnode import create_secret
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.clients.release import TODAY, WITH_VALUES, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -67,13 +67,12 @@ def list_commands(version):
 
 
 @pytest.mark.parametrize("server", ["today", pytest.param("released", marks=pytest.mark.long)])
-@pytest.mark.parametrize("release", since(WITH_VALUES))
-def test_each_change_counts_once_and_in_its_order(release, server):
-    release.require()
-    commands = [*list_commands(release), *list_commands(TODAY)]
+def test_each_change_counts_once_and_in_its_order(server):
+    RELEASED.require()
+    commands = [*list_commands(RELEASED), *list_commands(TODAY)]
     secret = create_secret()
     site = Site(APPLICATION, gateway=False)
-    with (release if server == "released" else TODAY).runs(site), ThreadPoolExecutor() as pool:
+    with (RELEASED if server == "released" else TODAY).runs(site), ThreadPoolExecutor() as pool:
 
         def run(number):
             words = [*commands[number], site.url, secret, str(number), str(len(commands))]

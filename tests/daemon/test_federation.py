@@ -14,7 +14,7 @@ from srpnode.config.schema import Peer
 from srpnode.daemon.node.federation import Plan, Survey
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S, eventually
-from tests.support.clients import release
+from tests.support.clients.release import RELEASED
 from tests.support.servers.command import srpnode
 
 pytestmark = pytest.mark.full
@@ -200,13 +200,13 @@ def test_info_warns_of_a_link_over_ipv6(servers):
 
 def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):
     """Each publisher uses one server and is gone before it stops, so only servers have events."""
-    release.require()
+    RELEASED.require()
     nodes, sent = servers.nodes, set()
     for node in nodes:
         servers.write(node, "")
     entries = {node: pins(node) for node in nodes}
     for node in nodes:
-        node.command = lambda *words: [*release.SRPNODE, *words]
+        node.command = lambda *words: [*RELEASED.srpnode, *words]
         servers.start(node, "".join(entries[other] for other in nodes if other is not node))
         del node.command
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.clients.members import Room, start_driver
-from tests.support.clients.release import TODAY, WITH_HISTORY, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.lab.fixtures import laboratory
 from tests.support.servers.site import Site
 from tools.node import node, web_dir
@@ -85,16 +85,15 @@ def test_the_event_of_a_loop_that_crashes_comes_again(room, state):
     assert run("rest", room, state) == ["first"]
 
 
-@pytest.mark.parametrize("release", since(WITH_HISTORY))
-def test_the_state_of_a_release_repeats_and_loses_nothing(room, state, release):
-    release.require()
+def test_the_state_of_a_release_repeats_and_loses_nothing(room, state):
+    RELEASED.require()
     room.append("old")
-    assert run("rest", room, state, release) == ["old"]
+    assert run("rest", room, state, RELEASED) == ["old"]
     room.append("new")
 
     assert run("rest", room, state) == ["new"]
     room.append("rollback")
-    assert run("rest", room, state, release) == ["rollback"]
+    assert run("rest", room, state, RELEASED) == ["rollback"]
 
 
 def test_events_wait_for_a_rebuilt_server_until_history_is_turned_off(room, site, state):

@@ -10,7 +10,6 @@ from srpnode import Encryption, mint, network
 from tests.support.base import replay
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.members import start_driver
-from tests.support.clients.release import WITH_HISTORY
 from tests.support.lab.fixtures import laboratory
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.site import Site
@@ -31,15 +30,6 @@ name = "gossip"
 history = "30d"
 """
 PRIVATE = '[access]\nrequire_token = true\n[[issuer]]\nname = "node"'
-RELEASED = """
-const [source, url, state] = process.argv.slice(1)
-const { network } = await import(source)
-const [clusterId, key] = [new Uint8Array(32), new Uint8Array(32)]
-const net = await network({ clusterId, peers: url })
-await net.subcluster({ key, writer: net.publicKey }).catch(({ name }) => console.log(name))
-await network({ clusterId, peers: url, state }).catch(({ message }) => console.log(message))
-await net.close(0)
-"""
 
 everywhere = pytest.mark.parametrize(
     ("driver", "server"),
@@ -137,19 +127,6 @@ def test_python_and_javascript_read_each_others_letters_and_feeds(
     assert answers == [(b"re: a letter", other, True), (b"re: news", other, True)]
 
 
-@pytest.mark.long  # it needs 0.3.0
-def test_a_released_provider_cannot_be_asked_for_a_protected_document():
-    WITH_HISTORY.require()
-    program = "import { ProtectedProvider } from 'srpnode/yjs'"
-    command = [node(), "--input-type=module", "-e", program]
-
-    done = subprocess.run(
-        command, cwd=WITH_HISTORY.web, capture_output=True, text=True, timeout=DEADLINE_S
-    )
-
-    assert "does not provide an export named 'ProtectedProvider'" in done.stderr
-
-
 @pytest.mark.parametrize(("application", "is_constant"), [("chat", True), ("gossip", False)])
 def test_the_payload_is_signed_only_where_gossip_needs_it(driver, public, application, is_constant):
     seen = play(driver, "signatures", application=application, **public)
@@ -157,33 +134,17 @@ def test_the_payload_is_signed_only_where_gossip_needs_it(driver, public, applic
     assert seen == {"isConstant": [is_constant, True], "isProved": True, "isInOrder": True}
 
 
-@pytest.mark.long  # it needs 0.3.0
-def test_a_restored_outbox_keeps_its_restrictions_and_no_release_drops_them(
-    driver, public, tmp_path
-):
-    WITH_HISTORY.require()
+def test_a_restored_outbox_keeps_its_restrictions(driver, public, tmp_path):
     where = {"key": os.urandom(8).hex(), "state": str(tmp_path / "state")}
-    source = WITH_HISTORY.web / "src/node.js"
-    command = [node(), "--input-type=module", "-e", RELEASED, source, public["url"], where["state"]]
     with Site(APPLICATIONS, gateway=False) as gone:
         gone.service.end()
         play(driver, "restart", url=gone.url, **where)
 
-    refusals = subprocess.check_output(command, text=True, timeout=DEADLINE_S)
-    assert refusals.startswith("KeyLengthError\na newer version wrote the state")
     assert play(driver, "restart", isSent=True, **public, **where) == [["a post"], ["a letter"]]
-    assert "another cluster" in subprocess.check_output(command, text=True, timeout=DEADLINE_S)
 
 
 def test_a_server_without_history_is_an_error(driver, public):
     assert play(driver, "unserved", application="other", **public) == ["no_history"] * 6
-
-
-@pytest.mark.long  # it needs 0.3.0
-def test_a_service_that_knows_no_owners_is_an_error(driver):
-    WITH_HISTORY.require()
-    with WITH_HISTORY.runs(Site(APPLICATIONS, gateway=False)) as site:
-        assert play(driver, "unserved", url=site.url) == ["unsupported"] * 5 + ["no_history"]
 
 
 def test_a_client_counts_the_unread_events_of_a_thousand_rooms(driver, public):

@@ -25,7 +25,6 @@ from tests.support.clients.devices import (
     wait_for_messages,
 )
 from tests.support.clients.manual import blocks
-from tests.support.clients.release import TODAY, WITH_SIBLING_RELAY, case
 from tests.support.clients.socket_runtime import PAGE, fill_in_sample, needs_runtime
 from tests.support.lab.nat import NatKind
 from tests.support.lab.scene import Scene
@@ -71,19 +70,14 @@ async def start_sample(scene, server, version, user, fetch=None, more=""):
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize(
-    ("release", "code"), [case(TODAY, "token_revoked"), case(WITH_SIBLING_RELAY, "denied")]
-)
 @asynchronous
-async def test_members_talk_and_strangers_are_told(version, release, code):
-    if release is not TODAY:
-        release.require()
+async def test_members_talk_and_strangers_are_told(version):
     async with Scene() as scene:
-        server = await scene.server(settings=PRIVATE, command=release.srpnode)
+        server = await scene.server(settings=PRIVATE)
         ann, eve, stranger = [
             await start_sample(scene, server, version, user) for user in ("ann", "eve", "")
         ]
-        await eve.wait_for(code)
+        await eve.wait_for("token_revoked")
         await stranger.wait_for("token_missing")
 
         bob = await start_sample(scene, server, version, "bob")

@@ -15,12 +15,14 @@ from tests.packaging import writer
 from tests.packaging.machine import ROOT, Machine, MachineError, connect
 from tests.packaging.server import missing, package
 from tests.support.base.waiting import DEADLINE_S, eventually
-from tests.support.clients.release import WITH_FEEDS
+from tests.support.clients.release import COMMITS
 from tests.support.servers.cluster import UNPACKED
 
 pytestmark = [pytest.mark.full, pytest.mark.long, pytest.mark.xdist_group("playbook")]
 
 PLAYBOOKS = ROOT / "examples/ansible"
+# Servers that this playbook has set up run NATS 2.10.27.
+OLD_PLAYBOOK = f"{COMMITS['0.4.0']}:examples/ansible/history.yml"
 ADDRESSES = {
     "a1.example.org": "10.0.0.1",
     "a2.example.org": "10.0.0.2",
@@ -214,8 +216,7 @@ def read_numbers(machine, count):
 
 
 def test_nats_is_upgraded_without_loss_while_a_client_writes(machines, debian, tmp_path):
-    WITH_FEEDS.require()
-    released = (WITH_FEEDS.source / "examples/ansible/history.yml").read_text()
+    released = subprocess.check_output(["git", "show", OLD_PLAYBOOK], cwd=ROOT, text=True)
     (at_once := tmp_path / "history.yml").write_text(released.replace("serial: 1", ""))
     install_old_nats(machines, at_once)
     assert {*map(running_nats, machines)} == {"2.10.27"}

@@ -119,9 +119,8 @@ def run_with_venv(folder, files, goal):
 
 
 @pytest.mark.parametrize("goal", [".venv/pyvenv.cfg", "clean"])
-@pytest.mark.parametrize("sign", ["made-by-make", "lib/python3.9/site-packages/srpnode.pth"])
-def test_a_venv_of_this_or_an_earlier_makefile_is_deleted(tmp_path, goal, sign):
-    done = run_with_venv(tmp_path, [sign, "work"], goal)
+def test_a_venv_that_make_has_created_is_deleted(tmp_path, goal):
+    done = run_with_venv(tmp_path, ["made-by-make", "work"], goal)
 
     assert done.returncode == 0
     assert not (tmp_path / ".venv/work").exists()

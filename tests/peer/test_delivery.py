@@ -165,18 +165,19 @@ async def test_throttled_publishes_keep_their_order_and_warn_once(new_world, cap
         assert caplog.text.count("room.stream()") == 1
 
 
-@pytest.mark.parametrize("is_released", [False, True])
+@pytest.mark.parametrize("server", ["current", "reference"])
 @asynchronous
-async def test_only_members_of_the_room_join(net, node, reference_process, is_released):
+async def test_only_members_of_the_room_join(net, node, reference_process, server):
     async with AsyncExitStack() as stack:
-        if is_released:
-            node = stack.enter_context(closing(ReleasedNode(net)))
+        if server == "reference":
+            introducers = ReferenceIntroducers(net.node(1), net.pinger, Settings())
+            node = stack.enter_context(closing(introducers))
         world = World(net, node, reference_process, stack)
         strangers = [await world.peer(), await world.peer(cluster_id=os.urandom(32))]
         joins = [collect(stranger, "#join") for stranger in strangers]
         await strangers[0].subcluster(Encryption.create_shared_key())
         await strangers[1].subcluster(KEY)
-        if not is_released:
+        if server == "current":
             client = await world.reference()
             stack.push_async_callback(aside, client.close)
             await aside(client.ready)

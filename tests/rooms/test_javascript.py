@@ -13,7 +13,7 @@ from tests.support.base import needs
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.evaluator import PAGE, Evaluator, start_browser, start_node
-from tests.support.clients.release import WITH_HISTORY, since
+from tests.support.clients.release import RELEASED
 from tests.support.servers.site import Site
 from tools.node import node, web_dir
 
@@ -247,11 +247,10 @@ def test_events_with_a_host_name_ask_for_the_url(nodejs, site):
     assert "pass its URL" in nodejs("return failure(my.room.send('said'))")["message"]
 
 
-@pytest.mark.parametrize("release", since(WITH_HISTORY))
-def test_a_released_server_and_state_work(nodejs, release):
-    release.require()
-    with release.runs(Site(CHAT, gateway=False)) as old:
-        nodejs.values.update(url=old.url, released=str(release.web / "src/node.js"))
+def test_a_released_server_and_state_work(nodejs):
+    RELEASED.require()
+    with RELEASED.runs(Site(CHAT, gateway=False)) as old:
+        nodejs.values.update(url=old.url, released=str(RELEASED.web / "src/node.js"))
         start = """
             const clusterId = await Encryption.createClusterId('chat')
             const net = await (await import(released)).network({ clusterId, peers: url, state })

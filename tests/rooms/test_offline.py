@@ -13,7 +13,7 @@ from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.evaluator import Evaluator, start_browser, start_node
 from tests.support.clients.pages import Handler
-from tests.support.clients.release import TODAY, WITH_COPIES, WITH_VALUES, since
+from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -158,13 +158,12 @@ def list_sizes(room):
     return [len(event.data) for event in room.latest("reading", 9)]
 
 
-@pytest.mark.parametrize("release", since(WITH_VALUES))
-def test_a_device_boots_offline_also_after_a_rollback(boot, site, operator, release, tmp_path):
-    release.require()
+def test_a_device_boots_offline_also_after_a_rollback(boot, site, operator, tmp_path):
+    RELEASED.require()
     assert boot(site.url, tmp_path) == "paused true"
     assert boot(NOWHERE, tmp_path, 1) == "paused false"
 
-    boot(site.url, tmp_path, 2, version=release, local="")
+    boot(site.url, tmp_path, 2, version=RELEASED, local="")
 
     assert list_sizes(operator) == [1, 2]
     assert boot(NOWHERE, tmp_path) == "paused false"
@@ -217,22 +216,20 @@ def test_a_relative_state_stays_in_place_after_chdir(boot, site, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", since(WITH_COPIES))
-def test_a_release_and_today_show_each_others_copy_of_a_value(boot, site, release, tmp_path):
-    release.require()
+def test_a_release_and_today_show_each_others_copy_of_a_value(boot, site, tmp_path):
+    RELEASED.require()
 
-    boot(site.url, tmp_path, version=release)
+    boot(site.url, tmp_path, version=RELEASED)
     assert boot(site.url, tmp_path, "set") == "paused false"
 
-    assert boot(NOWHERE, tmp_path, version=release) == "active false"
+    assert boot(NOWHERE, tmp_path, version=RELEASED) == "active false"
 
 
-@pytest.mark.parametrize("release", since(WITH_COPIES))
-def test_a_release_and_today_take_turns_with_a_list(site, secret, operator, release, tmp_path):
-    release.require()
+def test_a_release_and_today_take_turns_with_a_list(site, secret, operator, tmp_path):
+    RELEASED.require()
     shown = []
 
-    for number, version in enumerate([release, TODAY, TODAY, release, TODAY]):
+    for number, version in enumerate([RELEASED, TODAY, TODAY, RELEASED, TODAY]):
         operator.send("said", number)
         command = [node(), "--input-type=module", "-e", LATEST, version.web / "src/node.js"]
         command += [site.url, secret, tmp_path]

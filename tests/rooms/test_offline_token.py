@@ -10,7 +10,6 @@ from srpnode import NotAcceptedError, create_secret, mint, sync
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.clients.evaluator import Evaluator, start_browser, start_node
-from tests.support.clients.release import TODAY, WITH_COPIES
 from tests.support.servers.site import Site
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("rooms offline token")]
@@ -40,15 +39,9 @@ FINISH = """
 """
 
 
-@pytest.fixture(
-    scope="module",
-    params=[TODAY, pytest.param(WITH_COPIES, marks=pytest.mark.long)],
-    ids=["today", "0.8.0"],
-)
-def site(request):
-    if request.param is not TODAY:
-        request.param.require()
-    with request.param.runs(Site(PRIVATE)) as running:
+@pytest.fixture(scope="module")
+def site():
+    with Site(PRIVATE) as running:
         yield running
 
 

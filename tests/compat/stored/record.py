@@ -19,6 +19,7 @@ from tests.compat.stored import stage
 from tests.compat.stored.record_copies import record_backup, record_copies
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_join import record_join
+from tests.compat.stored.record_node import record_configuration, record_node
 from tests.compat.stored.record_retained import record_retained
 from tests.compat.stored.record_rooms import record_compact, record_rooms
 from tests.compat.stored.record_store import record_store, record_unfinished
@@ -144,6 +145,8 @@ def record_basics(release: Release, target: Path) -> None:
 
 FORMATS = {
     "basics": record_basics,
+    "node": record_node,
+    "configuration": record_configuration,
     "short_id": record_short_id,
     "retained": record_retained,
     "history": record_history,
@@ -163,7 +166,7 @@ def main(commit: str, *formats: str) -> None:
         sys.exit(f"name one or more of these formats: {', '.join(FORMATS)}")
     release, target = Release(commit), Path(stage.HERE, commit)
     release.require()  # or today's code would write the data
-    target.mkdir()
+    target.mkdir(exist_ok=True)
     for name in formats:
         FORMATS[name](release, target / name)
 

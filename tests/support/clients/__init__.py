@@ -1,1 +1,1 @@
-"""Clients under test: Python, Node.js, browsers and earlier releases."""
+"""Clients under test: Python, Node.js, browsers and the last release."""

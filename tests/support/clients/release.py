@@ -1,4 +1,4 @@
-"""Runs earlier releases, which `make released` builds from git history."""
+"""Runs the last release, which `make released` builds from git history."""
 
 import sys
 from pathlib import Path
@@ -50,7 +50,7 @@ class Release(Version):
 
     def historian(self):
         """The release's own, which imports from the release's tests."""
-        (script,) = self.source.glob("tests/**/historian.py")
+        script = self.source / "tests/support/clients/historian.py"
         return ["env", f"{self._path}:{self.source}", sys.executable, "-P", script]
 
     def require(self):
@@ -65,53 +65,19 @@ class Release(Version):
 
 TODAY = Version(ROOT, [sys.executable, "-P"])
 _LINES = (ROOT / "tests/compat/releases.txt").read_text().splitlines()
-BY_VERSION = {version: Release(commit) for version, commit in map(str.split, _LINES)}
-BEST_EFFORT = BY_VERSION["0.1.0"]  # it has no sessions, byte streams or client state
-WITHOUT_HISTORY = BY_VERSION["0.2.0"]
-WITH_HISTORY = BY_VERSION["0.3.0"]
-WITH_FEEDS = BY_VERSION["0.4.0"]
-WITH_PUSH = BY_VERSION["0.5.0"]
-WITH_JOIN = BY_VERSION["0.6.0"]
-WITH_VALUES = BY_VERSION["0.7.0"]
-WITH_COPIES = BY_VERSION["0.8.0"]
-WITH_RETENTION = BY_VERSION["0.9.0"]
-WITH_SHORT_IDS = BY_VERSION["0.10.0"]
-WITH_NOTES = BY_VERSION["0.11.0"]
-WITH_TRAFFIC = BY_VERSION["0.12.0"]
-WITH_REFILL = BY_VERSION["0.13.0"]
-WITH_SIBLING_RELAY = BY_VERSION["0.14.0"]
-RELEASES = list(BY_VERSION.values())
-OLDEST = RELEASES[0]
-NEWEST = RELEASES[-1]
-RELEASED = NEWEST  # the only release that tests run
-
-# The default release is the one that differs most from today's code.
-WEB, PYTHON, require = BEST_EFFORT.web, BEST_EFFORT.python, BEST_EFFORT.require
-SRPNODE = BEST_EFFORT.srpnode
-
-
-def case(*values, marks=(), **options):
-    """A parameter set. Only `make test-long` builds the releases between the oldest and newest."""
-    if any(value in RELEASES[1:-1] for value in values):
-        marks = [*marks, pytest.mark.long]
-    return pytest.param(*values, marks=marks, **options)
-
-
-def since(first):
-    """A case for this release and for each later one."""
-    return [case(release, id=str(release)) for release in RELEASES[RELEASES.index(first) :]]
+COMMITS = dict(map(str.split, _LINES))  # by version, oldest first
+RELEASED = Release(list(COMMITS.values())[-1])
 
 
 class ReleasedNode(SrpNode):
     """A node of the release, at the addresses net.node(number)."""
 
-    def __init__(self, net, number=1, release=BEST_EFFORT, **settings):
-        release.require()
-        self._release = release
+    def __init__(self, net, number=1, **settings):
+        RELEASED.require()
         super().__init__(net.node(number), net.pinger, Settings(**settings))
 
     def command(self):
-        return self._release.srpnode
+        return RELEASED.srpnode
 
 
 class Peers(Clients):
