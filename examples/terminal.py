@@ -8,12 +8,12 @@ from concurrent.futures import Future
 from typing import Any
 
 from srpnode import NetworkError
-from srpnode.terminal import printable
+from srpnode.terminal import one_line, printable
 
 
 def show(text: str) -> None:
     """Prints one line. Text from other peers can neither control the terminal nor add lines."""
-    print(printable(text).replace("\n", "\\n"), flush=True)
+    print(one_line(text), flush=True)
 
 
 async def lines() -> AsyncIterator[str]:

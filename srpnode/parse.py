@@ -53,10 +53,15 @@ class InputError(ValueError):
 
 
 def show(value: object) -> str:
-    """A value on one short line, for an error message. Hides the key of an access token."""
-    text = repr(value) if isinstance(value, str) else str(value)
+    """A value on one short line, for an error message. Hides passwords and the keys of tokens."""
+    text = hide_password(repr(value) if isinstance(value, str) else str(value))
     text = re.sub(r"(:\d+:[\w/-]+\.)[0-9a-fA-F]{16,}", r"\1…", text)
     return text if len(text) <= 80 else text[:79] + "…"
+
+
+def hide_password(text: str) -> str:
+    """Replaces the user and password of a URL, or of USER:PASSWORD@HOST."""
+    return re.sub(r"""^(['"]?\w+://|['"]?(?=[^@:]*:)).*@""", r"\1…@", text)
 
 
 def file_text(data: bytes, errors: str = "strict") -> str:
@@ -288,6 +293,8 @@ def _entries(value: object, name: str) -> Sequence[dict[str, Any] | str]:
             except (ValueError, RecursionError):
                 raise InputError("the complete output of `srpnode info`", value, name) from None
             return _entries(pasted, name)
+        case str() if "@" in value:  # refused whole, because a password may have commas
+            return [url(value, name)]
         case str():
             words = value.replace(",", " ").split()
             hosts = [{"address": word} for word in words if not is_url(word)]

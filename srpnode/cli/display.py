@@ -10,7 +10,7 @@ from collections import deque
 from typing import Self
 
 from srpnode.process.units import duration
-from srpnode.terminal import amount, printable
+from srpnode.terminal import amount, one_line
 from srpnode.transfer.progress import Observer, Progress
 from srpnode.transfer.ticket import Ticket
 
@@ -31,17 +31,16 @@ def say(text: str) -> None:
     _write(CLEAR_LINE * _has_terminal() + one_line(text) + "\n")
 
 
-def one_line(text: str) -> str:
-    return printable(text).replace("\n", "\\n")
-
-
 def show_ticket(ticket: Ticket) -> None:
-    """Prints a command to copy. A script reads the bare ticket from standard output."""
+    """Prints a command to copy. A script reads the bare ticket from standard output.
+
+    The command passes the ticket in the environment, because `ps` shows arguments to all users.
+    """
     command = f"srpnode {ticket.kind.name.lower()}"
     if sys.stdout.isatty():
-        print(f"On the other machine, run:\n\n{command} {ticket}\n", flush=True)
+        print(f"On the other machine, run:\n\nSRPNODE_TICKET={ticket} {command}\n", flush=True)
     else:
-        say(f"On the other machine, run `{command}` with this ticket:")
+        say(f"On the other machine, run `{command}` with this ticket in SRPNODE_TICKET:")
         print(ticket, flush=True)
     if ticket.link:
         say(f"Or open in a browser: {ticket.link}")

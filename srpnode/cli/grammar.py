@@ -124,7 +124,11 @@ TICKET_HOST = (
 )
 RECEIVE_TIMEOUT = "how long to wait for the sender (default: 1m, or 10m after an interruption)"
 CONNECT_TIMEOUT = "how long to wait for the other machine (default: 1m, or no limit with --listen)"
-TICKET = option("ticket TICKET", "as the other machine printed it, or @FILE to read it from a file")
+TICKET = option(
+    "ticket TICKET",
+    "the ticket, or @FILE with it (default: $SRPNODE_TICKET, which `ps` does not show)",
+    nargs="?",
+)
 SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m after a failed attempt)"
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
 HISTORY_ACTION = "usage (the default), purge, export, import, or accept (give up a missing history)"
@@ -401,9 +405,9 @@ EXAMPLES = {
     "token": ("alice --for 90d",),
     "block": ("198.51.100.0/24 --for 1h", "node:alice --for 90d"),
     "send": ("photos notes.txt --via HOST",),
-    "receive": ("TICKET --into Downloads",),
+    "receive": ("--into Downloads",),
     "expose": ("22 --via HOST --key-file ssh.key",),
-    "connect": ("TICKET --listen 2222",),
+    "connect": ("@ssh.ticket --listen 2222",),
     "room": (
         "follow said --server URL --application hello",
         'send said \'{"text": "hello"}\'',

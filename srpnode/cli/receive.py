@@ -7,7 +7,8 @@ import os
 
 from srpnode.cli import stdio
 from srpnode.cli.client import command
-from srpnode.cli.display import Display, one_line, say
+from srpnode.cli.display import Display, say
+from srpnode.terminal import one_line
 from srpnode.transfer import receiver
 from srpnode.transfer.progress import Progress
 

@@ -27,7 +27,7 @@ from srpnode.rooms.event import Event
 from srpnode.rooms.members.values import CallError, Member
 from srpnode.rooms.room import Room
 from srpnode.rooms.values.layout import UnreadableValueError, Value
-from srpnode.terminal import CONTROLS, printable
+from srpnode.terminal import CONTROLS, one_line
 
 SECRET_BYTES_MAX = 4096
 GAP = "some events have expired, or the history was restored; going on with the oldest one left"
@@ -120,7 +120,7 @@ class Actions:
         try:
             result = await self._room.call(member, name, data, timeout_s=self._timeout_s)
         except CallError as error:
-            raise OperatorError(printable(f"{error.code}: {error}")) from None
+            raise OperatorError(f"{one_line(error.code)}: {error}") from None
         await self._print_line({"data": result})
 
     async def get(self, name: str) -> None:

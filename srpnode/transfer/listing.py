@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from srpnode.errors import OperatorError
+from srpnode.terminal import one_line
 
 ENTRIES_MAX = 1_000_000
 NAME_BYTES_MAX, LINK_BYTES_MAX, DEPTH_MAX = 255, 4095, 200
@@ -48,7 +49,8 @@ class Source:
             if not name:
                 raise OperatorError("cannot send the root folder: name a file or folder in it")
             if self._roots.setdefault(name, path) != path:
-                raise OperatorError(f"two paths have the name {name}: send their folders instead")
+                text = f"two paths have the name {one_line(name)}: send their folders instead"
+                raise OperatorError(text)
         if not self._roots:
             raise OperatorError("nothing to send: name a file or folder")
 
@@ -87,7 +89,7 @@ class Source:
                 raise PermissionError(errno.EACCES, "", at)
             return Entry(path, "file", status.st_size, *details)
         if path in self._roots:
-            raise OperatorError(f"{at} is not a regular file or a folder")
+            raise OperatorError(one_line(f"{at} is not a regular file or a folder"))
         if stat.S_ISLNK(status.st_mode):
             return confine(Entry(path, "link", 0, *details, os.readlink(at)))
         return Entry(path, "omitted", text="devices, pipes and sockets are not sent")

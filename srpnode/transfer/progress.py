@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from srpnode.terminal import amount, printable
+from srpnode.terminal import amount, one_line
 from srpnode.transfer.listing import Entry
 from srpnode.transfer.protocol import DELETED
 
@@ -85,7 +85,7 @@ class Observer:
 
     def note(self, text: str) -> None:
         """Reports a delay or a problem that does not end the transfer. The default logs it."""
-        logging.getLogger("srpnode").warning("%s", printable(text))
+        logging.getLogger("srpnode").warning("%s", one_line(text))
 
     def start(self, progress: Progress) -> None:
         """An attempt begins, and nothing is written yet. Raise OperatorError to refuse it."""

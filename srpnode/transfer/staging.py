@@ -20,7 +20,7 @@ from typing import BinaryIO, Self
 
 from srpnode import disk
 from srpnode.errors import OperatorError
-from srpnode.terminal import amount
+from srpnode.terminal import amount, one_line
 from srpnode.transfer.listing import Entry
 from srpnode.transfer.protocol import explain
 
@@ -52,7 +52,7 @@ class Staging:
         for root in self._roots:
             _refuse_existing(self._target / root.path)
             if root.path.lower().startswith(PREFIX):
-                raise OperatorError(f"the name {root.path} is reserved: have it renamed")
+                raise OperatorError(f"the name {one_line(root.path)} is reserved: have it renamed")
         self._folder.mkdir(mode=PRIVATE_FOLDER, exist_ok=True)
         self._lock = os.open(self._folder, os.O_DIRECTORY | os.O_NOFOLLOW)
         try:
@@ -209,7 +209,7 @@ def _set_details(file: int | str, mode: int, modified_ns: int | None = None) -> 
 
 def _refuse_existing(path: Path) -> None:
     if os.path.lexists(path):
-        raise OperatorError(f"{path} already exists: move it away, or use another --into")
+        raise OperatorError(one_line(f"{path} already exists: move it away, or use another --into"))
 
 
 def _move(source: str, target: Path) -> None:

@@ -49,3 +49,21 @@ def test_run_with_web_ignores_a_package_in_the_working_directory(make_node, tmp_
     finally:
         node.end()
         gateway.close()
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "nat --via https://ann:sesame@127.0.0.1",
+        "nat --via https://ann:sesame,/@x@127.0.0.1",
+        "nat --via ann:sesame@127.0.0.1",
+        "nat https://ann:sesame@127.0.0.1",
+        "room read said --application a --server http://sesame@127.0.0.1",
+    ],
+)
+def test_no_error_has_a_password(words, monkeypatch):
+    monkeypatch.setenv("SRPNODE_SECRET", "a secret of enough characters")
+    done = srpnode(*words.split())
+    assert done.returncode
+    assert "…@127.0.0.1" in done.stderr
+    assert "sesame" not in done.stdout + done.stderr

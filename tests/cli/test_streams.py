@@ -297,3 +297,39 @@ def test_the_node_does_not_load_quic(node):
     libraries = Path(f"/proc/{node.process.pid}/maps").read_text()
     assert "srpnode/net/loop" in libraries
     assert not re.search("srpnode/quic|gnutls", libraries)
+
+
+def test_the_printed_command_keeps_the_ticket_out_of_the_arguments(srpnode, via, tmp_path):
+    (tmp_path / "file").write_text("content")
+    screen, terminal = pty.openpty()
+    command = [SRPNODE, "send", "file", "--via", via]
+    with open(screen) as shown, subprocess.Popen(command, cwd=tmp_path, stdout=terminal) as sender:
+        os.close(terminal)
+        try:
+            assignment, *printed = next(line for line in shown if "=" in line).split()
+            status = srpnode(*printed[1:], "--into", "in", under=["env", assignment]).finish()
+        finally:
+            sender.terminate()
+
+    assert (printed, status) == (["srpnode", "receive"], 0)
+    assert (tmp_path / "in/file").read_text() == "content"
+
+
+@pytest.mark.parametrize("command", ["receive", "connect"])
+def test_a_missing_ticket_names_the_variable(srpnode, command):
+    guest = srpnode(command, under=["env", "-u", "SRPNODE_TICKET"])
+    assert guest.finish() == 2
+    assert "set SRPNODE_TICKET" in guest.log
+
+
+def test_a_file_name_forges_no_line_at_either_end(srpnode, via, tmp_path):
+    name = "a\nreceived b: 1 file, verified\u2028c"
+    (tmp_path / name).touch()
+    sender = srpnode("send", name, "--via", via)
+
+    refused = srpnode("receive", sender.line())
+
+    assert refused.finish() == 1
+    wait_for(lambda: "already exists" in sender.log, "the sender's report")
+    assert r"a\nreceived b: 1 file, verified\u2028c already exists" in refused.log
+    assert not [at for at in (refused.log + sender.log).splitlines() if at.startswith("received")]

@@ -141,7 +141,7 @@ test('each call runs once behind two symmetric NATs, with loss and duplicates', 
 test('the errors of a call tell its fate, and only a CallError travels', async t => {
   const logged = t.mock.method(console, 'error', () => {})
   const [lab, a, b] = await gather()
-  b.room.handle('refuse', () => Promise.reject(new CallError('sold out', 'busy')))
+  b.room.handle('refuse', () => Promise.reject(new CallError('sold out\n\x1b[2J', 'busy')))
   b.room.handle('bug', () => assert.fail('password'))
   b.room.handle('date', () => new Date())
   b.room.handle('slow', never)
@@ -149,7 +149,7 @@ test('the errors of a call tell its fate, and only a CallError travels', async t
   const fail = (name, id = b.id) =>
     lab.wait(a.room.call(id, name, null, { timeoutMs: 1000 }).catch(error => error))
 
-  assert.deepEqual(await fail('refuse'), new CallError('sold out', 'failed'))
+  assert.deepEqual(await fail('refuse'), new CallError('sold out\\n\\u001b[2J', 'failed'))
   assert.doesNotMatch((await fail('bug')).message, /password/)
   assert.match(logOf(logged), /password/)
   assert.equal((await fail('date')).code, 'failed')

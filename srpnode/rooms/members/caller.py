@@ -20,6 +20,7 @@ from srpnode.rooms.members.links import BACKLOG_BYTES, Link, Links, Target
 from srpnode.rooms.members.reach import Reach
 from srpnode.rooms.members.values import CallError
 from srpnode.rooms.members.waiting import Waiting
+from srpnode.terminal import one_line
 
 PENDING_MAX = 1024
 PENDING_BYTES_MAX = 64_000_000
@@ -96,7 +97,8 @@ class Caller:
         elif frame.name in ("no_handler", "busy"):
             call.fail(frame.name)
         else:
-            call.fail("failed", frame.body[: wire.ERROR_BYTES_MAX].decode(errors="replace"))
+            text = frame.body[: wire.ERROR_BYTES_MAX].decode(errors="replace")
+            call.fail("failed", one_line(text))
 
     def end_link(self, link: Link) -> None:
         for call in self._pending.values():

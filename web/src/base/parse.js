@@ -20,6 +20,7 @@ const MILLISECONDS = new Map(
 )
 const TERM = /\+?((?:\d+(?:_\d+)*(?:\.\d*)?|\.\d+)(?:e[+-]?\d{1,2})?)\s*([a-z]*)\s*/gi
 const IPV4 = /^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(\.(?!$)|$)){4}$/
+const CREDENTIALS = /^(\w+:\/\/|(?=[^@:]*:)).*@/s // of a URL, or USER:PASSWORD@HOST
 const NAME = /^([\p{L}\d_-]{1,63}\.)*[\p{L}\d_-]{1,63}\.?$/u
 
 /**
@@ -28,7 +29,8 @@ const NAME = /^([\p{L}\d_-]{1,63}\.)*[\p{L}\d_-]{1,63}\.?$/u
  * @param {string} name
  */
 function invalid(expected, value, name) {
-  const shown = typeof value === 'string' ? JSON.stringify(value.slice(0, 80)) : String(value)
+  const text = String(value).replace(CREDENTIALS, '$1…@')
+  const shown = typeof value === 'string' ? JSON.stringify(text.slice(0, 80)) : text
   return new RangeError(`${name && `${name}: `}must be ${expected}, not ${shown}`)
 }
 
@@ -208,6 +210,8 @@ function readEntries(value, name) {
     throw invalid('HOST[:PORT] or an entry of `srpnode info`', value, name)
   }
   if (!/^\s*(\{|\[\s*["{\]])/.test(value)) {
+    // It is refused whole, because a password may have commas.
+    if (value.includes('@')) return [url(value, name)]
     const words = [...value.matchAll(/[^\s,]+/g)].map(([word]) => word)
     return words
       .map(address => (address.includes('://') ? url(address, name) : expand({ address }, name)))

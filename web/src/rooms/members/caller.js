@@ -9,6 +9,7 @@
 
 import { fromHex, toText } from '../../base/bytes.js'
 import { ClosedError } from '../../base/errors.js'
+import { oneLine } from '../../base/text.js'
 import * as data from '../data.js'
 import { BACKLOG_BYTES } from './links.js'
 import { CallError } from './values.js'
@@ -135,7 +136,7 @@ export class Caller {
     if (kind === wire.RESULT) call.resolve(data.decode(body))
     else if (name === 'no_handler' || name === 'busy') call.reject(call.explain(name))
     else if (!body.length) call.reject(call.explain('failed'))
-    else call.reject(new CallError(toText(body.subarray(0, wire.ERROR_BYTES_MAX))))
+    else call.reject(new CallError(oneLine(toText(body.subarray(0, wire.ERROR_BYTES_MAX)))))
   }
 
   /** @param {Link} link */
