@@ -342,7 +342,7 @@ class Room:
     ) -> int:
         """Sends data to the other present members. Returns their number once it is queued.
 
-        to         only these entries of on_members(), or IDs. None reaches all, with a warning
+        to         only these entries of on_members(), or IDs. None raises TypeError
         reliable   False: no retransmission and no order, for values that the next one replaces
         timeout_s  how long to wait for the discovery, or for a slow member
 

@@ -29,7 +29,7 @@ import { CallError, join } from 'srpnode'
 const [server, secret, identitySecret] = JSON.parse(process.argv[1])
 const room = await join(server, 'test', secret, { identitySecret })
 room.setPresence('mirror')
-room.handle('refuse', () => Promise.reject(new CallError('sold out')))
+room.handle('refuse', () => Promise.reject(new CallError('sold out\\n\\u202e')))
 room.handle('mirror', async ({ member, data }) => {
   await room.broadcast('news', await room.call(member, 'echo', data))
   return member.presence
@@ -42,7 +42,7 @@ from srpnode import CallError, sync
 server, secret, identity = json.loads(sys.argv[1])
 room = sync.join(server, "test", secret, identity_secret=identity)
 def refuse(call):
-    raise CallError("sold out")
+    raise CallError("sold out\\n\\u202e")
 def mirror(call):
     room.broadcast("news", room.call(call.member, "echo", call.data))
     return call.member.presence
@@ -261,7 +261,8 @@ async def test_other_programs_exchange_presence_broadcasts_and_calls(node, kind)
 
         for value in VALUES:
             assert await room.call(meeting.service, "mirror", value) == b"\0"
-        assert str(await failure(room.call(meeting.service, "refuse"))) == "sold out"
+        refusal = await failure(room.call(meeting.service, "refuse"))
+        assert str(refusal) == r"sold out\n\u202e"
         assert room.heard == VALUES
         process.stdin.close()
         await sees(room)
@@ -384,7 +385,7 @@ async def test_a_broadcast_beyond_a_limit_is_reported(node, monkeypatch, caplog)
 
 
 @asynchronous
-async def test_members_returns_the_list_and_only_an_explicit_none_warns(node, caplog):
+async def test_members_returns_the_list_and_a_broadcast_to_none_raises(node):
     async with Meeting(node) as meeting:
         first = await meeting.join()
         first.set_presence("first")
@@ -394,9 +395,8 @@ async def test_members_returns_the_list_and_only_an_explicit_none_warns(node, ca
 
         assert [member.presence for member in await second.members()] == ["first"]
         assert await second.broadcast("news") == 1
-        assert "to=None" not in caplog.text
-        assert [await second.broadcast("news", to=None) for _ in range(2)] == [1, 1]
-        assert caplog.text.count("to=None") == 1
+        with pytest.raises(TypeError, match="leave `to` out"):
+            await second.broadcast("news", to=None)
 
 
 @pytest.mark.lossless

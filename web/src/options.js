@@ -2,8 +2,8 @@
 
 import { adoptBytes } from './base/bytes.js'
 import { adoptKeyPair } from './base/keys.js'
+import { NETWORK_OPTIONS, refuseUnknown } from './base/known.js'
 import { count, hexId, milliseconds, perMinute, size } from './base/parse.js'
-import { warnOnce } from './base/warn.js'
 import { Token } from './wire/token.js'
 
 /**
@@ -21,32 +21,13 @@ const PARSERS = {
   publishPerMinute: perMinute
 }
 
-const NAMES = [
-  ...Object.keys(PARSERS),
-  ...['clusterId', 'peers', 'signingKeys', 'state', 'metered', 'tcpFallback', 'token'],
-  'history',
-  ...['direct', 'lookup', 'stun'], // pages
-  ...['address', 'localAddresses', 'timeoutMs'] // Node.js
-]
-
 /**
- * An unknown option cannot be an error, because version 0.2.0 ignored it.
- * @param {object | null | undefined} options
- * @param {string[]} names
- */
-export function warnOfUnknown(options, names) {
-  for (const name of Object.keys(options ?? {})) {
-    if (!names.includes(name)) warnOnce(`ignoring the option '${name}': use ${names.join(', ')}`)
-  }
-}
-
-/**
- * Returns the options with plain numbers and a lower-case peerId. Throws RangeError.
+ * Returns the options with plain numbers and a lower-case peerId. Throws RangeError, TypeError.
  * @param {Record<string, any>} options
  * @returns {any}
  */
 export function parseOptions(options) {
-  warnOfUnknown(options, NAMES)
+  refuseUnknown(options, NETWORK_OPTIONS)
   const parsed = { ...options }
   parsed.clusterId &&= adoptBytes(parsed.clusterId)
   parsed.signingKeys &&= adoptKeyPair(parsed.signingKeys)

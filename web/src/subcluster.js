@@ -3,6 +3,7 @@
 import { toHex } from './base/bytes.js'
 import { ClosedError, HistoryError, NetworkError } from './base/errors.js'
 import { Emitter, eventIdOf } from './base/events.js'
+import { refuseUnknown } from './base/known.js'
 import { Receipt, SUCCEEDED } from './base/receipt.js'
 import { Vacancies } from './base/vacancies.js'
 import { Failures } from './delivery/failures.js'
@@ -10,7 +11,6 @@ import { find } from './delivery/sessions/finder.js'
 import { History } from './delivery/reading/history.js'
 import { count as parseCount, milliseconds } from './base/parse.js'
 import { warnOnce } from './base/warn.js'
-import { warnOfUnknown } from './options.js'
 import { Streams } from './streams.js'
 import { Share, Users } from './share.js'
 import { START, isCursor } from './wire/logwire.js'
@@ -47,7 +47,7 @@ const SIGNALLING = ['signal', 'mesh', 'stream'].map(name => eventIdOf(`srpnode.j
 
 /** @param {SendOptions} [how] */
 function readSendOptions(how) {
-  warnOfUnknown(how, ['reliable', 'timeoutMs'])
+  refuseUnknown(how, ['reliable', 'timeoutMs'])
   return {
     reliable: how?.reliable ?? true,
     timeoutMs: milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs')
@@ -67,7 +67,7 @@ function readCount(value, name) {
 
 /** @param {Record<string, any>} options  of Network.subcluster() */
 export function readRoomOptions(options) {
-  warnOfUnknown(options, ROOM_OPTIONS)
+  refuseUnknown(options, ROOM_OPTIONS)
   const after = options.after ?? undefined
   const ordered = Boolean(options.ordered)
   if (after !== undefined && !ordered) throw new TypeError('after: needs `ordered: true`')
@@ -267,7 +267,7 @@ export class Subcluster extends Emitter {
    * @returns {Promise<Uint8Array[]>}
    */
   async emit(event, value, how = {}) {
-    warnOfUnknown(how, ['ttlMs', 'parent'])
+    refuseUnknown(how, ['ttlMs', 'parent'])
     const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
     this.network.loopWatch?.noteEmit()
     return this.courier.writer.publish(event, value, {
@@ -291,7 +291,7 @@ export class Subcluster extends Emitter {
    * @returns {Promise<string>}
    */
   async snapshot(event, value, how) {
-    warnOfUnknown(how, ['replaces', 'partial'])
+    refuseUnknown(how, ['replaces', 'partial'])
     const replaces = how?.replaces === '' ? START : how?.replaces
     if (!isCursor(replaces)) {
       throw new RangeError(`replaces: pass the cursor of a message from the log, not ${replaces}`)
@@ -308,7 +308,7 @@ export class Subcluster extends Emitter {
    * @returns {Promise<string | undefined>}
    */
   async erase(how = {}) {
-    warnOfUnknown(how, ['through', 'timeoutMs'])
+    refuseUnknown(how, ['through', 'timeoutMs'])
     const through = how?.through ?? undefined
     if (through !== undefined && !isCursor(through)) {
       throw new RangeError(`through: pass the cursor of a message from the log, not '${through}'`)

@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { inspect } from 'node:util'
+import { Doc } from 'yjs'
 import { Encryption, network } from '../src/node.js'
+import { SrpProvider } from '../src/yjs.js'
 import { Lab } from './rooms.js'
 import { Service } from './scripted.js'
 
@@ -116,4 +119,34 @@ test('a blocked event loop is told apart from an outage', async t => {
   await lab.pass(10_000)
 
   assert.equal(countWarnings(), 1)
+})
+
+test('a misspelt option throws, and opens no room', async t => {
+  await assert.rejects(network({ clusterId, peers, tokn: 'a' }), /TypeError.*'tokn'.*token/)
+  const net = await network({ clusterId, peers, address: '127.0.0.1', tcpFallback: false })
+  t.after(() => net.close(0))
+  const sharedKey = await Encryption.createSharedKey()
+  const writter = net.publicKey
+
+  await assert.rejects(net.subcluster({ sharedKey, writter }), /TypeError.*'writter'.*writer/)
+  assert.throws(() => new SrpProvider('a', new Doc(), { network: net, writter }), /'writter'/)
+  assert.equal(net.subclusters.size, 0)
+})
+
+test("a provider ignores the options of Yjs's own providers", async t => {
+  const options = { peers, password: 'a'.repeat(16), signaling: [], resyncInterval: 1 }
+  const own = { address: '127.0.0.1', tcpFallback: false, connect: false }
+  const provider = new SrpProvider('a', new Doc(), { ...options, ...own })
+  t.after(() => provider.destroy())
+  await provider.connect()
+  assert.ok(provider.room)
+})
+
+test('no error has a password', async () => {
+  const urls = ['https://ann:sesame,/@x@127.0.0.1', 'ann:sesame@127.0.0.1']
+  for (const given of [...urls, new URL('http://sesame@127.0.0.1')]) {
+    const error = await network({ clusterId, peers: given }).catch(error => error)
+    assert.match(error.message, /…@127/)
+    assert.doesNotMatch(inspect(error), /sesame/)
+  }
 })

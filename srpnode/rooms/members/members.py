@@ -31,7 +31,7 @@ TOO_MANY_ROOMS = (
     "connect() a second client"
 )
 TO_NONE = (
-    "broadcast(to=None) reaches every member: leave `to` out if you mean that, and otherwise check "
+    "broadcast(to=None) names nobody: leave `to` out to reach every member, and otherwise check "
     "first that the member was found"
 )
 
@@ -46,7 +46,7 @@ class Everybody(Enum):
 
 
 EVERYBODY = Everybody.EVERYBODY
-Recipients = Member | str | Iterable[Member | str] | Everybody | None
+Recipients = Member | str | Iterable[Member | str] | Everybody
 
 
 class Members:
@@ -106,8 +106,8 @@ class Members:
         payload = wire.encode(wire.BROADCAST, 0, name, wire.encode_body(data))
         targets = None
         if to is None:
-            self._links.warn_once(TO_NONE)
-        elif to is not EVERYBODY:
+            raise TypeError(TO_NONE)
+        if to is not EVERYBODY:
             targets = [read_target(each, "to") for each in as_list(to)]
         return await self._broadcaster.broadcast(owner, payload, targets, reliable, timeout_s)
 
