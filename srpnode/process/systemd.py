@@ -73,11 +73,6 @@ def _store_name(address: str, port: int) -> str:
     return f"udp-{address}-{port}".replace(":", "_")  # systemd refuses colons
 
 
-def store_named(name: str, descriptor: int) -> None:
-    """Has systemd keep a descriptor for the next process."""
-    _notify(f"FDSTORE=1\nFDNAME={name}", descriptor)
-
-
 def forget_named(name: str) -> None:
     """Has systemd close a stored descriptor."""
     _notify(f"FDSTOREREMOVE=1\nFDNAME={name}")
@@ -85,7 +80,7 @@ def forget_named(name: str) -> None:
 
 def store(sock: socket.socket) -> None:
     """Has systemd keep a bound socket, so that its port stays open during a restart or a crash."""
-    store_named(_store_name(*sock.getsockname()[:2]), sock.fileno())
+    _notify(f"FDSTORE=1\nFDNAME={_store_name(*sock.getsockname()[:2])}", sock.fileno())
 
 
 def forget(address: str, port: int) -> None:

@@ -5,9 +5,10 @@ from dataclasses import replace
 
 from srpnode.core import codec
 from srpnode.core.access_settings import AccessSettings
-from srpnode.daemon.state.handover import read_cache, write_cache
+from srpnode.daemon.state.handover import read_cache
 from tests.core.private import SHOP, Holder, configure, mint
 from tests.core.syncing import Reader
+from tests.support.core.disk import write_cache
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only
 from tests.support.wire import summaries
 

@@ -1,16 +1,15 @@
-"""The cache moves to the next process. tests/packaging does it through systemd."""
+"""The records of the cache, in the handover of 0.18.0. test_cache_file.py has today's file."""
 
 import io
-import os
 import struct
 import zlib
 
 import pytest
 
 from srpnode.core import codec
-from srpnode.daemon.state.handover import Handover, _create_memfd, read_cache, write_cache
-from srpnode.process.journal import Journal
+from srpnode.daemon.state.handover import read_cache
 from tests.support.core.applications import CHAT, Host
+from tests.support.core.disk import write_cache
 from tests.support.core.world import START_US, Peer, named, only
 
 
@@ -87,24 +86,14 @@ def test_every_truncation_and_changed_byte_is_detected():
 
 
 @pytest.mark.parametrize(
-    ("name", "data", "reason"),
+    "data",
     [
-        ("a", b"srpnode-cache\x02", "unknown format"),
-        ("a", version_1(b"no packet"), "damaged"),
-        ("a", version_1(Peer("198.51.100.7").ping()), "damaged"),
-        ("a", version_1(PUBLISH, size=0xFFFFFFFF), "damaged"),
-        ("removed", version_1(PUBLISH), "no configured identity"),
+        b"srpnode-cache\x02",
+        version_1(b"no packet"),
+        version_1(Peer("198.51.100.7").ping()),
+        version_1(PUBLISH, size=0xFFFFFFFF),
     ],
-    ids=["newer", "garbage", "ping", "size", "identity"],
+    ids=["newer", "garbage", "ping", "size"],
 )
-def test_unusable_data_is_discarded_with_one_log_line(name, data, reason, monkeypatch):
-    monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
-    fd, log, host = _create_memfd(f"cache-{name}"), io.StringIO(), Host()
-    os.write(fd, data)
-    handover = Handover(Journal(stream=log))
-    handover.inherit([fd])
-    handover.restore({"a": host.node})
-    (line,) = log.getvalue().splitlines()
-    assert " warning " in line
-    assert reason in line
-    assert host.cached() == 0
+def test_unusable_data_is_discarded(data):
+    assert read_cache(Host().node, io.BytesIO(data)) == (0, "discarded the rest, which is damaged")

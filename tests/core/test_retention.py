@@ -7,10 +7,11 @@ import pytest
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.daemon.state.cache_records import FORGETTING
-from srpnode.daemon.state.handover import read_cache, write_cache
+from srpnode.daemon.state.handover import read_cache
 from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.applications import Host
+from tests.support.core.disk import write_cache
 from tests.support.core.world import CLUSTER, SUB, Peer, named, only, with_cookie
 
 HOUR, DAY = 3_600, 86_400

@@ -9,10 +9,11 @@ import pytest
 
 from srpnode.core import codec, node
 from srpnode.daemon.health.reached_limits import Ceilings
-from srpnode.daemon.state.handover import read_cache, write_cache
+from srpnode.daemon.state.handover import read_cache
 from tests.core.pair import Pair
 from tests.core.syncing import got
 from tests.support.core import inside
+from tests.support.core.disk import write_cache
 from tests.support.core.world import CLUSTER, SUB, Peer, World, client, named, only, with_cookie
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())

@@ -9,11 +9,12 @@ from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.state.cache_records import FORGETTING
-from srpnode.daemon.state.handover import read_cache, write_cache
+from srpnode.daemon.state.handover import read_cache
 from tests.core.private import SHOP, Holder, mint, private, verdicts
 from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.applications import Host
+from tests.support.core.disk import write_cache
 from tests.support.core.world import CLUSTER, START_MS, SUB, Peer, World, client, named, only
 
 TEST = b"TEST"

@@ -68,7 +68,7 @@ MISTAKES = {
     "same name or cluster": CHAT + '[[application]]\nname = "b"\ncluster = "chat"',
     "either cluster or cluster_id": CHAT + f'cluster = "a"\ncluster_id = "{"ab" * 32}"',
     "64 hexadecimal": CHAT + 'cluster_id = "abc"',
-    "raise cache.max_bytes to at least 16064000": CHAT + 'cache_bytes = "16MB"',
+    "set cache.max_bytes to at least 16064000": CHAT + 'cache_bytes = "16MB"',
     "at least 2000": CHAT + "bytes_per_second = 10",
     "refuses its cluster": CHAT + f'[access]\nallow_clusters = ["{"ab" * 32}"]',
     "no cluster would be served": "[access]\nonly_applications = true",

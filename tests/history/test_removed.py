@@ -17,7 +17,6 @@ from tests.support.base.waiting import eventually
 from tests.support.clients.manual import blocks
 from tests.support.clients.members import Room, start_driver
 from tests.support.servers.command import srpnode
-from tests.support.servers.descriptor_store import DescriptorStore
 from tests.support.servers.gateway import Outside
 from tests.support.servers.node import Node
 from tests.support.servers.site import Site
@@ -102,7 +101,7 @@ def test_a_newcomer_gets_nothing_of_a_purged_room_from_the_cache(site):
 
 @pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGKILL], ids=["restart", "crash"])
 def test_the_next_node_also_refuses_purged_packets(ending):
-    with closing(Node()) as node, DescriptorStore(node) as systemd:
+    with closing(Node()) as node:
         node.write(APPLICATIONS)
         config, at = load(str(node.file)).config, ("127.0.0.1", node.ports[0])
         *purged, later = foreign_packets(["chat"], 201, rooms=1)
@@ -119,16 +118,15 @@ def test_the_next_node_also_refuses_purged_packets(ending):
                 eventually(lambda: count_cached()[application]["cache_packets"] >= count, "gossip")
                 return count_cached()["chat"]["cache_packets"]
 
-        systemd.start_node()
+        node.start()
         offer(purged, "chat", len(purged))
         request = {"cluster": cluster_id("chat").hex(), "room": None, "bytes": 0}
         assert control.ask(config, "purge", age_s=3600, **request)["packets"] == 0
-        assert not systemd.stored()
         answer = control.ask(config, "purge", age_s=None, **request)
         assert answer == {"packets": len(purged), "unsaved": ""}
         for _ in range(2):
             node.end(ending)
-            systemd.start_node()
+            node.start()
         assert offer([*purged, later, other], "board", 1) == 1
 
 

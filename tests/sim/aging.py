@@ -4,8 +4,10 @@ import io
 from collections import Counter
 
 from srpnode.core import codec, node
-from srpnode.daemon.state.handover import read_cache, write_cache
+from srpnode.daemon.state.cache_records import unpack
+from srpnode.daemon.state.handover import read_cache
 from tests.sim.rooms import HEADER_BYTES, PEERS, Internet
+from tests.support.core.disk import export, write_cache
 from tests.support.core.world import named
 
 EVENT_BYTES = 733
@@ -94,11 +96,8 @@ class Talk:
 
     def held(self):
         """The packet IDs in the cache of the first identity."""
-        file, records = io.BytesIO(), []
-        write_cache(self.cores()[0], file)
-        reader = node.Node(peer_id=named("reader"), seed=bytes(32), **self.settings)
-        read_cache(reader, file, records)
-        return {codec.decode(each.datagram)[PACKET_ID] for each in records if each.expires_s}
+        records = (each for chunk in export(self.cores()[0]) for each in unpack(chunk))
+        return {codec.decode(each.datagram)[PACKET_ID] for each in records}
 
     def count_repeats(self):
         repeats = sum(sum(heard.values()) - len(heard) for heard in self.heard.values())

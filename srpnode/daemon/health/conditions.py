@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from srpnode import parse
 from srpnode.config.schema import Config
-from srpnode.daemon.health import backup, history, processes
+from srpnode.daemon.health import backup, cache, history, processes
 from srpnode.daemon.health.history import Cause, Found
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.state import identity
@@ -23,8 +23,6 @@ from srpnode.process.units import amount
 CRITICAL = "critical"  # clients are not being served
 WARNING = "warning"
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
-# A full cache with its index and its copy for a restart, as a multiple of cache.max_bytes.
-CACHE_MEMORY_FACTOR = 2.5
 BASE_MEMORY_BYTES = 100_000_000  # the rest of the node, and a minimal operating system
 SETTING_REMEDY = "raise that setting and reload"
 PART_REMEDY = "see journalctl -u srpnode, then systemctl restart {}; disable it only if unused"
@@ -106,6 +104,7 @@ KINDS = {
     "advertise_unresolved": (WARNING, "check that name in DNS; the node keeps its last address"),
     "source_rewritten": (WARNING, REWRITTEN_REMEDY),
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
+    "cache_unsaved": (WARNING, cache.UNSAVED_REMEDY),
     "backup_failed": (WARNING, backup.REMEDY),
     "memory_short": (WARNING, MEMORY_REMEDY),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
@@ -153,6 +152,7 @@ class Signs:
     metrics_problem: str = ""  # why metrics.listen is not bound
     missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed
+    cache_problems: Sequence[str] = ()  # why the cache's files cannot be written
     client_addresses: Sequence[str] = ()  # a sample
     cut_links: dict[str, str] = field(default_factory=dict)  # remedies, by the refused address
 
@@ -178,6 +178,7 @@ class Health:
         found += self._ceilings.observe(status)
         if signs.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
+        found += cache.conditions(config, signs.cache_problems)
         found += history.conditions(status)
         found += _unserved_history(status)
         found += backup.conditions(status)
@@ -320,10 +321,10 @@ def _addresses(status: Facts, config: Config, clients: Sequence[str]) -> Found:
 
 def memory(config: Config, limit_bytes: int) -> Found:
     """A cache takes memory only as it fills, so the start does not reveal that it is too large."""
-    caches_bytes = len(config.listen) * config.cache.max_bytes
-    needed = BASE_MEMORY_BYTES + CACHE_MEMORY_FACTOR * caches_bytes
+    caches_bytes = len(config.listen) * machine.cache_bytes(config)
+    needed = BASE_MEMORY_BYTES + machine.CACHE_MEMORY_FACTOR * caches_bytes
     if needed > limit_bytes:
-        text = f"a restart with full caches needs {amount(needed, 'B')} in all"
+        text = f"full caches need {amount(needed, 'B')} in all"
         yield "memory_short", f"{text}, but the memory limit is {amount(limit_bytes, 'B')}"
 
 

@@ -13,8 +13,9 @@ from srpnode.core import codec, node
 from srpnode.daemon.node.applications import pack_settings
 from srpnode.daemon.node.refill import REPORT, judge, unpack_links
 from srpnode.daemon.state import cache_records
-from srpnode.daemon.state.handover import read_cache, write_cache
+from srpnode.daemon.state.handover import read_cache
 from srpnode.net.stepper import Stepper
+from tests.support.core.disk import write_cache
 from tests.support.core.world import CLUSTER, MAIN, START_MS, SUB, Peer, Sent, named, number
 
 PORTS = 3511, 3512

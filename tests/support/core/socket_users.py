@@ -24,6 +24,7 @@ from srpnode.core.node import EXPORT_CACHE, GREET, Node, pack_endpoint
 from srpnode.daemon.state import cache_records, handover
 from srpnode.daemon.state.known_peers import LEAST_PER_SECOND, SPAN_MAX_S
 from srpnode.net.stepper import Stepper
+from tests.support.core.disk import write_cache
 from tests.support.core.old_packets import TTL_S, fill_caches
 from tests.support.core.world import (
     CLUSTER,
@@ -205,7 +206,7 @@ class Users:
         ]
         for old, new in zip(earlier, self.nodes, strict=False):
             file = io.BytesIO()
-            handover.write_cache(old, file)
+            write_cache(old, file)
             handover.read_cache(new, file)
         self._steppers = [Stepper(node) for node in self.nodes]
         if keeps_peers:

@@ -1,18 +1,19 @@
 """A node of the model that restarts as a real one does, and tells what became of each event."""
 
-import io
 import re
 from typing import Any
 
 from srpnode.core import codec
-from srpnode.core.node import EXPORT_CACHE, GREET, pack_endpoint
-from srpnode.daemon.state import handover
+from srpnode.core.node import GREET, pack_endpoint
+from srpnode.daemon.node.cache_keeper import STEP_S
+from tests.support.core.disk import Disk, export
 from tests.support.lab.model.outcome import Stay
 from tests.support.lab.model.runner import Cores
 
 TEXT = re.compile(rb"[0-9a-f]{8} \d+")  # of member.mjs; the model's ciphers hide nothing
 TYPE_DIGITS = slice(8, 10)  # of a datagram in hex
 OLD_MS = 180_000  # the node refuses a copy for so long, whatever its cache knows
+IDLE_SAVE_MS = 60_000  # a disk that no publish has reached steps less often, to save CPU time
 SAVED_MS = 90_000  # a restart greets the peers that were heard within this time
 
 
@@ -24,7 +25,8 @@ def read_type(text: str) -> int:
 class Watched(Cores):
     """Fills `stays` and `old_events` of the run. Each start after the first greets the peers."""
 
-    keeps_cache = False  # as in a restart; a reboot loses the cache
+    keeps_cache = False  # each identity has a file, as with cache.on_disk
+    crashes = False  # the process ends without saving the newest packets
     look_every_ms = 10_000  # for the events that the caches hold
 
     def __init__(self, settings: dict[str, Any]) -> None:
@@ -33,27 +35,52 @@ class Watched(Cores):
         self._heard_ms: dict[tuple[int, str, int], float] = {}  # by identity and endpoint
         self._addresses: set[str] = set()  # of the servers
         self._next_look_ms = 0.0
+        self._disks: list[Disk] = []
+        self._next_save_ms: dict[int, float] = {}  # by identity
+        self._time = 0, 0  # of the wall clock in milliseconds, and the uptime in microseconds
 
     def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
-        earlier = list(self.nodes)
+        self._end_process(mono_us)
+        self._time = wall_ms, mono_us
         super().start(entries, mono_us, wall_ms)
         self._addresses |= {entry["address"] for entry in entries}
         if self.keeps_cache:
-            for old, new in zip(earlier, self.nodes, strict=False):
-                file = io.BytesIO()
-                handover.write_cache(old, file)
-                handover.read_cache(new, file)
+            self._restore_caches()
         else:
             self._cached_ms.clear()
         for (identity, *endpoint), heard_ms in self._heard_ms.items():
             if mono_us / 1000 - heard_ms < SAVED_MS:
                 self._steppers[identity].command(GREET, bytearray(pack_endpoint(*endpoint)))
 
+    def _end_process(self, mono_us: int) -> None:
+        for identity, disk in enumerate(self._disks):
+            self._save_if_due(identity, mono_us / 1000)
+            if self.crashes:
+                disk.crash()
+            else:
+                disk.stop()
+
+    def _restore_caches(self) -> None:
+        cache_bytes = self._settings.get("cache_max_bytes", 16_000_000)
+        self._disks = self._disks or [Disk(lambda: self._time, cache_bytes) for _ in self.nodes]
+        for disk, core in zip(self._disks, self.nodes, strict=True):
+            disk.start(core)
+
+    def _save_if_due(self, identity: int, now_ms: float) -> None:
+        if self._disks and now_ms >= self._next_save_ms.get(identity, 0):
+            self._next_save_ms[identity] = now_ms + IDLE_SAVE_MS
+            self._disks[identity].step()
+
     def step(self, identity: int, mono_us: int, wall_ms: int, datagram: list[Any]) -> object:
         now_ms = mono_us / 1000
         if now_ms >= self._next_look_ms:
             self._look(now_ms)
+        self._time = wall_ms, mono_us
+        self._save_if_due(identity, now_ms)
         kind = datagram and read_type(datagram[0])
+        if self._disks and kind in (codec.PUBLISH, codec.SYNC):
+            due_ms = self._next_save_ms[identity]
+            self._next_save_ms[identity] = min(due_ms, now_ms + 1000 * STEP_S)
         if kind == codec.PONG and datagram[1] not in self._addresses:
             self._heard_ms[identity, datagram[1], datagram[2]] = now_ms
         found = kind == codec.PUBLISH and TEXT.search(bytes.fromhex(datagram[0]))
@@ -78,8 +105,7 @@ class Watched(Cores):
     def _look(self, now_ms: float) -> None:
         self._next_look_ms = now_ms + self.look_every_ms
         for core in self.nodes:
-            buffer = bytearray(handover.CHUNK_BYTES)
-            while size := core.run_command(EXPORT_CACHE, buffer):
-                for text in TEXT.findall(buffer, 0, size):
+            for records in export(core):
+                for text in TEXT.findall(records):
                     if stay := self.stays.get(text.decode()):
                         stay.until_ms = now_ms

@@ -1,0 +1,466 @@
+"""The cache's file, in virtual time. tests/daemon/test_cache_file.py has the real process."""
+
+import errno
+import os
+import random
+import shutil
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from srpnode.config.schema import Application
+from srpnode.core import codec
+from srpnode.daemon.state import cache_file, chunk_file
+from srpnode.daemon.state.cache_records import FORGETTING, unpack
+from tests.support.core.applications import CHAT, GAME, Host
+from tests.support.core.disk import Disk, export
+from tests.support.core.world import START_MS, Peer, named, only
+from tests.support.wire import summaries
+
+HOUR_S = 3600
+DAY_S = 24 * HOUR_S
+MB = 1_000_000
+
+
+class Server:
+    """One identity with its file. Each start is a new boot, with other secret keys."""
+
+    def __init__(self, *applications, cache_bytes=300_000):
+        self.applications = applications
+        self.cache_bytes = cache_bytes
+        self.disk = Disk(lambda: (self.host.wall_ms, self.host.mono_us), cache_bytes)
+        self.path = Path(self.disk.path)
+        self.starts = 0
+        self.start(START_MS)
+
+    def start(self, wall_ms):
+        published = self.host.published if self.starts else 0
+        self.starts += 1
+        self.host = Host(
+            *self.applications,
+            cache_max_bytes=self.cache_bytes,
+            seed=named(f"start {self.starts}"),
+            wall_ms=wall_ms,
+            mono_us=30 * MB,
+        )
+        self.host.published = published
+        return self.disk.start(self.host.node)[1]
+
+    def crash(self, down_s=1):
+        """Returns what the next start has found wrong."""
+        self.disk.crash()
+        return self.start(self.host.wall_ms + 1000 * down_s)
+
+    def reboot(self, down_s=1):
+        self.disk.stop()
+        return self.start(self.host.wall_ms + 1000 * down_s)
+
+    def publish(self, count=1, cluster="chat", **fields):
+        """Returns the IDs, once a step has saved them."""
+        ids = self.host.publish(cluster, count, **fields)
+        self.disk.step()
+        return ids
+
+    def wait(self, seconds):
+        self.host.pass_time(max(seconds - 300, 0))
+        self.host.advance(min(seconds, 300))
+        self.disk.step()
+
+    def held(self):
+        records = (each for chunk in export(self.host.node) for each in unpack(chunk))
+        return [codec.decode(each.datagram)["packet_id"] for each in records]
+
+    def purge(self, cluster, age_s=0):
+        return self.disk.file.purge(FORGETTING.pack(named(cluster), b"", False, age_s, 0, 0))
+
+    def ask(self, packet_id):
+        """The response to an outbox: "has", "lacks" or "silent"."""
+        peer = self.host.connect(Peer("198.51.100.9"))
+        self.host.advance(1.1)  # the node ignores a repeated question for a second
+        digits = packet_id.hex()
+        buckets = [bytes(20) if f"{digit:x}" == digits[11] else None for digit in range(16)]
+        question = peer.sync(summaries.encode(digits[:11], bytes(20), buckets))
+        responses = only(self.host.send(peer, question), codec.SYNC)
+        if not responses:
+            return "silent"
+        return "has" if len(responses[0].frame["message"]) > 1 + 6 + 20 else "lacks"
+
+    def accepts(self, packet_id, cluster="chat"):
+        """Whether a copy counts as a new packet."""
+        peer = self.host.prove(Peer("198.51.100.10"))
+        before = self.host.count("cache_inserted")
+        copy = peer.publish(bytes(1000), cluster_id=named(cluster), packet_id=packet_id)
+        self.host.send(peer, copy)
+        return self.host.count("cache_inserted") > before
+
+
+@pytest.fixture
+def space(monkeypatch):
+    """A disk with `space.total` bytes, of which only the files of the cache use any."""
+    space = SimpleNamespace(total=1000 * MB)
+
+    def disk_usage(folder):
+        used = sum(each.stat().st_size for each in Path(folder).iterdir())
+        return SimpleNamespace(free=space.total - used)
+
+    monkeypatch.setattr(shutil, "disk_usage", disk_usage)
+    return space
+
+
+@pytest.mark.parametrize("end", [Server.reboot, Server.crash])
+def test_every_saved_packet_survives_in_order(end):
+    server = Server(CHAT, GAME)
+    ids = {name: [] for name in ("chat", "game", "unnamed")}
+    for _ in range(3):
+        for name, held in ids.items():
+            held += server.publish(10, name)
+        assert end(server) == ""
+
+    assert {name: server.host.held(name) for name in ids} == ids
+
+
+def test_a_packet_is_confirmed_only_once_a_crash_would_keep_it():
+    server = Server()
+    assert server.ask(named("0")) == "lacks"
+    (packet_id,) = server.host.publish("chat", 1)
+    assert server.ask(packet_id) == "silent"
+
+    server.disk.step()
+
+    assert server.ask(packet_id) == "has"
+    server.crash()
+    assert server.held() == [packet_id]
+    assert server.ask(packet_id) == "has"
+
+
+def test_a_stalled_disk_delays_a_confirmation_for_less_than_an_outbox_waits():
+    server = Server()
+    (packet_id,) = server.host.publish("chat", 1)
+    server.host.advance(20)
+    assert server.ask(packet_id) == "has"
+
+
+def test_a_node_without_a_file_confirms_from_memory():
+    server = Server()
+    server.host = Host()
+    assert server.ask(*server.host.publish("chat", 1)) == "has"
+
+
+def test_a_packet_is_still_confirmed_after_days():
+    server = Server()
+    (packet_id,) = server.publish()
+    server.reboot(3 * DAY_S)
+    assert server.ask(packet_id) == "has"
+
+
+def test_packets_age_while_the_machine_is_off():
+    server = Server()
+    old = server.publish()
+    server.wait(2 * DAY_S)
+    new = server.publish()
+    server.publish(ttl=60_000)
+
+    server.reboot(4 * DAY_S)
+    assert server.held() == old + new
+    server.reboot(2 * DAY_S)
+    assert server.held() == new
+    server.wait(DAY_S + 300)
+    server.wait(300)
+    assert server.held() == []
+
+
+def test_a_clock_that_is_behind_at_the_start_loses_nothing_and_renews_nothing():
+    server = Server()
+    ids = server.publish(ttl=600_000)
+
+    server.reboot(-400 * DAY_S)
+
+    assert server.held() == ids
+    server.wait(700)
+    assert server.held() == []
+
+
+def test_a_step_of_the_clock_while_the_node_runs_ages_no_packet():
+    server = Server()
+    ids = server.publish()
+    server.host.wall_ms += 30 * DAY_S * 1000
+    server.disk.step()
+
+    server.crash()
+
+    assert server.held() == ids
+
+
+@pytest.mark.parametrize(
+    ("fields", "lifetime_s"), [({"ttl": 60_000}, 60), ({}, 7 * DAY_S)], ids=["ttl", "week"]
+)
+def test_a_packet_leaves_the_disk_within_a_day_of_its_end(fields, lifetime_s):
+    server = Server()
+    server.publish(usr2=b"the secret", **fields)
+    server.wait(lifetime_s - 30)
+    assert b"the secret" in server.path.read_bytes()
+
+    server.wait(400)
+    server.wait(DAY_S - 400)
+
+    assert b"the secret" not in server.path.read_bytes()
+
+
+def test_a_purge_reaches_the_disk_and_copies_are_refused_after_restarts():
+    server = Server()
+    (purged,) = server.host.publish("chat", 1, usr2=b"the secret")
+    kept = server.publish(cluster="game")
+
+    assert server.purge("chat") == 1
+    server.disk.step()
+
+    assert b"the secret" not in server.path.read_bytes()
+    for _ in range(2):
+        server.reboot(DAY_S)
+        server.disk.step()
+    assert server.held() == kept
+    assert not server.accepts(purged)
+
+
+def test_a_crash_right_after_a_purge_brings_back_nothing_and_loses_nothing():
+    server = Server()
+    server.publish()
+    server.wait(2 * HOUR_S)
+    young = server.publish()
+    server.purge("chat", age_s=HOUR_S)
+
+    server.crash(DAY_S)
+
+    assert server.held() == young
+
+
+def test_a_purge_during_a_rewrite_survives_a_crash_and_gets_its_own_rewrite(monkeypatch):
+    monkeypatch.setattr(cache_file, "REWRITE_BYTES", 1)  # one block in each step
+    server = Server(cache_bytes=2 * MB)
+    server.publish(usr2=b"the secret")
+    kept = server.publish(400, "game")
+    server.reboot()
+    server.disk.step()
+    assert server.path.with_suffix(".cache.new").exists()
+
+    server.purge("chat")
+    kept += server.publish(cluster="game")
+    assert not server.path.with_suffix(".cache.new").exists()
+    server.crash()
+
+    assert server.held() == kept
+    server.disk.step()
+    server.disk.step()
+    assert b"the secret" not in server.path.read_bytes()
+
+
+def test_a_full_cache_keeps_its_packets_and_evicted_ids_in_a_bounded_file():
+    server = Server()
+    ids, sizes = [], []
+    for _ in range(60):
+        ids += server.publish(40)
+        sizes.append(server.path.stat().st_size)
+    held = server.held()
+    server.host.advance(5)
+    summary = server.host.node.gauges()["summary"]
+
+    server.reboot()
+    server.host.advance(5)
+
+    assert max(sizes) < 2 * server.cache_bytes
+    assert server.held() == held
+    assert server.host.node.gauges()["summary"] == summary
+    assert not server.accepts(ids[-1000])
+
+
+def test_a_restarted_node_forgets_ids_in_the_same_order_as_one_that_kept_running():
+    restarted, running = Server(), Server()
+    for number in range(60):
+        if number == 45:
+            restarted.reboot(0)
+        for server in (restarted, running):
+            server.publish(40)
+
+    for server in (restarted, running):
+        server.host.advance(5)
+
+    assert restarted.host.node.gauges()["summary"] == running.host.node.gauges()["summary"]
+
+
+def test_a_flood_that_outruns_the_disk_costs_no_other_packet_and_repeats_none(monkeypatch):
+    monkeypatch.setattr(cache_file, "APPEND_BYTES", cache_file.COMMAND_BYTES)
+    server = Server(CHAT)
+    chat = server.host.publish("chat", 5)
+    for _ in range(5):
+        server.publish(300, "flood")
+    for _ in range(10):
+        server.disk.step()
+    held = server.held()
+
+    server.crash()
+
+    assert server.host.held("chat") == chat
+    assert server.held() == held
+
+
+def test_a_removed_reservation_hides_no_new_packet_from_the_file():
+    server = Server(CHAT)
+    ids = server.publish(3) + server.host.publish("unnamed", 3)
+    server.host.configure()
+    server.disk.step()
+
+    server.crash()
+
+    assert sorted(server.held()) == sorted(ids)
+
+
+def test_a_smaller_cache_reads_only_the_end_of_the_file():
+    server = Server(cache_bytes=3 * MB)
+    ids = [each for _ in range(20) for each in server.publish(100)]
+    server.cache_bytes = server.disk.cache_bytes = 100_000
+
+    assert server.reboot() == ""
+
+    assert server.held() == ids[-server.host.cached() :]
+    assert 70 < server.host.cached() < server.host.count("cache_inserted") < 300
+
+
+def test_damage_costs_only_the_chunks_that_it_hits():
+    server = Server(cache_bytes=2 * MB)
+    ids = [each for _ in range(400) for each in server.publish()]
+    server.disk.crash()
+    sound = server.path.read_bytes()
+    dice = random.Random(1)
+    for size in (1, 1, 4096, 4096, 300_000):
+        at = dice.randrange(chunk_file.START, len(sound) - size)
+        server.path.write_bytes(sound[:at] + dice.randbytes(size) + sound[at + size :])
+
+        assert "damaged bytes" in server.crash()
+
+        assert set(server.held()) < set(ids)
+        assert len(server.held()) >= len(ids) - size // 1000 - 2
+
+
+@pytest.mark.parametrize("tear", [lambda data: data[:-500], lambda data: data[:-500] + bytes(9000)])
+def test_a_torn_end_costs_only_the_last_step_and_the_file_goes_on(tear):
+    server = Server()
+    ids = server.publish(3)
+    server.publish()
+    server.path.write_bytes(tear(server.path.read_bytes()))
+
+    server.crash()
+    ids += server.publish()
+
+    assert server.crash() == ""
+    assert server.held() == ids
+
+
+def test_zeros_after_the_last_chunk_cost_nothing():
+    server = Server()
+    ids = server.publish(3)
+    server.path.write_bytes(server.path.read_bytes() + bytes(4096))
+    server.crash()
+    assert server.held() == ids
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda path: path.write_bytes(b""),
+        lambda path: path.write_bytes(b"srpnode-cache-file\x02" + bytes(100)),
+        lambda path: path.symlink_to("/dev/zero"),
+        os.mkfifo,
+    ],
+    ids=["empty", "newer", "link", "pipe"],
+)
+def test_a_foreign_file_is_replaced(make):
+    server = Server()
+    server.path.unlink()
+    make(server.path)
+
+    assert "is replaced" in server.crash()
+
+    ids = server.publish()
+    server.crash()
+    assert server.held() == ids
+
+
+def test_a_file_that_the_operator_deletes_is_written_again():
+    server = Server()
+    ids = server.publish(3)
+    server.path.unlink()
+    server.disk.step()
+    server.crash()
+    assert server.held() == ids
+
+
+def test_a_full_disk_keeps_the_file_and_the_node_confirms_from_memory_until_there_is_room(space):
+    server = Server()
+    ids = server.publish()
+    space.total = 0
+    server.reboot()
+    ids += server.publish()
+    assert "less than 16 MB" in server.disk.file.problem
+    assert server.ask(ids[-1]) == "has"
+    assert ids[0] in server.path.read_bytes()
+
+    space.total = 1000 * MB
+    server.wait(5)
+
+    assert server.disk.file.problem == ""
+    assert server.ask(*server.host.publish("chat", 1)) == "silent"
+    server.crash()
+    assert server.held() == ids
+
+
+def test_a_failed_write_is_repeated_and_leaves_no_damage(monkeypatch):
+    def fail(_):
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+    server = Server()
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fdatasync", fail)
+        ids = server.publish(3)
+    assert server.disk.file.problem == "Input/output error"
+    server.wait(5)
+
+    assert server.crash() == ""
+    assert server.held() == ids
+
+
+@pytest.mark.parametrize(
+    "remove", [lambda server: server.purge("chat"), lambda server: server.wait(HOUR_S)]
+)
+def test_a_full_disk_keeps_no_packet_beyond_a_purge_or_its_time(space, remove):
+    server = Server()
+    server.publish(ttl=60_000)
+    space.total = 0
+    remove(server)
+    assert not server.path.exists()
+
+
+def test_a_disk_without_room_for_a_second_copy_still_gets_the_cache(space):
+    server = Server()
+    space.total = cache_file.RESERVE_BYTES + 500_000
+    for _ in range(20):
+        server.publish(40)
+    server.disk.step()
+    held = server.held()
+    server.crash()
+    assert server.held() == held
+
+
+def test_the_file_gives_way_before_history_runs_short_of_space(space):
+    server = Server(Application("chat", history="7d"))
+    server.disk.file.yields_to_history = True
+    server.publish(10)
+
+    space.total = 300 * MB
+    server.publish()
+    assert server.path.exists()
+    assert "less than 320 MB" in server.disk.file.problem
+
+    space.total = 256 * MB
+    server.wait(5)
+    assert not server.path.exists()
