@@ -37,6 +37,14 @@ export declare function connect(options: object, nodes: string | readonly (strin
  */
 export declare function setToken(peer: Peer, token: Token): void;
 /**
+ * Waits until a server has confirmed all events that the program has emitted so far. It keeps
+ * waiting through an outage, and takes about a second otherwise.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up
+ */
+export declare function sent(peer: Peer): Promise<void>;
+/**
  * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
  * event once more for each member there, and keeps that member's first path for ever.
  * That disables `member.on()`, and rc.8's `room.stream()`.

@@ -19,23 +19,26 @@
 //
 // In wrapMethods():
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
+//                        outbox.js       One user's event would leave under the next one's token.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
 //                                        that the receiver does not know.
 // mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
-//                        outgoing.js     Events go to random peers, which may all be dead.
+//                        outgoing.js     Events go to random peers and servers, which may be dead.
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // join                   rooms.js        Events of a room in another cluster come only by gossip.
 // stream                 partners.js     rc.8 cannot send to a member that it has removed.
-// _message2packets       moves.js        Only the next heartbeat shows a new endpoint.
+// _message2packets       outbox.js       An event that no server has got ends with the program.
+//                        moves.js        Only the next heartbeat shows a new endpoint.
 //                        fragments.js    Large messages of one size and millisecond share an ID.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
 // streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
+// _onPublish             outbox.js       A partner's event from an outage never reaches a server.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
-// _onSync                outbox.js       The peer never learns whether a server has its event.
+// _onSync               confirmations.js The peer never learns whether a server has its event.
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onConnection          pool.js         A partner that returns to a punch socket gets another one.
 //                        servers.js      A server's ping from a new address keeps its old one.
@@ -74,6 +77,7 @@ const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeo
 const FURTHER_LISTENERS = 16 // of one event
 
 const credentials = new WeakMap() // by peer, and by core
+const outboxes = new WeakMap() // by peer
 
 /**
  * @typedef {object} Emitter
@@ -125,6 +129,21 @@ export function setToken(peer, token) {
 }
 
 /**
+ * Waits until a server has confirmed all events that the program has emitted so far. It keeps
+ * waiting through an outage, and takes about a second otherwise.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up
+ */
+export async function sent(peer) {
+  const outbox = outboxes.get(peer)
+  if (!outbox) throw new TypeError('sent() needs the peer that `await connect()` returns')
+  if (await outbox.awaitConfirmations()) return
+  const error = new Error('No server has confirmed an event, so it may be lost. Emit it again.')
+  throw Object.assign(error, { code: 'unconfirmed' })
+}
+
+/**
  * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
  * event once more for each member there, and keeps that member's first path for ever.
  * That disables `member.on()`, and rc.8's `room.stream()`.
@@ -163,8 +182,10 @@ function reuseFirstPeer(peer, options, token) {
 function attachParts(peer, core, entries, credential) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
-  const outbox = new Outbox(core, entries, probe)
-  const eviction = new Eviction(core, outbox)
+  const outbox = new Outbox(core, credential)
+  outboxes.set(peer, outbox)
+  const confirmations = new Confirmations(core, entries, outbox, probe)
+  const eviction = new Eviction(core)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -175,6 +196,7 @@ function attachParts(peer, core, entries, credential) {
     entries,
     credential,
     outbox,
+    confirmations,
     eviction,
     relays,
     prover,
@@ -194,21 +216,22 @@ function attachParts(peer, core, entries, credential) {
  * A call passes through the wrappers from left to right, and then reaches the peer's own method.
  * @param {Parts} parts
  */
-function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners, moves }) {
-  wrap(core, 'send', queuePunchesApart(core), proveAndRoute(core, prover))
-  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, outbox))
+function wrapMethods(parts) {
+  const { core, entries, outbox, confirmations, eviction, prover, gossip, partners, moves } = parts
+  wrap(core, 'send', queuePunchesApart(core), skipOtherUsers(outbox), proveAndRoute(core, prover))
+  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, confirmations))
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
   wrap(core, 'join', joinInOwnCluster(core))
   wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core, '_message2packets', moves.noteSent, makeHeadsUnique)
+  wrap(core, '_message2packets', keepOwnEvents(outbox), moves.noteSent, makeHeadsUnique)
   wrap(core, 'onPacket', composeOwnEvents(core))
   wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
   wrap(core.cache, 'insert', evictFirst(eviction))
-  wrap(core, '_onPublish', skipEvicted(eviction))
+  wrap(core, '_onPublish', skipEvicted(eviction), carryFreshEvents(outbox, core, gossip))
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
-  wrap(core, '_onSync', takeConfirmations(outbox), compareCommonRooms(core, gossip))
+  wrap(core, '_onSync', takeConfirmations(confirmations), compareCommonRooms(core, gossip))
   wrap(core, '_onIntro', pauseFailingPunches(core, entries))
   wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
   wrap(core, 'onInterval', sortExpiredLast(core))
@@ -220,7 +243,7 @@ function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners
  * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
  */
 function readPacket(peer, parts, packet, from) {
-  const { core, entries, outbox, relays, gossip, partners, moves } = parts
+  const { core, entries, confirmations, relays, gossip, partners, moves } = parts
   const { type } = packet
   gossip.read(packet, from)
   relays.read(packet, from)
@@ -231,7 +254,7 @@ function readPacket(peer, parts, packet, from) {
     // A relay sends connection pongs in the names of our partners.
     if (entry && !packet.message.isConnection) {
       entry.readPong(packet)
-      outbox.readPong(entry, packet)
+      confirmations.readPong(entry, packet)
       moves.readPong(entry, packet)
     }
     acceptReflection(core, packet)
@@ -248,13 +271,14 @@ function readPacket(peer, parts, packet, from) {
 }
 
 /** @param {Parts} parts */
-function startChecks({ core, entries, credential, outbox, moves }) {
+function startChecks({ core, entries, credential, outbox, confirmations, moves }) {
   followNames(core, entries)
   runEachTick(core, [
     () => correctFutureTimes(core),
     () => dropLeftovers(core),
     fetchAfterOutages(core, entries),
     () => outbox.check(),
+    () => confirmations.check(),
     () => moves.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
@@ -364,6 +388,7 @@ function reportRefusals(core, entries, credential) {
 
 const TICK_MS = 1000
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const TYPE_AT = 4 // in a datagram
 const PONG = 2
 const INTRO = 3
 const JOIN = 4
@@ -506,6 +531,147 @@ function restrictTo(other, core, gossip) {
   return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
 }
 
+// --- confirmations.js ---
+// Brings each packet of the outbox to a server, and gets its confirmation.
+//
+// 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
+// 2. The server responds with its own summary. If that lacks the packet, we send it. It stays silent
+//    while it writes the packet to its disk, so we ask up to three times.
+// 3. Without a response, the next server that sends a pong gets a copy.
+// 4. After the first copy we ask again, with growing pauses, and give up after a minute.
+//
+// A refusal stops the pauses, and a question counts only if we have heard from the server since the
+// last one. So neither a refusal nor an outage makes us give up.
+// A partner's packet gets no copy in step 3, and no question if the server sends it to us first.
+
+const BATCH_PACKETS = 8
+// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
+// for three minutes, even if it has evicted the packet.
+const PAUSE_TICKS = [1, 2, 4, 8, 16, 32, 2, 2]
+const QUESTIONS_BEFORE_COPY = 3
+const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
+// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
+const PROBE_WITHIN_MS = 2 * TICK_MS
+const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+
+class Confirmations {
+  #core
+  #entries
+  #outbox
+  #probe
+  #servedTicks = 0
+  #probeUntilMs = 0
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Outbox} outbox
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, outbox, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+    this.#probe = probe
+  }
+
+  /** The peer has just sent one of our events, perhaps to a dead server. */
+  noteSent() {
+    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const core = this.#core
+    if (!isOnline()) return
+    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
+    for (const id of Object.keys(core.unpublished)) {
+      const packet = core.cache.get(id)
+      if (packet?.hops === 0) core.mcast(packet)
+    }
+    const entry = findLive(core, this.#entries)
+    if (!entry) return
+    if (steadyMs() < this.#probeUntilMs) this.#probe(entry)
+    if (!core.natType) return // the peer would drop the responses
+    if (entry.verdict.isAdmitted) this.#servedTicks += 1
+    const due = this.#outbox.list().filter(each => this.#isDue(each))
+    // A server that refuses one of our clusters is still live, but may never take the packet.
+    const asked = this.#entries.find(each => !isSilent(core, each) && !each.verdict.refusal)
+    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(asked ?? entry, each)
+  }
+
+  /** @param {Waiting} waiting */
+  #isDue({ isCarried, isCopied, addedMs, questions, dueTick }) {
+    if (isCarried && Date.now() - addedMs < SENDERS_TURN_MS) return false
+    return dueTick <= this.#servedTicks && (isCopied || questions < QUESTIONS_BEFORE_COPY)
+  }
+
+  /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
+  async #ask(entry, waiting) {
+    if (waiting.questions === PAUSE_TICKS.length) {
+      const warning = 'a server does not confirm some events, so they may be lost.'
+      return this.#outbox.giveUp(waiting, warning)
+    }
+    waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
+    if (entry.lastUpdate !== waiting.heardMs) waiting.questions += 1
+    waiting.heardMs = entry.lastUpdate
+    this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
+  }
+
+  /**
+   * Returns false if the summary is no response to one of our questions.
+   * @type {(packet: Decoded, from: Endpoint) => boolean}
+   */
+  readSummary({ message }, from) {
+    const isFromServer = findAt(this.#entries, from) && message?.[0] === SHORT_ID_DIGITS
+    if (!isFromServer) return false
+    const { prefix, buckets } = Cache.decodeSummary(message)
+    const waiting = this.#outbox.find(prefix)
+    if (waiting && buckets.some(Boolean)) this.#outbox.confirm(waiting)
+    else if (waiting) this.#sendCopy(waiting, from)
+    return true
+  }
+
+  /** @type {(waiting: Waiting, to: Endpoint) => void} */
+  #sendCopy(waiting, { port, address }) {
+    this.#core.send(waiting.data, port, address)
+    if (!waiting.isCopied) Object.assign(waiting, { isCopied: true, questions: 0, dueTick: 0 })
+  }
+
+  /**
+   * A round trip of its own precedes each batch of copies. It paces the batches, and lets a server
+   * that has forgotten us validate us.
+   * @type {(entry: Entry, pong: Decoded) => void}
+   */
+  readPong(entry, pong) {
+    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
+    const reflectionId = this.#challenge
+    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
+    const uncopied = this.#outbox.list().filter(each => !each.isCopied)
+    for (const each of uncopied.slice(0, size)) this.#sendCopy(each, entry)
+    if (uncopied.length > size) this.#core.ping(entry, false, { message: { reflectionId } })
+  }
+}
+
+/** @type {(confirmations: Confirmations) => Wrapper} */
+function takeConfirmations(confirmations) {
+  return async (onSync, packet, port, address) => {
+    if (!confirmations.readSummary(packet, { address, port })) await onSync(packet, port, address)
+  }
+}
+
+/**
+ * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
+ * @type {(id: string) => Promise<Uint8Array>}
+ */
+function encodeQuestion(id) {
+  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
+  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
+  return Packet.encode(new Packet({ type: SYNC, message }))
+}
+
 // --- credential.js ---
 // Keeps the access token fresh.
 
@@ -552,6 +718,7 @@ class TokenSupply {
   /** @type {ReturnType<typeof readToken> | null} */
   token = null
   onChange = () => {}
+  onUser = () => {}
   serial = 0 // counts the sources
   /** @type {TokenSource} */
   #source
@@ -559,6 +726,13 @@ class TokenSupply {
   /** @param {import('./index.js').Token} given */
   constructor(given) {
     this.use(given)
+  }
+
+  /** @returns {string | undefined} '' without a token, and undefined until a function has one */
+  get user() {
+    const { fetch, handover } = this.#source
+    const isUnknown = fetch && (!this.token || handover === 'end')
+    return isUnknown ? undefined : (this.token?.user ?? '')
   }
 
   get isAwaited() {
@@ -571,9 +745,11 @@ class TokenSupply {
    */
   use(given, handover = 'keep') {
     const isFunction = typeof given === 'function'
-    if (!isFunction) this.#change(given ? readToken(given) : null)
+    const token = given && !isFunction ? readToken(given) : null
     this.serial += 1
     this.#source = new TokenSource(isFunction ? given : undefined, handover)
+    if (isFunction) this.onUser()
+    else this.#change(token)
   }
 
   /**
@@ -620,6 +796,7 @@ class TokenSupply {
   /** @param {TokenSupply['token']} token */
   #change(token) {
     this.token = token
+    this.onUser()
     this.onChange()
   }
 }
@@ -942,16 +1119,11 @@ const REMEMBERED_IDS = 32_768 // more than a server's default cache holds; 0.5 M
 
 class Eviction {
   #cache
-  #outbox
   #ids
 
-  /**
-   * @param {Core} core
-   * @param {Outbox} outbox
-   */
-  constructor(core, outbox) {
+  /** @param {Core} core */
+  constructor(core) {
     this.#cache = core.cache
-    this.#outbox = outbox
     // A program that has kept only the `config` of its state expects all events again.
     this.#ids = new Set(core.cache.data.size > 0 ? core.config.srpEvicted : [])
     addToSavedState(core, 'srpEvicted', () => [...this.#ids])
@@ -971,8 +1143,6 @@ class Eviction {
     const excess = data.size - (maxSize - 1)
     if (excess < 0) return
     for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
-      const isUnsent = packet.hops === 0
-      if (isUnsent) this.#outbox.add(packet)
       data.delete(id)
       this.remember(packet)
     }
@@ -1162,6 +1332,11 @@ class Gossip {
     if (other) setNewest(this.#comparedMs, endpointOf(other), steadyMs(), REMEMBERED_MEMBERS)
   }
 
+  /** @param {Decoded} packet */
+  isOld(packet) {
+    return this.#oldEvents.has(packet)
+  }
+
   /** @param {Decoded} join our own */
   mark(join) {
     const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
@@ -1183,7 +1358,7 @@ class Gossip {
    * @type {(packet: Decoded, others: Partner[]) => Partner[]}
    */
   listReceivers(packet, others) {
-    if (this.#oldEvents.has(packet)) return others.filter(each => !each.indexed && !this.isLimited)
+    if (this.isOld(packet)) return others.filter(each => !each.indexed && !this.isLimited)
     if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
     const isOwn = packet.hops === 0
     const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
@@ -1577,174 +1752,277 @@ function fetchAfterOutages(core, entries) {
 }
 
 // --- outbox.js ---
-// Brings each of the program's events to a server.
+// Keeps each of the program's events until a server has confirmed it, even if the program closes.
 //
-// The peer sends an event once, to three random others, which can all be dead or out of reach.
-// So each packet waits here until a server confirms it:
+// The peer sends an event once, to three random others, which can all be dead or out of reach. So
+// each packet waits here, and confirmations.js brings it to a server. These rules hold:
 //
-// 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
-// 2. The server responds with its own summary. If that lacks the packet, we send it.
-// 3. Without a confirmation, the next server that sends a pong gets a copy.
-// 4. After that copy we ask again, with growing pauses, and give up after a minute.
+// * A packet that waits here is also in localStorage (storage.js), and in the saved state as
+//   `config.srpOutbox`. Any window may send it, and the first confirmation removes it.
+// * A packet leaves only under the token of the user who has emitted it. One that was emitted
+//   without a token belongs to the next user.
+// * We also carry what a partner has just emitted, because it may quit before a server responds.
+//   Such packets have a limit of their own, stay out of localStorage, and nobody waits for them.
 //
-// A refusal stops the pauses, and a question counts only if we have heard from the server since the
-// last one. So neither a refusal nor an outage makes us give up.
-// The saved state has the waiting packets as `config.srpOutbox`, oldest first:
+// A stored packet has these fields:
 //
 //   datagram   the encoded packet, in base64
 //   addedMs    when it began to wait, as by `Date.now()`
+//   user       as in TokenSupply
+//   isCarried  whether a partner has emitted it
 //   isOverdue  whether it had waited for longer than a confirmation takes
 
 const WAITING_PACKETS = 10_000 // about 12 MB
-const BATCH_PACKETS = 8
-// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
-// for three minutes, even if it has evicted the packet.
-const PAUSE_TICKS = [2, 4, 8, 16, 32, 2, 2]
-const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const CARRIED_PACKETS = 2000
 const OVERDUE_MS = 5000
-const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
-// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
-const PROBE_WITHIN_MS = 2 * TICK_MS
+const ADOPTION_TICKS = 30 // between two looks for the packets of a window that has closed
 
 class Outbox {
-  #core
-  #entries
-  #probe
   /** @type {Map<string, Waiting>} by short ID */
-  #waiting = new Map()
-  #servedTicks = 0
-  #probeUntilMs = 0
-  #challenge = makeChallenge()
+  #own = new Map()
+  /** @type {Map<string, Waiting>} */
+  #carried = new Map()
+  #core
+  #credential
+  #storage
+  #additions = new Set()
+  #hasUntoldLoss = false
+  #ticks = 0
 
   /**
    * @param {Core} core
-   * @param {Entry[]} entries
-   * @param {(entry: Entry) => unknown} probe
+   * @param {TokenSupply} credential
    */
-  constructor(core, entries, probe) {
+  constructor(core, credential) {
     this.#core = core
-    this.#entries = entries
-    this.#probe = probe
-    for (const saved of core.config.srpOutbox ?? []) this.#restore(saved)
-    addToSavedState(core, 'srpOutbox', () => [...this.#waiting.values()].map(describeWaiting))
+    this.#credential = credential
+    this.#storage = new OutboxStorage(Buffer.from(core.clusterId ?? '').toString('hex'))
+    // Until a token function has responded, as after a start offline, the last user is the likeliest.
+    if (credential.user === undefined) this.#adopt()
+    else this.#noteUser()
+    credential.onUser = () => this.#noteUser()
+
+    for (const saved of core.config.srpOutbox ?? []) this.#restoreSaved(saved)
+    const unpublished = Object.keys(core.unpublished).map(id => core.cache.get(id))
+    this.add(Promise.resolve(unpublished.filter(Boolean)))
+    const list = () => [...this.#own.values(), ...this.#carried.values()]
+    addToSavedState(core, 'srpOutbox', () => list().map(each => this.#describe(each)))
   }
 
-  /** @param {Decoded} packet */
-  async add(packet) {
-    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
-    // mcast() reports a packet that cannot be encoded.
-    const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
-    const addedMs = this.#core.unpublished[packet.packetId.toString('hex')] ?? Date.now()
-    if (data) this.#keep(shortenId(packet), data, addedMs)
+  /** @returns {Waiting[]} the packets that may leave now, our own first */
+  list() {
+    const own = [...this.#own.values()].filter(each => this.#mayLeave(each))
+    return [...own, ...this.#carried.values()]
   }
 
-  /**
-   * A program often saves its state just before the confirmation. Hours later, a server would take
-   * such a packet for new. So only an overdue packet outlives the longest lifetime of an event.
-   * @param {SavedPacket} saved
-   */
-  #restore({ datagram, addedMs, isOverdue }) {
-    const data = Buffer.from(datagram, 'base64')
-    const isDue = isOverdue || Date.now() < addedMs + Packet.ttl
-    if (isDue) this.#keep(shortenId(Packet.decode(data)), data, addedMs)
-    else warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+  /** @type {(id: string) => Waiting | undefined} */
+  find(id) {
+    return this.#own.get(id) ?? this.#carried.get(id)
   }
 
-  /** @type {(id: string, data: Uint8Array, addedMs: number) => void} */
-  #keep(id, data, addedMs) {
-    this.#waiting.set(id, { id, data, addedMs, isCopied: false, questions: 0, dueTick: 0 })
-    if (this.#waiting.size <= WAITING_PACKETS) return
-    this.#waiting.delete(this.#waiting.keys().next().value)
-    warnOnce('too many events wait for a server, so the oldest may be lost.')
+  /** @param {Uint8Array} data a datagram */
+  withholds(data) {
+    if (this.#own.size === 0 || data[TYPE_AT] !== PUBLISH) return false
+    const waiting = this.#own.get(shortenId(Packet.decode(data)))
+    return Boolean(waiting) && !this.#mayLeave(waiting)
+  }
+
+  /** @param {Waiting} waiting */
+  #mayLeave({ user }) {
+    return !user || user === this.#credential.token?.user
+  }
+
+  /** @param {Promise<Decoded[]>} split the packets of a message, once the peer has made them */
+  async add(split) {
+    const addition = this.#addEach(split, this.#credential.user)
+    this.#additions.add(addition)
+    await addition.finally(() => this.#additions.delete(addition))
+  }
+
+  /** @type {(split: Promise<Decoded[]>, user: string | undefined) => Promise<void>} */
+  async #addEach(split, user) {
+    for (const packet of await split) {
+      if (packet.type !== PUBLISH || this.#own.has(shortenId(packet))) continue
+      // mcast() reports a packet that cannot be encoded.
+      const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
+      if (data) this.#store(this.#keep(data, Date.now(), user || this.#credential.user))
+      else this.#hasUntoldLoss = true
+    }
+  }
+
+  /** @type {(data: Uint8Array, addedMs: number, user: string | undefined) => Waiting} */
+  #keep(data, addedMs, user) {
+    const waiting = { ...makeWaiting(data, addedMs), user }
+    waiting.outcome = new Promise(resolve => (waiting.settle = resolve))
+    this.#own.set(waiting.id, waiting)
+    if (this.#own.size > WAITING_PACKETS) {
+      const [oldest] = this.#own.values()
+      this.giveUp(oldest, 'too many events wait for a server, so the oldest may be lost.')
+    }
+    return waiting
+  }
+
+  /** @type {(data: Uint8Array, addedMs?: number) => void} */
+  carry(data, addedMs = Date.now()) {
+    const waiting = { ...makeWaiting(data, addedMs), isCarried: true, isCopied: true }
+    if (!this.find(waiting.id)) setNewest(this.#carried, waiting.id, waiting, CARRIED_PACKETS)
+  }
+
+  /** @param {string} id of a packet that a server has sent to us */
+  stopCarrying(id) {
+    this.#carried.delete(id)
+  }
+
+  /** @param {Waiting} waiting */
+  confirm(waiting) {
+    this.#remove(waiting)
+    waiting.settle?.(true)
+  }
+
+  /** @type {(waiting: Waiting, warning: string) => void} */
+  giveUp(waiting, warning) {
+    this.#remove(waiting)
+    if (waiting.isCarried) return
+    this.#hasUntoldLoss = true
+    waiting.settle(false)
+    warnOnce(warning)
+  }
+
+  /** @param {Waiting} waiting */
+  #remove({ id }) {
+    this.#carried.delete(id)
+    if (this.#own.delete(id)) this.#storage.remove(id)
+  }
+
+  /** @returns {Promise<boolean>} false if an event was given up, even before this call */
+  async awaitConfirmations() {
+    await waitOneTick(this.#core) // for an emit() that the program has not awaited
+    await Promise.allSettled(this.#additions)
+    const { user } = this.#credential
+    const isAwaited = each => !each.user || (user ?? each.user) === each.user
+    const awaited = [...this.#own.values()].filter(isAwaited)
+    const outcomes = await Promise.all(awaited.map(each => each.outcome))
+    const isComplete = outcomes.every(Boolean) && !this.#hasUntoldLoss
+    this.#hasUntoldLoss = false
+    return isComplete
   }
 
   /** Runs once a tick. */
   check() {
-    const core = this.#core
-    if (!isOnline()) return
-    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
-    for (const id of Object.keys(core.unpublished)) {
-      const packet = core.cache.get(id)
-      if (packet?.hops === 0) core.mcast(packet)
-    }
-    const entry = findLive(core, this.#entries)
-    if (!entry) return
-    if (steadyMs() < this.#probeUntilMs) this.#probe(entry)
-    if (!core.natType) return // the peer would drop the responses
-    if (entry.verdict.isAdmitted) this.#servedTicks += 1
-    const isDue = each =>
-      each.questions === 0 || (each.isCopied && each.dueTick <= this.#servedTicks)
-    const due = [...this.#waiting.values()].filter(isDue)
-    // A server that refuses one of our clusters is still live, but may never take the packet.
-    const asked = this.#entries.find(each => !isSilent(core, each) && !each.verdict.refusal)
-    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(asked ?? entry, each)
+    // A server that has got such a packet from its sender may have forgotten it by now.
+    for (const each of this.#carried.values()) if (hasExpired(each)) this.#remove(each)
+    this.#ticks += 1
+    if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
   }
 
-  /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
-  async #ask(entry, waiting) {
-    if (waiting.questions === PAUSE_TICKS.length) {
-      this.#waiting.delete(waiting.id)
-      return warnOnce('a server does not confirm some events, so they may be lost.')
+  #noteUser() {
+    const { user } = this.#credential
+    this.#storage.noteUser(user)
+    for (const each of this.#own.values()) {
+      if (each.user || !user) continue
+      each.user = user
+      this.#store(each)
     }
-    waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
-    if (entry.lastUpdate !== waiting.heardMs) waiting.questions += 1
-    waiting.heardMs = entry.lastUpdate
-    this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
+    this.#adopt()
+  }
+
+  /** Takes the stored packets of an earlier start, or of another window. */
+  #adopt() {
+    const { user } = this.#credential
+    for (const saved of this.#storage.list(id => !this.#own.has(id))) {
+      if (!saved.user || saved.user === user) this.#restore(saved)
+    }
   }
 
   /**
-   * Returns false if the summary is no response to one of our questions.
-   * @type {(packet: Decoded, from: Endpoint) => boolean}
+   * A program often saves its state just before the confirmation. Hours later, a server might take
+   * such a packet for new. If it had no confirmation after all, localStorage has it.
+   * @param {SavedPacket} saved
    */
-  readSummary({ message }, from) {
-    const isFromServer = findAt(this.#entries, from) && message?.[0] === SHORT_ID_DIGITS
-    if (!isFromServer) return false
-    const { prefix, buckets } = Cache.decodeSummary(message)
-    const waiting = this.#waiting.get(prefix)
-    if (buckets.some(Boolean)) this.#waiting.delete(prefix)
-    else if (waiting) this.#core.send(waiting.data, from.port, from.address)
-    return true
+  #restoreSaved(saved) {
+    const isDue = saved.isOverdue || Date.now() < saved.addedMs + Packet.ttl
+    if (saved.isCarried) this.carry(Buffer.from(saved.datagram, 'base64'), saved.addedMs)
+    else if (isDue) this.#restore(saved)
+    else if (!this.#storage.exists) {
+      warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+    }
   }
 
-  /**
-   * A round trip of its own precedes each batch of copies. It paces the batches, and lets a server
-   * that has forgotten us validate us.
-   * @type {(entry: Entry, pong: Decoded) => void}
-   */
-  readPong(entry, pong) {
-    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
-    const reflectionId = this.#challenge
-    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
-    const uncopied = [...this.#waiting.values()].filter(each => !each.isCopied)
-    for (const each of uncopied.slice(0, size)) {
-      this.#core.send(each.data, entry.port, entry.address)
-      Object.assign(each, { isCopied: true, questions: 0 })
-    }
-    if (uncopied.length > size) this.#core.ping(entry, false, { message: { reflectionId } })
+  /** @param {SavedPacket} saved */
+  #restore({ datagram, addedMs, user }) {
+    const data = Buffer.from(datagram, 'base64')
+    const restored = makeWaiting(data, addedMs)
+    if (this.#own.has(restored.id)) return
+    const hasOwnTtl = restored.ttlMs < Packet.ttl
+    if (hasOwnTtl && hasExpired(restored)) this.#discard(Packet.decode(data))
+    else this.#keep(data, addedMs, user || this.#credential.user)
+  }
+
+  /** @param {Decoded} packet one that the peer must not send from its saved cache either */
+  #discard(packet) {
+    const id = packet.packetId.toString('hex')
+    this.#storage.remove(shortenId(packet))
+    this.#core.cache.data.delete(id)
+    delete this.#core.unpublished[id]
+  }
+
+  /** @param {Waiting} waiting */
+  #store(waiting) {
+    this.#storage.put(waiting.id, this.#describe(waiting))
+  }
+
+  /** @type {(waiting: Waiting) => SavedPacket} */
+  #describe({ data, addedMs, user = this.#storage.lastUser, isCarried }) {
+    const datagram = Buffer.from(data).toString('base64')
+    return { datagram, addedMs, user, isCarried, isOverdue: Date.now() - addedMs > OVERDUE_MS }
+  }
+}
+
+/** @type {(data: Uint8Array, addedMs: number) => Waiting} */
+function makeWaiting(data, addedMs) {
+  const packet = Packet.decode(data)
+  const progress = { isCopied: false, questions: 0, dueTick: 0 }
+  return { id: shortenId(packet), data, addedMs, ttlMs: packet.ttl, ...progress }
+}
+
+/** @type {(waiting: Waiting) => boolean} */
+function hasExpired({ addedMs, ttlMs }) {
+  return Date.now() > addedMs + Math.min(ttlMs, Packet.ttl)
+}
+
+/**
+ * Only the program's own messages pass this method. The event is stored when `emit()` resolves.
+ * @type {(outbox: Outbox) => Wrapper}
+ */
+function keepOwnEvents(outbox) {
+  return async (split, ...values) => {
+    const packets = split(...values)
+    await outbox.add(packets)
+    return packets
   }
 }
 
 /** @type {(outbox: Outbox) => Wrapper} */
-function takeConfirmations(outbox) {
-  return async (onSync, packet, port, address) => {
-    if (!outbox.readSummary(packet, { address, port })) await onSync(packet, port, address)
+function skipOtherUsers(outbox) {
+  return (send, data, ...rest) => {
+    if (!outbox.withholds(data)) send(data, ...rest)
   }
 }
 
 /**
- * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
- * @type {(id: string) => Promise<Uint8Array>}
+ * An event with one hop comes from its sender, unless a comparison of caches has brought it.
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
  */
-function encodeQuestion(id) {
-  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
-  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
-  return Packet.encode(new Packet({ type: SYNC, message }))
-}
-
-/** @type {(waiting: Waiting) => SavedPacket} */
-function describeWaiting({ data, addedMs }) {
-  const datagram = Buffer.from(data).toString('base64')
-  return { datagram, addedMs, isOverdue: Date.now() - addedMs > OVERDUE_MS }
+function carryFreshEvents(outbox, core, gossip) {
+  return (onPublish, packet, port, address, data) => {
+    const isFromServer = findAt(core.peers, { address, port })?.indexed
+    const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
+    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
+    if (isFromServer) outbox.stopCarrying(shortenId(packet))
+    else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
+    return onPublish(packet, port, address, data)
+  }
 }
 
 // --- outgoing.js ---
@@ -1772,11 +2050,11 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
-/** @type {(gossip: Gossip, outbox: Outbox) => Wrapper} */
-function noteOwnPackets(gossip, outbox) {
+/** @type {(gossip: Gossip, confirmations: Confirmations) => Wrapper} */
+function noteOwnPackets(gossip, confirmations) {
   return (mcast, packet, ...rest) => {
     const isOwn = packet.hops === 0
-    if (isOwn && packet.type === PUBLISH) outbox.add(packet)
+    if (isOwn && packet.type === PUBLISH) confirmations.noteSent()
     if (isOwn && packet.type === JOIN) gossip.mark(packet)
     return mcast(packet, ...rest)
   }
@@ -2033,7 +2311,6 @@ class PunchSocket {
 // --- proof.js ---
 // Proves the access token to the servers.
 
-const TYPE_AT = 4
 const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
 
 /**
@@ -2522,6 +2799,96 @@ function listen(core) {
     }
     core._listen().then(resolve, reject)
   })
+}
+
+// --- storage.js ---
+// The outbox's copy in localStorage, which all windows and users of an application share.
+//
+//   srpOutbox CLUSTER ID   a packet that waits for a server, as JSON; outbox.js lists its fields
+//   srpUser CLUSTER        the user of the last token, until a logout
+
+const PACKET_KEY = 'srpOutbox '
+const KEPT_DAYS = 30
+const DAY_MS = 86_400_000
+const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
+const UNSTORED = 'localStorage cannot take an event, which is lost if the program closes too soon.'
+
+class OutboxStorage {
+  /** @type {Storage | undefined} Node.js has none */
+  #storage = globalThis.localStorage
+  #prefix
+  #userKey
+  #characters = 0
+
+  /** @param {string} cluster its ID in hex */
+  constructor(cluster) {
+    this.#prefix = `${PACKET_KEY}${cluster} `
+    this.#userKey = `srpUser ${cluster}`
+    /** @type {string | undefined} */
+    this.lastUser = this.#storage?.getItem(this.#userKey) ?? undefined
+  }
+
+  get exists() {
+    return Boolean(this.#storage)
+  }
+
+  /** @param {string | undefined} user */
+  noteUser(user) {
+    this.lastUser = user
+    this.#storage?.removeItem(this.#userKey)
+    if (user) this.#write(this.#userKey, user)
+  }
+
+  /** @type {(id: string, saved: SavedPacket) => void} */
+  put(id, saved) {
+    if (!this.#storage) return
+    this.remove(id)
+    const text = JSON.stringify(saved)
+    const fits = this.#characters + text.length <= STORED_CHARACTERS
+    if (fits && this.#write(this.#prefix + id, text)) this.#characters += text.length
+    else warnOnce(UNSTORED)
+  }
+
+  /** @param {string} id */
+  remove(id) {
+    this.#characters -= this.#storage?.getItem(this.#prefix + id)?.length ?? 0
+    this.#storage?.removeItem(this.#prefix + id)
+  }
+
+  /**
+   * Returns the wanted packets, oldest first. It also deletes the aged ones of every cluster.
+   * @type {(isWanted: (id: string) => boolean) => SavedPacket[]}
+   */
+  list(isWanted) {
+    const storage = this.#storage
+    const keys = Array.from({ length: storage?.length ?? 0 }, (_, at) => storage.key(at))
+    const wanted = []
+    this.#characters = 0
+    for (const key of keys.filter(each => each?.startsWith(PACKET_KEY))) {
+      const text = storage.getItem(key)
+      if (text === null) continue // another window has just had its confirmation
+      const saved = JSON.parse(text)
+      if (Date.now() - saved.addedMs > KEPT_DAYS * DAY_MS) {
+        storage.removeItem(key)
+        warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
+        continue
+      }
+      this.#characters += text.length
+      const isOurs = key.startsWith(this.#prefix)
+      if (isOurs && isWanted(key.slice(this.#prefix.length))) wanted.push(saved)
+    }
+    return wanted.sort((one, other) => one.addedMs - other.addedMs)
+  }
+
+  /** @type {(key: string, text: string) => boolean} false if the storage is full */
+  #write(key, text) {
+    try {
+      this.#storage?.setItem(key, text)
+      return true
+    } catch {
+      return false
+    }
+  }
 }
 
 // --- verdict.js ---

@@ -28,6 +28,20 @@ options.signingKeys = state.signingKeys = state.config.signingKeys
 const peer = await connect(state, entries)
 peer.emit = (...event) => [...peer.subclusters.values()][0].emit(...event)
 return peer"""
+# The first member is the sender. A member's habit runs again after a restart.
+SENDER = """
+const isSender = device.address === '198.18.100.100'
+const isFirstStart = !device.hasStarted
+device.hasStarted = true
+const at = (second, action) => isSender && isFirstStart && setTimeout(action, 1000 * second)
+const emitMany = async (name, count) => {
+  for (let number = 0; number < count; number++) {
+    await room.emit('said', `${name} ${number}`)
+    await sleep(0.05)
+  }
+}
+const countWaiting = () => core.config.srpOutbox.length
+"""
 
 
 class Servers(Cores):
@@ -79,6 +93,10 @@ def disrupt(kind, at_s, length_s=0, member=0):
 
 def list_notes(journal):
     return [value for _, value in journal.notes]
+
+
+def list_received(run, name):
+    return [text for text in run.journals[1].received if text.startswith(name)]
 
 
 def measure_gap_s(run, from_s=0):

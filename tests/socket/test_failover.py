@@ -175,18 +175,13 @@ def test_a_line_that_comes_and_goes_repeats_each_packet_once(model):
 
 
 def test_a_full_queue_of_events_gets_a_warning(model):
-    """Copies of one packet with other IDs fill it, because sealing as many events takes long."""
-    habit = """
-    const [packet] = await core.publish(sharedKey, { message: Buffer.from('hello') })
-    for (let n = 0; n < 10_000; n++) {
-      const packetId = Buffer.from(String(n).padEnd(32))
-      core.mcast({ ...packet, packetId, hops: 0 })
-    }"""
+    habit = "await core.publish(sharedKey, { message: Buffer.alloc(1024 * 10_000) })"
     population = replace(ALONE, offline_s=60, length_s=0)
 
-    (warning,) = model.run(population, SEED, module=True, habit=habit).errors
+    unstored, dropped = model.run(population, SEED, module=True, habit=habit).errors
 
-    assert "the oldest may be lost" in warning
+    assert "localStorage" in unstored
+    assert "the oldest may be lost" in dropped
 
 
 def test_an_offline_peer_pings_every_four_seconds_and_then_starts(model):

@@ -4,7 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from tests.socket.scenes import FROM_SAVED_STATE, PHONE, disrupt, list_notes, play
+from tests.socket.scenes import (
+    FROM_SAVED_STATE,
+    PHONE,
+    SENDER,
+    disrupt,
+    list_notes,
+    list_received,
+    play,
+)
 from tests.support.lab.model.runner import Cores
 
 pytestmark = pytest.mark.full
@@ -12,26 +20,8 @@ pytestmark = pytest.mark.full
 SMALL_SERVER = {"cache_max_bytes": 16_384}  # it remembers 64 IDs
 FILLERS = 80
 HOUR_S = 3600
-# The first member is the sender. A member's habit runs again after a restart.
-SENDER = """
-const isSender = device.address === '198.18.100.100'
-const isFirstStart = !device.hasStarted
-device.hasStarted = true
-const at = (second, action) => isSender && isFirstStart && setTimeout(action, 1000 * second)
-const emitMany = async (name, count) => {
-  for (let number = 0; number < count; number++) {
-    await room.emit('said', `${name} ${number}`)
-    await sleep(0.05)
-  }
-}
-const countWaiting = () => core.config.srpOutbox.length
-"""
 FILL_SERVER = f"{SENDER}at(5, () => emitMany('filler', {FILLERS}))\n"
 REOPENING = [replace(PHONE, start=FROM_SAVED_STATE), PHONE]
-
-
-def list_received(run, name):
-    return [text for text in run.journals[1].received if text.startswith(name)]
 
 
 def count_taken(run):
@@ -61,13 +51,17 @@ def test_events_from_a_dead_line_arrive_after_a_start_from_the_saved_state(model
 
 @pytest.mark.parametrize(("hours", "arrives"), [(5, True), (7, False)])
 def test_an_event_that_was_saved_right_after_its_emission_waits_six_hours(model, hours, arrives):
-    """Such a state does not tell whether the line was dead. The habit ages it."""
+    """Such a state does not tell whether the line was dead. The habit ages it.
+
+    The device has no localStorage, which would tell.
+    """
     keep = """
     at(15, async () => {
       await room.emit('said', 'last')
       device.saved = structuredClone(core.config.srpOutbox)
     })"""
     aged = f"""
+    device.storage = undefined
     device.saved[0].addedMs -= {1000 * hours * HOUR_S}
     state.config.srpOutbox = device.saved
     state.data = []"""

@@ -89,7 +89,7 @@ def test_the_npm_package_has_the_module_and_its_types(tmp_path):
     program = "console.log(...Object.keys(await import('srpnode/socket')))"
     options = f"--import={reference_dir()}/register.mjs", "--input-type=module"
 
-    assert run(tmp_path, *options, "--eval", program) == "connect setToken watchMembers\n"
+    assert run(tmp_path, *options, "--eval", program) == "connect sent setToken watchMembers\n"
     check_types(tmp_path, VERSIONS[0], "srpnode/socket")
 
 

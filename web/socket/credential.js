@@ -46,6 +46,7 @@ export class TokenSupply {
   /** @type {ReturnType<typeof readToken> | null} */
   token = null
   onChange = () => {}
+  onUser = () => {}
   serial = 0 // counts the sources
   /** @type {TokenSource} */
   #source
@@ -53,6 +54,13 @@ export class TokenSupply {
   /** @param {import('./index.js').Token} given */
   constructor(given) {
     this.use(given)
+  }
+
+  /** @returns {string | undefined} '' without a token, and undefined until a function has one */
+  get user() {
+    const { fetch, handover } = this.#source
+    const isUnknown = fetch && (!this.token || handover === 'end')
+    return isUnknown ? undefined : (this.token?.user ?? '')
   }
 
   get isAwaited() {
@@ -65,9 +73,11 @@ export class TokenSupply {
    */
   use(given, handover = 'keep') {
     const isFunction = typeof given === 'function'
-    if (!isFunction) this.#change(given ? readToken(given) : null)
+    const token = given && !isFunction ? readToken(given) : null
     this.serial += 1
     this.#source = new TokenSource(isFunction ? given : undefined, handover)
+    if (isFunction) this.onUser()
+    else this.#change(token)
   }
 
   /**
@@ -114,6 +124,7 @@ export class TokenSupply {
   /** @param {TokenSupply['token']} token */
   #change(token) {
     this.token = token
+    this.onUser()
     this.onChange()
   }
 }
