@@ -24,7 +24,7 @@ from srpnode.peer.events import Message
 from srpnode.peer.network import Network, network
 from srpnode.peer.options import RANGES
 from srpnode.peer.subcluster import Subcluster
-from srpnode.rooms.keys import fingerprint
+from srpnode.rooms.keys import check_length, fingerprint
 
 TOKEN_BYTES_MAX = 1024
 
@@ -131,13 +131,14 @@ async def member(
     options: argparse.Namespace, clock: Clock, latest: int | None = None, **more: Any
 ) -> AsyncIterator[tuple[Network, Subcluster]]:
     """Starts a peer that joins the cluster and the subcluster of the options."""
+    check_length(options.subcluster, options.public, "--public")
     cluster_id = Encryption.create_cluster_id(options.cluster)
     key, token = Encryption.create_shared_key(options.subcluster), token_of(options)
     async with (
         opened(options.via, clock, cluster_id, lan=options.lan, token=token, **more) as net,
         nullcontext() if options.lan else _until_refused(net),
     ):
-        yield net, await net.subcluster(key, latest=latest)
+        yield net, await net.subcluster(key, latest=latest, public=options.public)
 
 
 def show_room(options: argparse.Namespace, net: Network, sub: Subcluster) -> None:

@@ -105,10 +105,11 @@ SET = option("--set KEY=VALUE", "override a key of the configuration", dest="ove
 NODES: dict[str, Any] = {"kind": endpoints, "action": "extend", "default": []}
 VIA = "bootstrap node: its URL, HOST (both default ports) or HOST:PORT; repeat it or use commas"
 SUBCLUSTER = (
-    "room name, also its secret: anyone who knows it can read and publish "
+    "the room's secret: anyone who knows it can read and publish "
     "(default: $SRPNODE_SECRET, which `ps` does not show)"
 )
 TOKEN = option("--token @FILE", "file with an access token for the node (default: $SRPNODE_TOKEN)")
+PUBLIC = option("--public", "anybody may read the room, so its secret may have under 16 characters")
 MEMBER = (
     JSON,
     TOKEN,
@@ -116,6 +117,7 @@ MEMBER = (
     option("--lan", "find members on the local network by mDNS; --via is then optional"),
     option("--cluster NAME", "cluster name, which identifies the application", required=True),
     option("--subcluster NAME", SUBCLUSTER),
+    PUBLIC,
 )
 TICKET_HOST = (
     TOKEN,
@@ -283,6 +285,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             option("--server URL", "the server, or several with commas (default: $SRPNODE_SERVER)"),
             option("--application NAME", "the application (default: $SRPNODE_APPLICATION)"),
             option("--secret-file FILE", "has the room's secret (default: $SRPNODE_SECRET)", Path),
+            PUBLIC,
             TOKEN,
             option("--text", "DATA is plain text"),
             option("--bytes", "DATA is bytes; the output shows bytes as dataHex"),
@@ -394,7 +397,7 @@ GROUPS = {
     "Exchange events": ("room", "publish", "listen"),
     "Test a network": ("ping", "nat", "trace", "sim", "bench"),
 }
-ROOM = "--cluster demo --subcluster room --via HOST"
+ROOM = "--cluster demo --via HOST"
 EXAMPLES = {
     "run": ("--demo", "--web", "--set advertise=203.0.113.9"),
     "history": ("export backup.srph", "purge --application chat"),

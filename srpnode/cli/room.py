@@ -50,6 +50,7 @@ async def room(options: argparse.Namespace) -> int:
     if options.action == "id":
         print(room_id.hex())
         return 0
+    keys.check_length(secret, options.public, "--public")
     async with await _join(options, secret) as joined:
         await getattr(Actions(joined, options), options.action)(*options.words)
     return 0
@@ -61,6 +62,7 @@ async def _join(options: argparse.Namespace, secret: str) -> Room:
             options.server.split(","),
             options.application,
             secret,
+            public=options.public,
             token=token_of(options),
             identity_secret=options.identity_secret,
             timeout_s=options.timeout,

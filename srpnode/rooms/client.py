@@ -76,19 +76,19 @@ class Client:
         return self._network
 
     @allows_async_with
-    async def join(self, secret: str) -> Room:
+    async def join(self, secret: str, *, public: bool = False) -> Room:
         """Returns a new handle of the secret's room. All handles of a room are one member."""
-        return self.open(secret, owns_client=False)
+        return self.open(secret, owns_client=False, is_public=public)
 
-    def open(self, secret: str, *, owns_client: bool) -> Room:
+    def open(self, secret: str, *, owns_client: bool, is_public: bool = False) -> Room:
         """:meta private:"""
         if self._is_closing:
             raise ClosedError("this client is closed: connect again")
         self._home.check()
         shared_key = keys.room_key(secret)
+        keys.check_length(secret, is_public)
         if shared_key not in self._rooms:
             keys.check_apart(shared_key, self._network.signing_keys)
-            keys.warn_if_short(secret)
             if len(self._rooms) >= ROOMS_MAX:
                 raise HistoryError(f"{ROOMS_MAX} rooms are open: close() one first", "quota")
             self._add_room(shared_key)
@@ -199,22 +199,28 @@ async def _reach_server(
 
 @allows_async_with
 async def join(
-    server: ServerOption, application: str, secret: str, **options: Unpack[ClientOptions]
+    server: ServerOption,
+    application: str,
+    secret: str,
+    *,
+    public: bool = False,
+    **options: Unpack[ClientOptions],
 ) -> Room:
     """Makes a client with one room. srpnode.sync.join() is the same without asyncio.
 
     server       the server's URL, or a list of URLs
     application  its name, as in the server's configuration
     secret       selects the room, and lets its holders read and write; see create_secret()
+    public       True: anybody may read and write, so the secret may have under 16 characters
     options      such as state, token, start_offline and timeout_s; see ClientOptions
 
     Without `state`, it raises UnreachableError or AccessError if the server is away or refuses the
     token. With `state` or `start_offline`, it returns at once, and `status` reports such problems.
     """
-    check_secrets(secret, options)
+    check_secrets(secret, public, options)
     client = await connect(server, application, **options)
     async with _closed_on_error(client._network):
-        return client.open(secret, owns_client=True)
+        return client.open(secret, owns_client=True, is_public=public)
 
 
 @asynccontextmanager

@@ -1,6 +1,5 @@
 """Checks secrets, and derives keys and fingerprints from them."""
 
-import logging
 import secrets
 from hashlib import blake2b, sha256
 
@@ -23,10 +22,13 @@ def room_key(secret: str) -> bytes:
     return Encryption.create_shared_key(secret)
 
 
-def warn_if_short(secret: str) -> None:
-    if len(secret) < SECRET_CHARACTERS_MIN:
-        text = "the room's secret has fewer than %d characters, so others can guess it: %s"
-        logging.getLogger("srpnode").warning(text, SECRET_CHARACTERS_MIN, REMEDY)
+def check_length(secret: str, is_public: bool, option: str = "public=True") -> None:
+    """Raises ValueError if others could guess the secret of a private room."""
+    if len(secret) < SECRET_CHARACTERS_MIN and is_public is not True:
+        raise ValueError(
+            f"the room's secret has fewer than {SECRET_CHARACTERS_MIN} characters, so others can "
+            f"guess it: {REMEDY}. To open a room that anybody may read, pass {option}"
+        )
 
 
 def members_key(shared_key: bytes) -> bytes:

@@ -72,8 +72,9 @@ def to_settings(server: ServerOption, application: str, options: ClientOptions) 
     return complete(cast(Options, settings))
 
 
-def check_secrets(secret: str, options: ClientOptions) -> None:
+def check_secrets(secret: str, is_public: bool, options: ClientOptions) -> None:
     """Finds mistakes before a client connects, or a new state saves its identity."""
     shared_key = keys.room_key(secret)
+    keys.check_length(secret, is_public)
     if (identity_secret := options.get("identity_secret")) is not None:
         keys.check_apart(shared_key, keys.identity_keys(identity_secret))

@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.cli.main import parse_words
 
-ROOM = "--cluster demo --subcluster room --lan"
+ROOM = "--cluster demo --subcluster a-secret-of-enough-length --lan"
 
 
 @pytest.mark.parametrize(

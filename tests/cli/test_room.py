@@ -447,3 +447,17 @@ def test_wrong_usage_is_explained(words, unset, text, capfd, monkeypatch):
         parse_words(["room", *words.split()])
 
     assert text in capfd.readouterr().err
+
+
+def test_a_short_secret_opens_only_a_public_room(site, run, fail, capfd, monkeypatch):
+    monkeypatch.setenv("SRPNODE_SECRET", "lobby")
+    where = f"--via={site.url}", "--cluster=hello"
+    with sync.join(site.url, "hello", "lobby", public=True) as room:
+        room.send("said", "stored")
+
+    assert "pass --public" in fail("read", "said")
+    assert data_of(run("read", "said", "--public")) == ["stored"]
+    assert main(["publish", "said", "more", *where]) == 1
+    assert "pass --public" in capfd.readouterr().err
+    assert main(["listen", "said", "-n1", "--public", *where]) == 0
+    assert "stored" in capfd.readouterr().out

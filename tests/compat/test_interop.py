@@ -104,7 +104,7 @@ def test_an_old_and_a_new_node_federate(kinds, net):
 def test_commands_of_both_versions_exchange_a_pipe(old_node, node):
     for sender, receiver in permutations([old_node.command(), node.command()]):
         data = os.urandom(100_000)
-        where = ["file", f"--cluster={data[:8].hex()}", "--subcluster=room"]
+        where = ["file", f"--cluster={data[:8].hex()}", "--subcluster=a-secret-of-enough-length"]
         where += [f"--timeout={DEADLINE_S}", *(f"--via={at.endpoint}" for at in old_node.entries)]
         subprocess.run([*sender, "publish", *where], input=data, check=True)
         assert subprocess.check_output([*receiver, "listen", "--raw", "-n1", *where]) == data

@@ -41,7 +41,15 @@ def test_going_private_takes_one_key_and_one_command(make_node, tmp_path):
     node = start(make_node, *PRIVATE, "[log]", 'level = "debug"')
     token = srpnode("token", "ann", "-c", str(node.file)).stdout.strip()
     (tmp_path / "token").write_text(token)
-    publish = "publish", "--via", ",".join(node.via), "--cluster=c", "--subcluster=s", "event", "x"
+    publish = (
+        "publish",
+        "--via",
+        ",".join(node.via),
+        "--cluster=c",
+        "--subcluster=a-secret-of-enough-length",
+        "event",
+        "x",
+    )
 
     refused, accepted = srpnode(*publish), srpnode(*publish, "--token", f"@{tmp_path}/token")
     blocked = control.ask(node.config, "block", what=token, seconds=60)

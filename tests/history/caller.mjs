@@ -31,7 +31,7 @@ class Caller {
     const realNow = Date.now;
     Date.now = () => realNow() + 1000 * skewS;
     const enter = (at) =>
-      join(peers[at % peers.length], "chat", "one", { state: `${state}-${at}` });
+      join(peers[at % peers.length], "chat", "one", { public: true, state: `${state}-${at}` });
     this.rooms = await Promise.all([...Array(MEMBERS).keys()].map(enter));
     this.rooms[0].onValue("door", (value) => say("seen", value && value.data));
     this.calling = Promise.all([

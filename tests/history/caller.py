@@ -35,7 +35,7 @@ class Caller:
         self.numbers = itertools.count()
         self.rooms = await asyncio.gather(
             *(
-                join(peers[at % len(peers)], "chat", "one", state=f"{state}-{at}")
+                join(peers[at % len(peers)], "chat", "one", public=True, state=f"{state}-{at}")
                 for at in range(MEMBERS)
             )
         )

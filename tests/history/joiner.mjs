@@ -22,7 +22,7 @@ class Joiner {
   async start({ run, peers, state, skew_s: skewS }) {
     const realNow = Date.now
     Date.now = () => realNow() + 1000 * skewS
-    this.room = await join(peers, 'chat', 'one', { state })
+    this.room = await join(peers, 'chat', 'one', { public: true, state })
     this.writing = this.write(run).catch(reportProblem)
     this.read().catch(reportProblem)
   }

@@ -23,7 +23,7 @@ def say(event, *facts):
 
 class Joiner:
     async def start(self, run, peers, state, strict):
-        self.room = await join(peers, "chat", "one", state=state)
+        self.room = await join(peers, "chat", "one", public=True, state=state)
         self.calls = itertools.count(1)
         self.is_writing = True
         self.writing = asyncio.create_task(self.report_problem(self.write(run)))

@@ -511,7 +511,7 @@ def has_lost_a_job(client):
 
 def read_value(urls):
     """The last version, and the reports of its read."""
-    with sync.join(urls, "chat", "one") as room:
+    with sync.join(urls, "chat", "one", public=True) as room:
         start_s = time.monotonic()
         version = room.get_value("door").data
         started = "started", ["one", "last", "newcomer", "get", None, start_s]

@@ -54,7 +54,7 @@ class Command:
 
 
 def member(room):
-    return "--json", "--cluster", "demo", "--subcluster", room
+    return "--json", "--cluster", "demo", "--subcluster", room, "--public"
 
 
 def srpnode(stack, host, *argv, room=ROOM):
@@ -158,7 +158,15 @@ async def test_members_meet_when_their_link_comes_up_late(down, up, query_s):
     async with AsyncExitStack() as stack:
         hosts = stack.enter_context(World()).site("home", NatKind.PORT_RESTRICTED, hosts=2).hosts
         hosts[0].namespace.ip(f"link set lan {down}")
-        argv = "-c", LATE_LINK, query_s, "listen", "--lan", "--cluster=a", "--subcluster=b"
+        argv = (
+            "-c",
+            LATE_LINK,
+            query_s,
+            "listen",
+            "--lan",
+            "--cluster=a",
+            "--subcluster=a-secret-of-enough-length",
+        )
         one, two = [await Command().start(stack, host, *argv) for host in hosts]
         await asyncio.gather(one.prints("ready", True), two.prints("ready", True))
         await asyncio.sleep(2)

@@ -48,7 +48,17 @@ async def test_a_slow_clock_is_reported_and_does_not_fail_a_publish(scene):
 
     doctor = ["doctor", "-c", slow.config, "--json", "--via", "node.test"]
     _, output = await scene.command(slow, *doctor, skew_s=-35)
-    publish = ["publish", "--cluster", "a", "--subcluster", "b", "--via", "node.test", "c", "d"]
+    publish = [
+        "publish",
+        "--cluster",
+        "a",
+        "--subcluster",
+        "a-secret-of-enough-length",
+        "--via",
+        "node.test",
+        "c",
+        "d",
+    ]
     status, _ = await scene.command(slow, *publish, skew_s=-35)
 
     (clock,) = [finding for finding in json.loads(output) if finding["check"] == "clock"]

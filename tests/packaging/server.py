@@ -18,7 +18,7 @@ CONF = "/etc/srpnode.toml"
 SOURCE = "deb [signed-by=/etc/apt/keyrings/srpnode.asc] http://127.0.0.1:8000 ./"
 UNITS = ["srpnode", "srpnode-web", "srpnode-http"]
 HISTORY = '[[application]]\nname = "kept"\nhistory = "1d"\n'
-LOGGED = "--cluster=kept", "--subcluster=room", "--via=http://127.0.0.1:3516"
+LOGGED = "--cluster=kept", "--subcluster=a-secret-of-enough-length", "--via=http://127.0.0.1:3516"
 # Without these limits, a busy machine still answers every ping.
 UNLIMITED = "[limits]\nunvalidated_per_second = 0\n"
 NAP_S = 0.5  # each look starts a process
@@ -208,7 +208,7 @@ def cached_packets(machine):
 
 
 def publish_event(machine, text):
-    where = ["--cluster=stored", "--subcluster=room", "--via=127.0.0.1"]
+    where = ["--cluster=stored", "--subcluster=a-secret-of-enough-length", "--via=127.0.0.1"]
     machine.run("srpnode", "publish", "news", text, *where)
 
 

@@ -44,7 +44,8 @@ FOLDER = "/var/backups/srpnode"
 SERVICE, TIMER = "srpnode-backup", "srpnode-backup.timer"
 STRICT = "import urllib.request as r; r.urlopen('http://127.0.0.1:9511/readyz?strict')"
 SEND = """for i in $(seq {}); do head -c 30000 /dev/urandom | base64 -w0; echo; done |
-SRPNODE_SECRET=room srpnode room send said --text --server http://127.0.0.1:3516 --application kept
+SRPNODE_SECRET=a-secret-of-enough-length \\
+srpnode room send said --text --server http://127.0.0.1:3516 --application kept
 """
 SOON = f"""mkdir /run/systemd/system/{TIMER}.d; cd /run/systemd/system/{TIMER}.d
 printf '[Timer]\\nOnActiveSec=1\\nRandomizedDelaySec=0\\nAccuracySec=1' >soon.conf

@@ -100,7 +100,16 @@ def test_the_installed_file_and_doctor_lead_to_a_private_site_with_history(new_m
     assert run("curl", "-sw%{redirect_url}", URL) == f"{URL}/srp/"
     run("sh", "-c", "mkdir -p /var/www/srpnode && echo mine >/var/www/srpnode/index.html")
     assert run("curl", "-s", URL) == "mine\n"
-    publish = "srpnode", "publish", "said", "hi", "--cluster=hello", "--subcluster=a", "--via", URL
+    publish = (
+        "srpnode",
+        "publish",
+        "said",
+        "hi",
+        "--cluster=hello",
+        "--subcluster=a-secret-of-enough-length",
+        "--via",
+        URL,
+    )
     assert "requires an access token" in machine.run(TRUST, *publish, check=False).stderr
     run(*publish, "--token", run("srpnode", "token", "alice").strip())
     eventually(lambda: "1 event since" in run("srpnode", "status"), "a stored event", nap_s=NAP_S)

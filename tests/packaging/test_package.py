@@ -177,7 +177,12 @@ def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> No
     command = ["/root/env/bin/python", f"/root/wheels/{pip.name}/pip", "install", "--no-index"]
     machine.run(*command, "--no-compile", "--find-links=/root/wheels", "srpnode")
 
-    where = ["--cluster=app", "--subcluster=room", "--via=127.0.0.1:3511", "--via=127.0.0.1:3512"]
+    where = [
+        "--cluster=app",
+        "--subcluster=a-secret-of-enough-length",
+        "--via=127.0.0.1:3511",
+        "--via=127.0.0.1:3512",
+    ]
     machine.run("/root/env/bin/srpnode", "publish", *where, "news", "from a wheel")
     said = machine.run("/root/env/bin/srpnode", "listen", *where, "-n", "1", "news").stdout
     assert json.loads(said.splitlines()[-1])["data"] == "from a wheel"
@@ -267,7 +272,11 @@ def test_a_server_becomes_private(machine):
     )
     token = machine.run("srpnode", "token", "laptop").stdout.strip()  # root makes the secret
     machine.run("systemctl", "reload", "srpnode")
-    where = "--cluster=kept", "--subcluster=room", "--via=http://127.0.0.1:3516"
+    where = (
+        "--cluster=kept",
+        "--subcluster=a-secret-of-enough-length",
+        "--via=http://127.0.0.1:3516",
+    )
     publish = "srpnode", "publish", "news", "private", *where
     assert "requires an access token" in machine.run(*publish, check=False).stderr
     eventually(lambda: "committed" in machine.run(*publish, "--token", token).stdout, "history")

@@ -134,7 +134,14 @@ def test_groups_are_not_linked_and_accept_the_same_token(machines):
     first, _, last = machines
     last.path("/etc/srpnode.toml.d/access.toml").write_text("access.require_token = true")
     last.run("srpnode", "reload")
-    publish = "srpnode", "publish", "said", "hi", "--cluster=a", "--subcluster=b"
+    publish = (
+        "srpnode",
+        "publish",
+        "said",
+        "hi",
+        "--cluster=a",
+        "--subcluster=a-secret-of-enough-length",
+    )
 
     token = mint(first.path(SECRET).read_text(), "alice")
     first.run(*publish, "--via=b.example.org", "--token", token)

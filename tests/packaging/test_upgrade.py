@@ -85,7 +85,7 @@ def test_an_upgrade_keeps_edited_files_and_all_state(debian, tmp_path):
         assert status["backup"]["timer"] == "off"
         assert show(machine, "ActiveState", "srpnode-backup.timer") == "inactive"
         with reference_peers(machine, 1, cluster="stored") as (late,):
-            late.listen("room", "news")
+            late.listen("a-secret-of-enough-length", "news")
             late.wait_message(b"before the upgrade")
         lines = machine.run("srpnode", "listen", "news", "-n1", *LOGGED).stdout.splitlines()
         event = json.loads(lines[-1])

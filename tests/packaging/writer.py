@@ -6,7 +6,7 @@ import sys
 
 from srpnode import Encryption, network
 
-APPLICATION, ROOM, EVENT = "chat", "room", "number"
+APPLICATION, ROOM, EVENT = "chat", "a-secret-of-enough-length", "number"
 PAUSE_S = 0.5
 
 

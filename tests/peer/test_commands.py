@@ -23,7 +23,7 @@ from tests.support.servers.fixtures import Clients, Net
 from tests.support.servers.sut import Introducer, Settings, executable
 
 NAME = f"command {os.urandom(6).hex()}"
-WHERE = ("--cluster", NAME, "--subcluster", "part")
+WHERE = ("--cluster", NAME, "--subcluster", "a-secret-of-enough-length")
 
 
 @pytest.fixture
@@ -139,8 +139,8 @@ def test_a_reference_peer_hears_it(via: list[str], node: Introducer, shared_net:
     try:
         client = clients(node, cluster=NAME)
         client.ready()
-        client.join("part")
-        client.listen("part", "to-reference")
+        client.join("a-secret-of-enough-length")
+        client.listen("a-secret-of-enough-length", "to-reference")
         data = os.urandom(3000)
         assert run("publish", "to-reference", "-", *WHERE, *via, data=data).returncode == 0
         client.wait_message(data)

@@ -321,7 +321,7 @@ async def test_one_connection_serves_all_256_rooms(join):
 
 
 def command(site, cluster, *words, data=b""):
-    member = f"--via={site.url}", f"--cluster={cluster}", "--subcluster=pipe"
+    member = f"--via={site.url}", f"--cluster={cluster}", "--subcluster=a-secret-of-enough-length"
     argv = [sys.executable, "-m", "srpnode", *words, *member, f"--timeout={DEADLINE_S}"]
     return subprocess.run(argv, input=data, capture_output=True, timeout=2 * DEADLINE_S)
 

@@ -11,11 +11,16 @@ from tests.support.clients.simulated import simulated
 
 @pytest.mark.parametrize("secret", ["", "None", "undefined"])
 @simulated
-async def test_the_secret_of_an_unset_variable_is_named(world, caplog, secret):
-    await world.join(key=Encryption.create_shared_key(secret))
+async def test_the_secret_of_an_unset_variable_opens_only_a_public_room(world, caplog, secret):
+    key = Encryption.create_shared_key(secret)
+    room = await world.join(key=Encryption.create_shared_key("TEST"))
 
-    (line,) = caplog.messages
-    assert f"secret is {secret!r}" in line
+    with pytest.raises(ValueError, match=f"secret is {secret!r}.*public=True"):
+        await room.run(room.net.subcluster(key))
+    await room.run(room.net.subcluster(key, public=True))
+
+    assert len(room.net.subclusters) == 2
+    assert not caplog.messages
 
 
 def test_a_random_key_causes_a_warning_only_if_none_was_passed(caplog):

@@ -24,14 +24,24 @@ def part(number, data, last=False, pipe_id=b"12345678"):
 @pytest.fixture
 def where(node):
     via = [f"--via={entry.endpoint}" for entry in node.entries]
-    return ["files", f"--cluster={os.urandom(8).hex()}", "--subcluster=room", *via]
+    return [
+        "files",
+        f"--cluster={os.urandom(8).hex()}",
+        "--subcluster=a-secret-of-enough-length",
+        *via,
+    ]
 
 
 @pytest.mark.long  # the gate sends such a pipe through history: test_history.py
 def test_a_pipe_larger_than_one_event_arrives_whole(start_node, tmp_path, link):
     limits = ("address_out_bytes_per_second = 0", "sync_per_minute = 0")
     node = start_node(replicated_per_minute=1_000_000, limits=limits)
-    where = ["files", "--cluster=large", "--subcluster=room", f"--timeout={DEADLINE_S}"]
+    where = [
+        "files",
+        "--cluster=large",
+        "--subcluster=a-secret-of-enough-length",
+        f"--timeout={DEADLINE_S}",
+    ]
     where += [f"--via={entry.endpoint}" for entry in node.entries]
     data = os.urandom(8_200_000)
     command = [executable(), "listen", "--raw", "-n1", *where]

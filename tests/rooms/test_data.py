@@ -68,6 +68,8 @@ def test_what_json_would_lose_is_refused(value, message):
         ({"secret": None}, "variable is set"),
         ({"secret": " "}, "variable is set"),
         ({"secret": "None"}, "variable is set"),
+        ({"secret": "None", "public": True}, "variable is set"),
+        ({"secret": "fifteen letters"}, "others can guess it.*public=True"),
         ({"secret": bytes(32)}, "must be a string"),
         ({"identity_secret": "alice"}, "fewer than 16"),
         ({"identity_secret": SECRET}, "also the room's secret"),
@@ -98,12 +100,21 @@ async def test_the_id_comes_from_the_identity_secret_or_else_the_state(world):
 
 
 @simulated
-async def test_a_wrong_secret_shows_in_the_repr_and_a_short_one_in_the_log(world, caplog):
-    right, wrong = await join(world), await join(world, secret="lobby")
+async def test_a_wrong_secret_shows_in_the_repr(world):
+    right, wrong = await join(world), await join(world, secret=f"not {SECRET}")
 
     assert right.fingerprint in repr(right)
     assert right.fingerprint not in repr(wrong)
-    assert caplog.text.count("fewer than 16 characters") == 1
+
+
+@simulated
+async def test_a_short_secret_opens_only_a_public_room(world):
+    client = (await join(world)).client
+    event = await (await client.join("lobby", public=True)).send("said", "hello")
+
+    with pytest.raises(ValueError, match="public=True"):
+        await client.join("lobby")
+    assert await (await client.join("lobby", public=True)).latest("said") == [event]
 
 
 def test_help_and_completion_see_the_new_names_but_a_star_import_does_not():

@@ -229,7 +229,7 @@ def test_status_and_a_metric_show_the_age_of_the_last_backup(site, tmp_path):
 def test_publish_without_a_url_warns_that_history_has_nothing(site):
     configure(site, *CHAT)
     site.node.ask("reload")
-    publish = "publish", "news", "text", "--cluster=chat", "--subcluster=room"
+    publish = "publish", "news", "text", "--cluster=chat", "--subcluster=a-secret-of-enough-length"
     hosts = ",".join(f"127.0.0.1:{port}" for port in site.node.ports[:2])
 
     assert "nothing was stored in history" in srpnode(*publish, "--via", hosts, check=True).stderr

@@ -83,7 +83,7 @@ def test_three_members_get_each_others_events_and_direct_messages(version, node)
 def test_the_first_program_and_the_commands_hear_each_other(version, node):
     entries = node.ask("info")
     places = ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
-    room = "--cluster=hello", "--subcluster=lobby", f"--via={places}"
+    room = "--cluster=hello", "--subcluster=lobby", "--public", f"--via={places}"
 
     with talking(make_command(version, fill_in_sample(entries, WHOLE_FIRST_PROGRAM))) as program:
         program.wait_for("hello from JavaScript")

@@ -29,9 +29,10 @@ const $ = id => document.getElementById(id)
 
 /** An editor's link yields the writer's key pair. A view-only link has only the public key. */
 async function findDocument() {
-  if (isViewer) return { password: key, writer: fromHex(query.get('view')) }
+  if (isViewer) return { password: key, writer: fromHex(query.get('view')), public: true }
   // A room with a chosen name has no password, so that its stored document keeps opening.
-  if (!query.has('protected')) return isRandom(key) ? { password: key } : { title: key }
+  if (!query.has('protected'))
+    return isRandom(key) ? { password: key } : { title: key, public: true }
   const writer = await Encryption.createKeyPair(`writer ${key}`)
   const password = createKey(await Encryption.createSharedKey(`password ${key}`))
   const view = $('view')

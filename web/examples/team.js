@@ -19,7 +19,8 @@ const TITLE_LETTERS = 80
 const isSecond = new URLSearchParams(location.search).has('second')
 const state = isSecond ? 'team chat, second person' : 'team chat'
 const { key: secret, peers: server } = await chooseRoom()
-const room = await join(server, 'hello', secret, { state }).catch(halt)
+// A room with a chosen name is public, and chooseRoom() tells the visitor so.
+const room = await join(server, 'hello', secret, { state, public: true }).catch(halt)
 
 // Any member can send any data, so the page checks what it shows.
 const textOf = value => (typeof value === 'string' ? value : '')

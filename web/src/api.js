@@ -28,6 +28,7 @@ export { Peer, Subcluster } from './subcluster.js'
 /** @typedef {import('./streams.js').Connection} Connection */
 /** @typedef {import('./rooms/attachments/layout.js').Attachment} Attachment */
 /** @typedef {import('./rooms/client.js').ClientOptions} ClientOptions */
+/** @typedef {import('./rooms/client.js').JoinOptions} JoinOptions */
 /** @typedef {import('./rooms/schema.js').ConsumeOptions} ConsumeOptions */
 /** @typedef {import('./rooms/schema.js').Schema} Schema */
 /** @typedef {import('./rooms/schema.js').Status} Status */

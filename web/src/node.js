@@ -68,7 +68,8 @@ process.on('exit', code => {
  * @param {import('./network.js').Options['peers']} server  its URL, or several
  * @param {string} application  its name in the server's configuration
  * @param {string} secret  from createSecret()
- * @param {import('./rooms/client.js').ClientOptions} [options]
+ * @param {import('./rooms/client.js').ClientOptions &
+ *   import('./rooms/client.js').JoinOptions} [options]
  * @returns {Promise<import('./rooms/room.js').Room<S>>}
  */
 export const join = (server, application, secret, options) =>

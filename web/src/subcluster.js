@@ -19,7 +19,7 @@ export const TIMEOUT_MS = 60_000
 const OPEN_MS = 30_000
 const ROOM_OPTIONS = [
   ...['key', 'sharedKey', 'signingKeys', 'replay', 'latest', 'ordered', 'after'],
-  ...['presence', 'writer', 'sessionsOnly']
+  ...['presence', 'writer', 'sessionsOnly', 'public']
 ]
 const SIGNALLING = ['signal', 'mesh', 'stream'].map(name => eventIdOf(`srpnode.js ${name}`))
 

@@ -9,7 +9,7 @@ export function makeDesk({ Doc, Encryption, SrpProvider, network }) {
       if (skewMs) Date.now = () => now() + skewMs
       const options = { clusterId: await Encryption.createClusterId(cluster), peers, state }
       const given = isShared ? { network: await (shared ??= network(options)) } : options
-      const provider = new SrpProvider(title, new Doc(), given)
+      const provider = new SrpProvider(title, new Doc(), { ...given, public: true })
       provider.on('error', error => (provider.error = error.name))
       provider.once('synced', () => (provider.loaded = `${provider.doc.getText()}`))
       providers.set(tab, provider)

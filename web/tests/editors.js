@@ -26,7 +26,7 @@ export async function open(lab, { host, disk, skewMs = 0, doc = new Y.Doc(), ...
     lab.log?.serve(host)
   }
   const Provider = options.writer ? ProtectedProvider : SrpProvider
-  const provider = new Provider('draft', doc, { network: host.net, ...options })
+  const provider = new Provider('draft', doc, { network: host.net, public: true, ...options })
   const [errors, warnings] = [[], []]
   provider.on('warning', ({ code }) => warnings.push(code))
   provider.on('error', error => errors.push(error))

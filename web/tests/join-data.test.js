@@ -73,6 +73,8 @@ for (const [given, expected] of [
   [[SERVER, '', SECRET], /application must be/],
   [[SERVER, 'app'], /secret is missing/],
   [[SERVER, 'app', 'undefined'], /secret is missing: check/],
+  [[SERVER, 'app', 'fifteen letters'], /others can guess it.*`public: true`/],
+  [[SERVER, 'app', 'undefined', { public: true }], /secret is missing: check where/],
   [[SERVER, 'app', new Uint8Array(32)], /must be a string/],
   [[SERVER, 'app', SECRET, { identitySecret: 'alice' }], /at least 16/],
   [[SERVER, 'app', SECRET, { identitySecret: SECRET }], /equals the room's secret/],
@@ -81,11 +83,3 @@ for (const [given, expected] of [
 ]) {
   test(`join() throws ${expected}`, () => assert.rejects(joinWith(start, ...given), expected))
 }
-
-test('a short secret causes a warning', t => {
-  const warn = t.mock.method(console, 'warn', () => {})
-
-  keys.checkSecret('short')
-
-  assert.match(warn.mock.calls[0].arguments[0], /others can guess it/)
-})

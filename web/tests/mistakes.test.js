@@ -60,7 +60,7 @@ function recordWarnings(t) {
   return lines
 }
 
-test('the secret of an unset variable causes a warning', async t => {
+test('the secret of an unset variable opens only a public room', async t => {
   const lines = recordWarnings(t)
   const lab = new Lab()
   const { net } = await lab.join()
@@ -68,12 +68,17 @@ test('the secret of an unset variable causes a warning', async t => {
   await Encryption.createKeyPair(undefined)
   assert.deepEqual(lines, [])
 
-  for (const secret of [undefined, '']) {
+  for (const secret of [undefined, 'TEST']) {
     await net.subcluster({ sharedKey: await Encryption.createSharedKey(secret) })
+  }
+  for (const secret of ['', 'undefined']) {
+    const sharedKey = await Encryption.createSharedKey(secret)
+    await assert.rejects(net.subcluster({ sharedKey }), RegExp(`is '${secret}'.*public: true`))
+    await net.subcluster({ sharedKey, public: true })
   }
   await lab.pass(100)
 
-  assert.match(lines.join('\n'), /^.*makes a random key.*\n.*secret is ''.*$/)
+  assert.match(lines.join('\n'), /^.*makes a random key.*$/)
 })
 
 test('a wait for #synced without history is explained', async t => {

@@ -77,7 +77,11 @@ test('a forgotten writer is an error, and SrpProvider honours one with a warning
 
   assert.throws(() => new ProtectedProvider('draft', new Y.Doc(), options), TypeError)
   assert.equal(warnings().length, 0)
-  const provider = new SrpProvider('draft', new Y.Doc(), { ...options, writer: writer.publicKey })
+  const provider = new SrpProvider('draft', new Y.Doc(), {
+    ...options,
+    public: true,
+    writer: writer.publicKey
+  })
 
   await lab.expect(() => `${provider.doc.getText()}` === 'the text')
   assert.equal(warnings().length, 1)

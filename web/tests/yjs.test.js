@@ -467,17 +467,41 @@ test('a disconnect that is chained to connect() yields only to a later connect()
   assert.deepEqual([provider.connected, provider.room], [false, null])
 })
 
-for (const [password, expected] of [
-  [undefined, ['weak_password']],
-  ['kitchen', ['weak_password']],
-  ['9f0c1b7e44d2a8c35e6b', []]
-]) {
-  test(`the password ${password} causes ${expected.length} warnings`, async t => {
-    const { errors, warnings } = await load(startLab(t), { password })
+for (const password of [undefined, '', 'kitchen']) {
+  test(`the password '${password}' opens only a public document`, async t => {
+    const lab = startLab(t, { history: Infinity })
+    const { host, provider, text } = await load(lab, { password, public: true })
+    text.insert(0, 'stored')
+    await lab.wait(provider.destroy())
 
-    assert.deepEqual([warnings, errors], [expected, []])
+    const options = { network: host.net, password }
+    assert.throws(() => new SrpProvider('draft', new Y.Doc(), options), /16 .*`public: true`/)
+    assert.equal(`${(await load(lab, { password, public: true })).text}`, 'stored')
   })
 }
+
+test('a password of 16 characters needs no option', async t => {
+  const options = { password: '9f0c1b7e44d2a8c3', public: undefined }
+
+  const { errors, warnings } = await load(startLab(t), options)
+
+  assert.deepEqual([warnings, errors], [[], []])
+})
+
+test('without history, a document is never saved, and the provider says why', async t => {
+  const lab = startLab(t)
+  const { errors, provider, text } = await load(lab)
+  const shown = []
+  provider.on('saved', ({ saved }) => shown.push(saved))
+
+  text.insert(0, 'word')
+  await lab.pass(700_000)
+  text.insert(0, 'another ')
+
+  await assert.rejects(lab.wait(provider.flush()), { name: 'DeliveryError', message: /history/ })
+  assert.deepEqual([shown, errors.map(({ cause }) => cause.code)], [[false], ['no_history']])
+  assert.equal((await load(lab)).provider.saved, false)
+})
 
 test('an edit during a large upload keeps its author', async t => {
   const lab = startLab(t, { history: Infinity })

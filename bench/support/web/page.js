@@ -58,7 +58,7 @@ const connectors = {
 /** Each shares a document, and returns when the other page is connected directly. */
 const providers = {
   async srpnode({ peers }, doc) {
-    const provider = new SrpProvider('bench', doc, { peers })
+    const provider = new SrpProvider('bench', doc, { peers, public: true })
     await until(() => [...(provider.room?.peers.values() ?? [])].some(peer => peer.direct))
   },
   async 'y-webrtc'({ peers, port, isFirst }, doc) {

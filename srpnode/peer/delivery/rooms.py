@@ -21,6 +21,15 @@ ROOMS_MAX = logwire.ROOMS_MAX - 4  # the events of left rooms need to open some 
 UNSET = {Encryption.create_shared_key(text): text for text in ("", "undefined", "null", "None")}
 
 
+def check_secret(shared_key: bytes) -> None:
+    """Raises ValueError for the key that an unset variable yields."""
+    if (secret := UNSET.get(shared_key)) is not None:
+        raise ValueError(
+            f"this room's secret is {secret!r}, so anybody can join it: check that its variable is "
+            "set. To open a room that anybody may read, pass public=True"
+        )
+
+
 class Rooms:
     """The rooms of one peer.
 
@@ -67,17 +76,8 @@ class Rooms:
         self.readers[room.subcluster_id] = reader
         if self._log.urls and room.has_publishes:
             reader.start(context.tasks, latest)
-        self._check_secret(room)
         self._check_keys(room)
         return reader
-
-    def _check_secret(self, room: Room) -> None:
-        if room.shared_key in UNSET:
-            text = (
-                f"this room's secret is {UNSET[room.shared_key]!r}, so anybody can join it: check "
-                "that its variable is set, or make one with `openssl rand -hex 16`"
-            )
-            self._warn_soon(room, HistoryError(text, "empty_secret"))
 
     def _check_keys(self, room: Room) -> None:
         """Warns if the room's key is also the seed of an identity. The room still works."""

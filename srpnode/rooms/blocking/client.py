@@ -61,9 +61,9 @@ class Client:
         made = background.started() and self._twin.made
         return (made or background.run(self._twin.get)).id
 
-    def join(self, secret: str) -> Room:
+    def join(self, secret: str, *, public: bool = False) -> Room:
         """Returns a new handle of the secret's room. All handles of a room are one member."""
-        return self._open(secret, owns_client=False)
+        return self._open(secret, public, owns_client=False)
 
     def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
         """Closes all rooms, flushes them, and stops the client. The program's exit does so too."""
@@ -75,10 +75,10 @@ class Client:
     def __exit__(self, *raised: object) -> None:
         background.run(lambda: close_after(self._close, raised[1]), logs.END_S)
 
-    def _open(self, secret: str, owns_client: bool) -> Room:
+    def _open(self, secret: str, is_public: bool, owns_client: bool) -> Room:
         async def join() -> AsyncRoom:
             client = await self._twin.get()
-            return client.open(secret, owns_client=owns_client)
+            return client.open(secret, owns_client=owns_client, is_public=is_public)
 
         async def on_close(room: Room, timeout_s: Timeout) -> None:
             self._rooms.discard(room)
@@ -87,6 +87,7 @@ class Client:
 
         cluster_id = Encryption.create_cluster_id(self.application)
         room_id = Encryption.create_key_pair(keys.room_key(secret)).public_key
+        keys.check_length(secret, is_public)
         room = Room(self, keys.fingerprint(cluster_id, room_id), join, on_close)
         if not self._is_deferred():
             background.run(room._twin.get)
@@ -121,23 +122,29 @@ def connect(server: ServerOption, application: str, **options: Unpack[ClientOpti
 
 
 def join(
-    server: ServerOption, application: str, secret: str, **options: Unpack[ClientOptions]
+    server: ServerOption,
+    application: str,
+    secret: str,
+    *,
+    public: bool = False,
+    **options: Unpack[ClientOptions],
 ) -> Room:
     """Makes a client with one room, whose calls block and work from any thread.
 
     server       the server's URL, or a list of URLs
     application  its name, as in the server's configuration
     secret       selects the room, and lets its holders read and write; see create_secret()
+    public       True: anybody may read and write, so the secret may have under 16 characters
     options      such as state, token, start_offline and timeout_s; see ClientOptions
 
     It raises UnreachableError or AccessError if the server is away or refuses the token. With
     `state` or `start_offline`, it returns at once, and `status` reports such problems.
     Join once and keep the room: it closes with a `with` statement, close() or the program's exit.
     """
-    check_secrets(secret, options)
+    check_secrets(secret, public, options)
     client = Client(server, application, options)
     try:
-        return client._open(secret, owns_client=True)
+        return client._open(secret, public, owns_client=True)
     except BaseException:
         client.close(0)
         raise

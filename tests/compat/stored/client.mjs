@@ -102,7 +102,8 @@ const steps = {
     const { SrpProvider } = await load('src/yjs.js')
     const { Doc } = await load('node_modules/yjs/dist/yjs.mjs')
     const { net: network } = await member(editor)
-    const provider = new SrpProvider('notes', new Doc(), { network, password: 'secret' })
+    const options = { network, password: 'secret', public: true }
+    const provider = new SrpProvider('notes', new Doc(), options)
     const content = provider.doc.getText()
     while (!provider.synced) await sleep(50)
     for (const { remove = 0, append = '' } of edits) {

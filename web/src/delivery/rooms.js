@@ -4,7 +4,6 @@ import { isEqual, toHex } from '../base/bytes.js'
 import { HistoryError } from '../base/errors.js'
 import { Bucket } from '../base/limits.js'
 import { sendLeave } from '../core/membership.js'
-import { findUnsetSecret } from '../wire/crypto.js'
 import { STREAM } from '../wire/packet.js'
 import { HELLO, writeRefusal } from '../wire/session.js'
 import { Census } from './publishing/census.js'
@@ -56,7 +55,6 @@ export class Rooms {
     if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
     room.census = new Census(core.clock)
     if (packer.rules.presence !== false) room.census.start(this.isOnline)
-    this.checkSecret(room, packer)
     this.checkKeys(room, packer)
     const reader = new RoomReader(room, packer, reading, parts)
     const courier = new Courier(room, packer, reader, { ...parts, pace })
@@ -65,19 +63,6 @@ export class Rooms {
     if (packer.rules.publishes === false) core.joins.wholeRooms.set(room.id, { isSampled: false })
     core.subscribe(packer.subclusterId, tagOf(packer, packer.signingKeys.publicKey))
     return courier
-  }
-
-  /**
-   * @param {import('./publishing/room_writer.js').Audience} room
-   * @param {import('../wire/packing.js').Packer} packer
-   */
-  checkSecret(room, { sealer }) {
-    const secret = findUnsetSecret(sealer.keys)
-    if (secret === undefined) return
-    const text =
-      `this room's secret is '${secret}', so anybody can join it: check that its variable is set, ` +
-      'or make one with `openssl rand -hex 16`'
-    this.core.clock.after(0, () => room.noteWarning(new HistoryError(text, 'empty_secret')))
   }
 
   /**

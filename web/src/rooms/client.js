@@ -63,6 +63,12 @@ const DAY_MS = 86_400_000
  * @property {AbortSignal} [signal]  ends that wait
  */
 
+/**
+ * @typedef {object} JoinOptions
+ * @property {boolean} [public]  true: anybody may read and write, so the secret may have under 16
+ *   characters
+ */
+
 /** @typedef {(options: Options, use: {contactMs: number}) => Promise<Network>} StartNetwork */
 
 /** One member in any number of rooms. Made by connect() or join(). */
@@ -133,9 +139,12 @@ export class Client {
    * A new handle of the room that a secret selects. Closing it leaves other handles working.
    * @template {Schema} [S={}]
    * @param {string} secret
+   * @param {JoinOptions} [options]
    * @returns {Promise<Room<S>>}
    */
-  join(secret) {
+  async join(secret, options = {}) {
+    checkOptions(options, ['public'], 'join')
+    checkSecret(secret, options)
     return this.openRoom(secret, false)
   }
 
@@ -160,7 +169,6 @@ export class Client {
    */
   async openRoom(secret, closesClient) {
     const { clock, clusterId, signingKeys } = this.#network
-    checkSecret(secret)
     const key = await Encryption.createSharedKey(secret)
     const keys = await Encryption.createKeyPair(key)
     if (isEqual(keys.publicKey, signingKeys.publicKey)) throw exposedIdentity()
@@ -362,13 +370,14 @@ export async function connectWith(start, server, application, options = {}) {
  * @param {Options['peers']} server
  * @param {string} application
  * @param {string} secret
- * @param {ClientOptions} options
+ * @param {ClientOptions & JoinOptions} options
  * @internal
  */
 export async function joinWith(start, server, application, secret, options = {}) {
-  checkOptions(options, OPTIONS, 'join')
-  checkSecret(secret, options.identitySecret)
-  const client = await connectWith(start, server, application, options)
+  checkOptions(options, [...OPTIONS, 'public'], 'join')
+  checkSecret(secret, options)
+  const { public: _, ...rest } = options
+  const client = await connectWith(start, server, application, rest)
   return closeOnFailure(client, client.openRoom(secret, true))
 }
 

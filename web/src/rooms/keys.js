@@ -3,7 +3,6 @@
 import { blake2b } from '@noble/hashes/blake2.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, randomBytes, toBytes, toHex } from '../base/bytes.js'
-import { warnOnce } from '../base/warn.js'
 import { Encryption } from '../wire/crypto.js'
 
 const SECRET_BYTES = 16
@@ -31,14 +30,15 @@ function checkPresent(secret, name) {
 
 /**
  * @param {string} secret
- * @param {string} [identitySecret]
+ * @param {{public?: boolean, identitySecret?: string}} options
  */
-export function checkSecret(secret, identitySecret) {
+export function checkSecret(secret, options) {
   checkPresent(secret, "the room's secret")
-  if (secret === identitySecret) throw exposedIdentity()
-  if (!isShort(secret)) return
+  if (secret === options.identitySecret) throw exposedIdentity()
+  if (!isShort(secret) || options.public === true) return
   const problem = `has fewer than ${SECRET_LENGTH_MIN} characters, so others can guess it`
-  warnOnce(`the room's secret ${problem}: ${MAKE_ONE}`)
+  const otherwise = 'To open a room that anybody may read, pass `public: true`'
+  throw new RangeError(`the room's secret ${problem}: ${MAKE_ONE}. ${otherwise}`)
 }
 
 export const exposedIdentity = () =>

@@ -302,10 +302,15 @@ function deriveKey(seed) {
 }
 
 /**
- * The secret of a room, if it comes from an unset variable.
- * @param {KeyPair} keys  of the room
+ * Throws RangeError for the key that an unset variable yields.
+ * @param {Uint8Array} key
  * @internal
  */
-export function findUnsetSecret({ privateKey }) {
-  return UNSET.find(text => deriveKey(text).every((byte, i) => byte === privateKey[i]))
+export function checkSharedKey(key) {
+  const secret = UNSET.find(text => deriveKey(text).every((byte, i) => byte === key[i]))
+  if (secret === undefined) return
+  throw new RangeError(
+    `this room's secret is '${secret}', so anybody can join it: check that its variable is set. ` +
+      'To open a room that anybody may read, pass `public: true`'
+  )
 }
