@@ -24,7 +24,7 @@ from srpnode import parse
 from srpnode.config import load, write
 from srpnode.errors import OperatorError, require_linux
 from srpnode.peer.crypto import Encryption
-from srpnode.peer.errors import NetworkError
+from srpnode.peer.errors import DeliveryError, NetworkError
 from srpnode.peer.network import Network, network
 
 require_linux("srpnode.testing")
@@ -129,8 +129,13 @@ class PrivateNode:
 
         :meta private:
         """
+
+        async def close(client: Network) -> None:
+            with contextlib.suppress(DeliveryError):  # a test may end during an outage
+                await client.close(CLOSE_S)
+
         try:
-            await asyncio.gather(*(client.close(CLOSE_S) for client in self._clients))
+            await asyncio.gather(*map(close, self._clients))
         finally:
             await self.stop()
 

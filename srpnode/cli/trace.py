@@ -58,6 +58,7 @@ async def _publish(
 ) -> dict[str, Any]:
     before = near.counters()["out_publish"]
     started_s = time.monotonic()
+    sub.on("#undelivered", lambda _: None)  # the step reports that
     (packet_id,) = await sub.emit(name, b"", ttl_s=TTL_S, timeout_s=timeout_s)
     sent_to = near.counters()["out_publish"] - before
     result = await _arrival(events, started_s, timeout_s)

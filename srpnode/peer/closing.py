@@ -9,9 +9,9 @@
     STOPPED    No callback starts, and the state closes. Running callbacks are cancelled and
                awaited, except the task that is in close(). A loop's task is never cancelled.
 
-What is left makes close() log a warning, not raise. With a state folder, unfinished events of the
-log come again at the next start, and unconfirmed events are sent then. Without one, each
-unconfirmed event causes #undelivered.
+With a state folder, unfinished events of the log come again at the next start, and unconfirmed
+events are sent then. Without one, each unconfirmed event causes #undelivered; if nobody listens,
+Network.close() raises.
 
 Invariants:
   - The outbox sends in every state before STOPPED, and each finished event is saved at once. A kill

@@ -122,6 +122,8 @@ class Client:
             timeout_s = max(0.0, started_s + timeout_s - monotonic())
         try:
             await self._network.close(timeout_s)
+        except DeliveryError as error:
+            lost += error.undelivered
         finally:
             self._closed.set()
         if lost:

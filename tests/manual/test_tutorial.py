@@ -60,6 +60,21 @@ await until(() => talk.textContent.endsWith('later (not sent yet)'))
 await until(() => talk.textContent === 'earlier\\nhasty\\nready\\nlater')
 type('done')
 </script>"""
+# A user of the tutorial's page, who tries to leave before, during and after an outage.
+LEAVER = """<script type="module">
+const until = async test => { while (!test()) await new Promise(go => setTimeout(go, 50)) }
+const type = text => { line.value = text; line.onchange() }
+const isAsked = () => !dispatchEvent(new Event('beforeunload', { cancelable: true }))
+await until(() => !line.hidden)
+const [asked, online] = [[isAsked()], report.textContent]
+type('ready')
+await until(() => report.textContent !== online)
+type('later')
+await until(() => notes.textContent.includes('later (saving)'))
+asked.push(isAsked())
+await until(() => notes.textContent === 'ready\\nlater\\n' && !isAsked())
+type(String(asked))
+</script>"""
 # Without automatic HTTPS, Caddy contacts no certificate authority.
 CADDY_OPTIONS = "{\nadmin off\nauto_https off\ndefault_bind 127.0.0.1\n}\n"
 
@@ -147,9 +162,28 @@ def test_the_first_page_chats_from_a_file_and_waits_for_the_history(tmp_path):
     assert lines == ["earlier", "hasty", "ready", "later", "done"]
 
 
+def test_the_browser_asks_before_it_discards_an_unsent_note(tmp_path):
+    (page,) = blocks(TUTORIAL, "html")
+    file, secret, notes = tmp_path / "index.html", create_secret(), []
+    web_dir()
+    with Site(*HELLO) as site, sync.join(site.url, "hello", secret) as room:
+        file.write_text(substitute(page, {URL: site.url}) + LEAVER)
+        room.on("note", lambda event: notes.append(event.data), after="start")
+        link = f"{file.as_uri()}#room={secret}"
+
+        with contextlib.closing(Browser("chromium", SimpleNamespace(enter=list), link)):
+            eventually(lambda: notes, "the page")
+            site.service.end()
+            site.service.start()
+            eventually(lambda: len(notes) == 3, lambda: notes)
+
+    assert notes == ["ready", "later", "false,true"]
+
+
 def test_the_commands_of_the_tutorial_share_a_room():
     commands = re.search(r"    export SRPNODE_SERVER.*\n.*\n.*", (ROOT / TUTORIAL).read_text())[0]
+    secret = create_secret()
     with Site(*HELLO, gateway=False) as site:
-        script = substitute(commands, {URL: site.url, ".venv/bin/": ""})
+        script = substitute(commands, {URL: site.url, ".venv/bin/": "", "=SECRET": f"={secret}"})
 
         assert '"data": "buy milk"' in shell(f"{script} -n 1", site.node)

@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from srpnode import ClosedError, Encryption, OutboxFullError, StateError
+from srpnode import ClosedError, DeliveryError, Encryption, OutboxFullError, StateError
 from srpnode.peer.delivery.publishing import outbox
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.simulated import KEY, simulated
@@ -50,6 +50,45 @@ async def test_each_blocked_emit_ends_at_its_timeout_or_with_the_peer(world, mon
     await room.net.close(0)
 
     assert list(map(type, await ended)) == [ClosedError, OutboxFullError] * 2
+
+
+async def emit_in_outage(world, state=None, **options):
+    world.is_down = True
+    room = await world.join(state, presence=False)
+    await room.emit("news", b"unsent", **options)
+    await asyncio.sleep(3)
+    return room
+
+
+@pytest.mark.parametrize("options", [{}, {"ttl_s": 1}], ids=["by itself", "earlier"])
+@simulated
+async def test_close_raises_once_for_an_event_that_was_given_up(world, options):
+    room = await emit_in_outage(world, **options)
+
+    with pytest.raises(DeliveryError) as raised:
+        async with room.net:
+            pass
+
+    assert [each.value for each in raised.value.undelivered] == [b"unsent"]
+    await room.net.close()
+
+
+@simulated
+async def test_close_does_not_raise_for_an_event_that_is_reported_abandoned_or_kept(world):
+    heard = await emit_in_outage(world)
+    heard.on("#undelivered", lambda _: None)
+    await heard.net.close()
+
+    flushed = await emit_in_outage(world, ttl_s=1)
+    with pytest.raises(DeliveryError):
+        await flushed.flush()
+    await flushed.net.close()
+
+    await (await emit_in_outage(world)).net.close(0)
+    await (await emit_in_outage(world, "state")).net.close()
+    with pytest.raises(KeyError):
+        async with (await emit_in_outage(world)).net:
+            raise KeyError
 
 
 @simulated

@@ -11,9 +11,9 @@
  *              an exception may still end the process (base/jobs.js).
  *   RELEASED   Another network can open the state.
  *
- * What is left makes close() log a warning, not reject. With a state, unfinished events of the log
- * come again at the next start, and unconfirmed events are sent then. Without one, each unconfirmed
- * event causes #undelivered.
+ * With a state, unfinished events of the log come again at the next start, and unconfirmed events
+ * are sent then. Without one, each unconfirmed event causes #undelivered; if nobody listens,
+ * Network.close() rejects.
  *
  * Invariants:
  *   - The outbox sends in every state before CLOSED. Each finished event is saved as soon as the

@@ -69,9 +69,9 @@ async function start(options, { writeChange, contactMs }) {
 export const removeState = name => removeStateWith(name, removeDatabase)
 
 /**
- * Tries to save and says goodbye when the page unloads. Joins again if the back-forward cache
- * restores it. A page that comes back into view checks its connections, because a phone may have
- * cut them silently.
+ * Asks the user before the page takes unsent events with it. Tries to save and says goodbye when it
+ * unloads, and joins again if the back-forward cache restores it. A page that comes back into view
+ * checks its connections, because a phone may have cut them silently.
  * @param {import('./network.js').Network} started
  */
 function leaveWithPage(started) {
@@ -79,6 +79,10 @@ function leaveWithPage(started) {
   /** @type {(type: string, listener: (event: any) => unknown) => void} */
   const listen = (type, listener) =>
     globalThis.addEventListener?.(type, listener, { signal: listening.signal })
+  listen('beforeunload', event => {
+    const { entries, spool } = started.publisher
+    if (entries.size && !spool.isDurable) event.preventDefault()
+  })
   listen('pagehide', () => started.publisher.appender.endHolds())
   listen('pagehide', () => started.state.saveNotes())
   listen('pagehide', () => started.parts.closing.sayGoodbye('the page was unloaded'))

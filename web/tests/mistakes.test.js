@@ -4,7 +4,7 @@ import { inspect } from 'node:util'
 import { Doc } from 'yjs'
 import { Encryption, network } from '../src/node.js'
 import { SrpProvider } from '../src/yjs.js'
-import { Lab } from './rooms.js'
+import { Lab, memoryDisk } from './rooms.js'
 import { Service } from './scripted.js'
 
 const peers = '127.0.0.1:9'
@@ -154,4 +154,43 @@ test('no error has a password', async () => {
     assert.match(error.message, /…@127/)
     assert.doesNotMatch(inspect(error), /sesame/)
   }
+})
+
+/** Returns a client whose one event nobody confirms. */
+async function emitInOutage(t, how, disk) {
+  recordWarnings(t)
+  const lab = new Lab()
+  const host = await lab.join({ disk, ignoresFailures: true }, { state: disk && 'disk' })
+  lab.isolate(host)
+  await lab.wait(host.room.emit('news', 'unsent', how))
+  return { lab, net: host.net, room: host.room }
+}
+
+for (const [when, how] of [['by itself'], ['earlier', { ttlMs: 100 }]]) {
+  test(`close() throws once for an event that was given up ${when}`, async t => {
+    const { lab, net } = await emitInOutage(t, how)
+    await lab.pass(3000)
+
+    await assert.rejects(lab.wait(net.close()), ({ name, undelivered: [lost, ...more] }) => {
+      assert.deepEqual([name, lost.event, more], ['DeliveryError', 'news', []])
+      return true
+    })
+    await net.close()
+  })
+}
+
+test('close() does not throw for an event that is reported, abandoned or kept', async t => {
+  const heard = await emitInOutage(t)
+  heard.room.on('#undelivered', () => {})
+  await heard.lab.wait(heard.net.close())
+
+  const flushed = await emitInOutage(t, { ttlMs: 100 })
+  await assert.rejects(flushed.lab.wait(flushed.room.flush()), { name: 'DeliveryError' })
+  await flushed.lab.wait(flushed.net.close())
+
+  const abandoned = await emitInOutage(t)
+  await abandoned.lab.wait(abandoned.net.close(0))
+
+  const kept = await emitInOutage(t, {}, memoryDisk())
+  await kept.lab.wait(kept.net.close())
 })

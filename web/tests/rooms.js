@@ -63,6 +63,7 @@ export class Lab extends Internet {
     const host = await this.member(all, { disk, state, heard: [], failed: [], ...properties })
     if (disk) keepAcquaintances(host.net)
     if (!host.isDeaf) host.room.on('news', message => host.heard.push(String(message).trim()))
+    if (host.ignoresFailures) return host
     host.net.on('#undelivered', ({ value }) =>
       host.failed.push(Buffer.from(value).toString().trim())
     )

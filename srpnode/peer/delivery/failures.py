@@ -18,22 +18,35 @@ BYTES_MAX = 16_000_000
 logger = logging.getLogger("srpnode")
 
 
+class Unheard:
+    """Stands in for the listeners that a program does not have."""
+
+
+UNHEARD = Unheard()
+Concerned = Listeners | Unheard
+
+
 class Failures:
-    """The failures that no flush() has raised yet, each with the peer, room and network it hit."""
+    """The failures that no flush() has raised yet, each with the peer, room and network it hit.
+
+    A publish whose failure no listener has heard also concerns UNHEARD, for which close() raises.
+    """
 
     def __init__(self) -> None:
         self.count = 0
-        self._kept: deque[tuple[Undelivered, list[Listeners]]] = deque()
+        self._kept: deque[tuple[Undelivered, list[Concerned]]] = deque()
         self._bytes = 0
-        self._evicted: WeakKeyDictionary[Listeners, Undelivered] = WeakKeyDictionary()
+        self._evicted: WeakKeyDictionary[Concerned, Undelivered] = WeakKeyDictionary()
         self._has_warned = False
         self._flushes: dict[object, tuple[Listeners, list[Undelivered]]] = {}
 
     def report(self, failure: Undelivered, *concerned: Listeners | None) -> None:
         emitters = [each for each in concerned if each]
+        is_heard = any(each.has_listener("#undelivered") for each in emitters)
+        unheard = [] if is_heard or failure.peer_id else [UNHEARD]
         self.count += 1
         kept = failure if self._bytes < BYTES_MAX else replace(failure, value=b"")
-        self._kept.append((kept, emitters))
+        self._kept.append((kept, [*emitters, *unheard]))
         self._bytes += len(kept.value)
         if len(self._kept) > KEPT_MAX:
             oldest, its_emitters = self._kept.popleft()
@@ -42,7 +55,7 @@ class Failures:
                 self._evicted[emitter] = replace(oldest, value=b"")
         for emitter in emitters:
             emitter.hand_out("#undelivered", failure)
-        if not self._has_warned and not any(each.has_listener("#undelivered") for each in emitters):
+        if not self._has_warned and not is_heard:
             self._has_warned = True
             logger.warning("%s. Handle #undelivered or call flush() to see all failures", failure)
 
@@ -59,7 +72,7 @@ class Failures:
         if taken:
             raise DeliveryError(taken)
 
-    def raise_for(self, emitter: Listeners) -> None:
+    def raise_for(self, emitter: Concerned) -> None:
         """Raises DeliveryError with the failures of a peer, room or network, and forgets them."""
         kept = [each for each in self._kept if emitter in each[1]]
         found = [failure for failure, _ in kept]

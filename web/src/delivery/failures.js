@@ -18,23 +18,37 @@ const LISTED_BYTES_MAX = 16_000_000
 /** @typedef {import('../base/events.js').Emitter<any> & {failures: Failures}} Scope */
 
 let hasWarned = false
+/** @type {WeakMap<Undelivered, Failures>} */
+const networkOf = new WeakMap() // for the failures that are `unheard` there
 
 /**
  * Fires #undelivered, and fails the next flush(), of each scope. Warns once if nobody listens.
  * @param {Undelivered} undelivered
- * @param {(Scope | undefined)[]} scopes
+ * @param {(Scope | undefined)[]} scopes  the last one is the network
  */
 export function report(undelivered, ...scopes) {
+  const isHeard = scopes.some(scope => scope?.hasListener('#undelivered'))
+  if (!isHeard && !undelivered.peerId) scopes.at(-1).failures.addUnheard(undelivered)
   for (const scope of new Set(scopes)) {
     scope?.failures.add(undelivered)
     scope?.handOut('#undelivered', undelivered)
   }
-  if (hasWarned || scopes.some(scope => scope?.hasListener('#undelivered'))) return
+  if (hasWarned || isHeard) return
   hasWarned = true
   console.warn(
     `srpnode: '${undelivered.event}' was not confirmed: ${undelivered.reason}. ` +
       "Listen for '#undelivered' or await flush() to handle this."
   )
+}
+
+/**
+ * @param {number} count
+ * @param {Undelivered[]} listed
+ */
+function explain(count, listed) {
+  const [{ event, reason }] = listed
+  const text = `${count} event(s) not confirmed, first '${event}': ${reason}`
+  return new DeliveryError(`${text}; error.undelivered lists them`, listed)
 }
 
 export class Failures {
@@ -44,6 +58,21 @@ export class Failures {
   bytes = 0
   /** @type {Set<{error?: DeliveryError}>} */
   flushes = new Set() // that are waiting
+  /** @type {Set<Undelivered>} publishes that neither a listener nor a flush() has reported */
+  unheard = new Set()
+
+  /** @param {Undelivered} undelivered */
+  addUnheard(undelivered) {
+    const isFull = this.unheard.size >= LISTED_MAX || this.bytes > LISTED_BYTES_MAX
+    if (isFull && this.unheard.size) return
+    this.unheard.add(undelivered)
+    networkOf.set(undelivered, this)
+  }
+
+  /** Ends a close(). Throws DeliveryError. */
+  checkUnheard() {
+    if (this.unheard.size) throw explain(this.unheard.size, [...this.unheard])
+  }
 
   /** @param {Undelivered} undelivered */
   add(undelivered) {
@@ -68,10 +97,9 @@ export class Failures {
     }
     const { count, listed } = this
     Object.assign(this, { listed: [], count: 0, bytes: 0 })
+    for (const each of listed) networkOf.get(each)?.unheard.delete(each)
     if (count) {
-      const [{ event, reason }] = listed
-      const text = `${count} event(s) not confirmed, first '${event}': ${reason}`
-      flush.error = new DeliveryError(`${text}; error.undelivered lists them`, listed)
+      flush.error = explain(count, listed)
       for (const other of this.flushes) other.error ??= flush.error
     }
     if (flush.error) throw flush.error

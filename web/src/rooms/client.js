@@ -297,7 +297,11 @@ export class Client {
     for (const entry of lost) publisher.remove(entry)
     await Promise.all(closings)
     publisher.promised.isAwaited = false
-    await this.#network.close(wait.signal?.aborted ? 0 : Math.max(0, endMs - clock.now()))
+    const leftMs = wait.signal?.aborted ? 0 : Math.max(0, endMs - clock.now())
+    await this.#network.close(leftMs).catch(error => {
+      if (!loss) throw error
+      loss.undelivered.push(...error.undelivered)
+    })
     if (loss) throw loss
   }
 
