@@ -169,7 +169,7 @@ def test_a_lone_writer_saves_without_flushing_or_closing(pages, peers, title):
         editor = Editor(page, title, peers)
         assert editor.load() == text
         editor.do("type", text=page.name)
-        editor.wait(saved=True)
+        editor.wait(held=True, saved=isinstance(peers, str))
         text += page.name
         renew(page)
 

@@ -133,7 +133,7 @@ def test_the_editor_merges_edits_and_keeps_the_text_for_a_latecomer(pages):
     alice.request("paste", text="😁 hello ", key="Home")
     for page in pages:
         reads(page, "😁 hello 😀 world")
-        sees(page, "saved")
+        sees(page, "not saved")  # this server has no history
     poll(lambda: bob.request("edited")["names"] == ["alice"], "a named cursor")
     assert alice.request("audit")["found"] == []
 

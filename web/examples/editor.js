@@ -41,7 +41,7 @@ async function findDocument() {
   offerCopy(view, () => view.dataset.link)
   // Readers could otherwise recover the text that was deleted before they got the link.
   view.addEventListener('click', () => provider.compact().catch(showProblem))
-  $('grants').append(' The view-only link lets people read it, and also what you delete later.')
+  $('grants').append(' The view-only link lets people read it.')
   return { password, writer }
 }
 
@@ -111,6 +111,7 @@ new EditorView({
 keepAboveKeyboard($('text'))
 
 function describeSaving() {
+  if (provider.room?.hasHistory === false) return 'not saved'
   if (!provider.saved) return provider.connected ? 'saving …' : 'waiting to save …'
   if (!provider.connected) return 'offline'
   return provider.synced ? (isViewer ? 'view only' : 'saved') : 'loading …'
@@ -120,8 +121,9 @@ for (const event of ['status', 'synced', 'saved']) {
   provider.on(event, () => ($('saving').textContent = describeSaving()))
 }
 provider.once('synced', () => ($('protect').hidden = Boolean(access.writer)))
-provider.on('error', showError)
-provider.on('warning', warning => warning.code === 'weak_password' || showProblem(warning))
+// explainRetention() tells of missing history.
+provider.on('error', error => error.cause?.code === 'no_history' || showError(error))
+provider.on('warning', showProblem)
 provider.on('expired', ({ expired }) => {
   if (expired && !doc.getText().length) showNotice('The text of this room has expired.')
 })

@@ -86,6 +86,65 @@ test('compact() removes deleted text, and undo still brings it back', async t =>
   assert.equal(`${(await pry(lab)).getText()}`, 'Our offer. Down to 900.')
 })
 
+/** Returns an editor that has saved a sentence, and has just deleted it. */
+async function deleteOffer(lab) {
+  const editor = await load(lab, { writer })
+  editor.text.insert(0, 'Our offer. Down to 900.')
+  await lab.wait(editor.provider.flush())
+  editor.text.delete(10, 13)
+  return editor
+}
+
+for (const [when, next] of Object.entries({
+  'after 20 s': lab => lab.pass(20_000),
+  'once the editor has closed': (lab, { provider }) => lab.wait(provider.destroy()),
+  'after a crash, once another editor has opened it': async (lab, { host, provider }) => {
+    await lab.wait(provider.flush())
+    host.crash()
+    await load(lab, { writer })
+    await lab.pass(20_000)
+  },
+  'that was deleted while disconnected': async (lab, { provider, text }) => {
+    text.insert(10, ' Or 900.')
+    await lab.wait(provider.disconnect())
+    text.delete(10, 8)
+    await lab.wait(provider.connect())
+    await lab.pass(20_000)
+  }
+})) {
+  test(`a reader finds no deleted text ${when}`, async t => {
+    const lab = startProtected(t)
+
+    await next(lab, await deleteOffer(lab))
+
+    const doc = await pry(lab)
+    assert.deepEqual([`${doc.getText()}`, holds(doc, '900')], ['Our offer.', false])
+  })
+}
+
+test('a deletion costs one snapshot, which does not show as unsaved', async t => {
+  const lab = startProtected(t)
+  const { provider } = await deleteOffer(lab)
+  await lab.wait(provider.flush())
+  const snapshot = t.mock.method(provider.room, 'snapshot')
+  const shown = []
+  provider.on('saved', ({ saved }) => shown.push(saved))
+
+  await lab.pass(1_300_000)
+  await lab.wait(provider.destroy())
+
+  assert.deepEqual([snapshot.mock.callCount(), shown], [1, []])
+})
+
+test('an editor is warned if the server keeps its deleted text', async t => {
+  const lab = startProtected(t, { snapshots: false })
+  const { warnings } = await deleteOffer(lab)
+
+  await lab.pass(20_000)
+
+  assert.deepEqual(warnings, ['no_compaction'])
+})
+
 test('compact() says why deleted text stays', async t => {
   const lab = startLab(t, { history: Infinity, allowsSnapshots: false })
   const refused = await load(lab)

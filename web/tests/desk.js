@@ -24,9 +24,21 @@ export function makeDesk({ Doc, Encryption, SrpProvider, network }) {
     connect: provider => provider.connect(),
     flush: provider => provider.flush(),
     close: provider => provider.destroy(),
-    look({ awareness, connected, doc, error = '', expired, loaded = null, saved, synced }) {
-      const cursors = awareness.getStates().size
-      return { connected, cursors, error, expired, loaded, saved, synced, text: `${doc.getText()}` }
+    /** `held`: the server has the edits, if only in its cache. */
+    look(provider) {
+      const {
+        awareness,
+        connected,
+        doc,
+        error = '',
+        expired,
+        loaded = null,
+        saved,
+        synced
+      } = provider
+      const [cursors, text] = [awareness.getStates().size, `${doc.getText()}`]
+      const held = provider.binding?.saver.isSettled ?? false
+      return { connected, cursors, error, expired, held, loaded, saved, synced, text }
     },
     async chat(_, { title, peers, count }) {
       const net = await network({

@@ -1,5 +1,6 @@
 /** Yjs providers in virtual time, on a network with 5 % loss. */
 
+import assert from 'node:assert/strict'
 import { ProtectedProvider, SrpProvider } from 'srpnode/yjs'
 import * as Y from 'yjs'
 import { LogService } from './logservice.js'
@@ -38,6 +39,14 @@ export async function load(lab, options) {
   await lab.expect(() => editor.provider.synced)
   return editor
 }
+
+/** Whether the server has the edits. Without history, `saved` never tells that a cache has them. */
+export const isHeld = ({ binding, saved }) =>
+  binding?.saver.lacksHistory ? binding.saver.isSettled : saved
+
+/** Waits until a node has the edits of a document without history. */
+export const flushToCache = (lab, provider) =>
+  assert.rejects(lab.wait(provider.flush()), ({ cause }) => cause.code === 'no_history')
 
 /** What a latecomer has at the moment of `synced`. */
 export async function readLate(lab) {

@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { SrpProvider } from 'srpnode/yjs'
 import * as Y from 'yjs'
 import { Box, Exchange } from '../src/wire/box.js'
-import { load, open, readLate, startLab } from './editors.js'
+import { flushToCache, isHeld, load, open, readLate, startLab } from './editors.js'
 import { memoryDisk } from './rooms.js'
 import { IS_LONG, runs } from './tiers.js'
 
@@ -78,7 +79,7 @@ for (const [kind, history] of Object.entries({ 'with history': Infinity, 'in cac
     for (const letter of 'word') {
       await lab.pass(100)
       text.insert(text.length, letter)
-      assert.equal(provider.saved, false)
+      assert.equal(isHeld(provider), false)
     }
     await lab.pass(1000)
     host.crash()
@@ -100,7 +101,8 @@ for (const [kind, history] of Object.entries({ 'with history': Infinity, 'in cac
     second.text.insert(1, 'b')
 
     await lab.expect(() => `${remote.text}` === 'ab' && states.size === 2, 2000)
-    assert.deepEqual([...first.errors, ...second.errors], [])
+    const causes = [...first.errors, ...second.errors].map(({ cause }) => cause?.code)
+    assert.deepEqual(causes, history ? [] : ['no_history', 'no_history'])
   })
 
   test(`opening with a local copy stores nothing, ${kind}`, async t => {
@@ -115,7 +117,7 @@ for (const [kind, history] of Object.entries({ 'with history': Infinity, 'in cac
     Y.applyUpdate(again.provider.doc, Y.encodeStateAsUpdate(provider.doc), 'y-indexeddb')
     await lab.pass(20_000)
 
-    assert.equal(again.provider.saved, true)
+    assert.equal(isHeld(again.provider), true)
     assert.equal((lab.log?.records ?? again.provider.room.history()).length, 1)
   })
 
@@ -125,10 +127,10 @@ for (const [kind, history] of Object.entries({ 'with history': Infinity, 'in cac
     lab.isolate(host)
     text.insert(0, 'offline')
     await lab.expect(() => !provider.connected && !provider.synced && errors.length)
-    assert.equal(provider.saved, false)
+    assert.equal(isHeld(provider), false)
 
     lab.mend()
-    await lab.expect(() => provider.connected && provider.synced && provider.saved)
+    await lab.expect(() => provider.connected && provider.synced && isHeld(provider))
     host.net.close()
     await lab.expect(() => !provider.connected, 0)
   })
@@ -144,7 +146,7 @@ for (const [kind, history] of Object.entries({ 'with history': Infinity, 'in cac
     host.crash()
 
     const again = await load(lab, { disk })
-    await lab.expect(() => again.provider.saved)
+    await lab.expect(() => isHeld(again.provider))
     again.host.crash()
 
     assert.equal(await readLate(lab), 'early late')
@@ -160,7 +162,7 @@ test('a slow paste shows as unsaved, and holds up neither typing nor a timeout',
   await lab.pass(1000)
   host.crash()
 
-  assert.equal(provider.saved, false)
+  assert.equal(isHeld(provider), false)
   assert.equal(provider.doc.clientID, provider.awareness.clientID)
   assert.equal(await readLate(lab), 'word')
 })
@@ -278,7 +280,12 @@ for (const [{ seed, label }, history] of cases) {
         typed: []
       }
       editor.undoer = new Y.UndoManager(editor.text, { captureTimeout: 0 })
-      editor.provider.on('saved', now => now.saved && saved.push(...editor.typed.splice(0)))
+      const setStatus = editor.provider.setStatus.bind(editor.provider) // at each change
+      editor.provider.setStatus = status => {
+        setStatus(status)
+        const isCurrent = !editor.provider.binding?.isEnding || editor.provider.saved
+        if (isCurrent && isHeld(editor.provider)) saved.push(...editor.typed.splice(0))
+      }
       return editor
     }
     const editors = [await start(), await start(), await start()]
@@ -308,7 +315,7 @@ for (const [{ seed, label }, history] of cases) {
     }
     if (seed % 2) {
       lab.mend()
-      await lab.expect(() => editors.every(({ provider }) => provider.saved), 120_000)
+      await lab.expect(() => editors.every(({ provider }) => isHeld(provider)), 120_000)
     }
     for (const host of lab.hosts) if (host.net) host.crash()
 
@@ -390,7 +397,7 @@ test("an edit inside another tab's paste is saved only with that paste", async t
   await lab.expect(() => b.text.length)
 
   b.text.insert(9, 'word')
-  await lab.expect(() => b.provider.saved, 120_000)
+  await lab.expect(() => isHeld(b.provider), 120_000)
 
   assert.equal(a.host.net.publisher.entries.size, 0)
 })
@@ -399,7 +406,7 @@ test('a fetch from the cache that stalls does not count as synced', async t => {
   const lab = startLab(t)
   const { host, provider, text } = await load(lab)
   text.insert(0, 'word')
-  await lab.wait(provider.flush())
+  await flushToCache(lab, provider)
   host.crash()
   const late = await open(lab)
   const deaf = t.mock.method(late.host.net.core.catchup, 'onListing', () => {})
@@ -430,11 +437,11 @@ test("edits that have left the room's bounded history are not published again", 
   const lab = startLab(t)
   const { provider, text } = await load(lab)
   text.insert(0, 'first')
-  await lab.wait(provider.flush())
+  await flushToCache(lab, provider)
   provider.room.kept.messages.clear() // as after 4096 events
 
   text.insert(5, ' second')
-  await lab.wait(provider.flush())
+  await flushToCache(lab, provider)
 
   assert.equal(provider.room.history().length, 1)
 })

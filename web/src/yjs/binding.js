@@ -151,7 +151,7 @@ export class Binding {
     report()
     if (!room.isClosed && (server.isConnected || !room.network.problem)) {
       let isOver = false
-      Promise.allSettled([saver.flush()]).then(() => {
+      Promise.allSettled([saver.finish()]).then(() => {
         isOver = true
         tasks.notify()
       })

@@ -5,7 +5,7 @@
 
 import { positionOf, readPage } from '../wire/logwire.js'
 import { eventIdOf } from '../base/events.js'
-import { Replica, SNAPSHOT, cursorOf, isRecord } from './records.js'
+import { Replica, SNAPSHOT, cursorOf, isDeletion, isEmpty, isRecord } from './records.js'
 
 const EDITED_AGE = 0.05 // part of the retention after which an edit renews the document
 const OPEN_AGE = 0.5 // the same for a document that is only open
@@ -24,6 +24,8 @@ export class LogStore {
   start // the snapshot's cursor
   oldestMs = Infinity // commit time of the first necessary record to expire
   isTrimmed = false
+  hasDeletions = false // in a protected document that we edit, so the log has deleted text
+  partsEnd = 0 // up to this position, batches are parts of the snapshot, which list old deletions
   /** @type {number | null} */
   offsetMs = null // of the server's time from our monotonic clock
   /** @type {Promise<unknown>} */
@@ -82,6 +84,8 @@ export class LogStore {
       for (const listed of page.records) {
         const isRead = listed.cursor === this.base?.cursor && this.replica.bytes > 0
         if (!isRead) records.push(await load(listed))
+        const mayDelete = this.room.isOwner && !isRead && positionOf(listed.cursor) > this.partsEnd
+        if (mayDelete) this.hasDeletions ||= isDeletion(records.at(-1))
         this.oldestMs = Math.min(this.oldestMs, listed.committedMs)
         if (listed.committedMs > this.timeMs) this.timeMs = listed.committedMs
       }
@@ -103,6 +107,7 @@ export class LogStore {
     const snapshot = newest && (await load(newest))
     if (snapshot) {
       this.restart(newest, cursorOf(snapshot) || undefined)
+      if (isEmpty(snapshot)) this.partsEnd = positionOf(newest.cursor)
       return this.take([snapshot])
     }
     const { records, cursor } = await archive.page({ op: 'read', limit: 1 })
@@ -144,6 +149,8 @@ export class LogStore {
     this.replica = new Replica()
     this.oldestMs = Infinity
     this.isTrimmed = false
+    this.hasDeletions = false
+    this.partsEnd = 0
   }
 
   /** @param {Message[]} records */

@@ -24,6 +24,19 @@ export const cursorOf = snapshot => toText(snapshot.subarray(1, 1 + snapshot[0])
 /** @param {Message | null} message */
 export const isRecord = message => message?.verified && [BATCH, SNAPSHOT].includes(message.event)
 
+/** @param {Message} snapshot  An empty one follows the parts of a large document. */
+export const isEmpty = snapshot =>
+  snapshot.length === writeSnapshot(new Y.Doc(), cursorOf(snapshot)).length
+
+/** @param {Message | null} record */
+export function isDeletion(record) {
+  try {
+    return record?.event === BATCH && Y.decodeUpdate(record).ds.clients.size > 0
+  } catch {
+    return false // applyRecords() reports it
+  }
+}
+
 /**
  * Applies records in one transaction. A malformed record does not stop the others.
  * @param {Y.Doc} doc

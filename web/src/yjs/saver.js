@@ -8,9 +8,12 @@
  *
  * Edits that follow a refused one are unreadable without it. So when the user deletes refused
  * content, we publish what is missing at once, without waiting for the next audit.
+ *
+ * The readers of a protected document must not find deleted text. So while its log has a deletion,
+ * an audit that forgets is due: it replaces the log by a snapshot.
  */
 
-import { DeliveryError } from 'srpnode'
+import { DeliveryError, HistoryError } from 'srpnode'
 import * as Y from 'yjs'
 import { isEqual } from '../base/bytes.js'
 import { useAliasDuring } from './alias.js'
@@ -30,8 +33,12 @@ const SPREAD_MS = 100 // for each member, so that they do not all publish the sa
 const GRACE_MS = 2000 // for a member to save its own edits
 const POLL_MS = 500
 const UPKEEP_MS = 1000 // after loading, so that opening does not pay for it
+const FORGET_MS = 10_000 // plus 1 ms for each byte of the document, so snapshots cost 1 kB/s
 const GOSSIP_BYTES_MAX = 250_000 // about half a minute of gossip
 
+const NO_HISTORY =
+  'without history, the server loses it within hours or when it stops: ' +
+  "pass the server's URL as `peers`, and turn on history for the provider's cluster"
 const NOT_CACHED =
   'this document is too large for the caches of nodes, so a client without history, such as ' +
   '0.2.0, gets it only from present members: upgrade such clients, then set `gossip = false`'
@@ -39,6 +46,8 @@ const NOT_CACHED =
 /** @type {(reason: string, cause: unknown, all?: import('srpnode').Undelivered[]) => Error} */
 const notSaved = (reason, cause, all) =>
   Object.assign(new DeliveryError(`the document was not saved: ${reason}`, all), { cause })
+
+const noHistory = () => notSaved(NO_HISTORY, new HistoryError(NO_HISTORY, 'no_history'))
 
 export class Saver {
   /** @type {Uint8Array[]} */
@@ -63,6 +72,7 @@ export class Saver {
   refusedBytes = 0 // of the largest update that was refused since the last successful audit
   mayHaveShrunk = false // what the server lacks, since we last measured it
   isRepairing = false
+  hasToldOfNoHistory = false
   cacheCheckedMs = -Infinity
 
   /**
@@ -102,6 +112,17 @@ export class Saver {
   }
 
   get isSaved() {
+    return this.isSettled && !this.lacksHistory
+  }
+
+  /** Whether only the caches of nodes can hold the document. */
+  get lacksHistory() {
+    const { room, usesLog } = this.server
+    return !usesLog && room.hasHistory === false && this.doc.store.clients.size > 0
+  }
+
+  /** Whether the log has all our changes, or without history the cache of a node. */
+  get isSettled() {
     const isPending = this.batch.length || this.unconfirmed || this.hasNew('doubts')
     return !isPending && !this.stranded.exist
   }
@@ -234,21 +255,32 @@ export class Saver {
   }
 
   planAudit() {
-    const { isLoaded, room, store } = this.server
+    const { isLoaded, log, room, store } = this.server
     if (this.auditing || !isLoaded) return
+    this.reportNoHistory()
     /** @type {(name: string, ms: number) => void} */
     const plan = (name, ms) =>
       this.tasks.schedule(name, ms + SPREAD_MS * room.peers.size * Math.random(), () => {
-        if (!this.auditing) return this.audit()
+        if (!this.auditing) return this.audit(name === 'forget')
       })
     const isExpiring = this.doc.store.clients.size && store.needsRenewal(false)
     if (this.retryMs) plan('retry', this.retryMs)
     else if (this.hasNew('doubts') || isExpiring) plan('audit now', 0)
     else if (this.hasNew('edits', 'borrowed')) plan('audit', AUDIT_MS)
     else if (this.needsUpkeep) plan('upkeep', UPKEEP_MS)
+    if (log.hasDeletions) {
+      if (!room.allowsSnapshots || this.snapshots.isBlocked) this.snapshots.warnOfDeletedText()
+      else if (!this.retryMs) plan('forget', FORGET_MS + this.snapshots.documentBytes)
+    }
     if (store.retentionMs < Infinity || this.server.net.log?.wantsGossip) {
       plan('renew', Math.min(AUDIT_MAX_MS, store.retentionMs / 8))
     }
+  }
+
+  reportNoHistory() {
+    if (this.hasToldOfNoHistory || !this.lacksHistory) return
+    this.hasToldOfNoHistory = true
+    this.tasks.report(noHistory())
   }
 
   get needsUpkeep() {
@@ -256,19 +288,20 @@ export class Saver {
     return doc.store.clients.size > 0 && server.usesLog && snapshots.needsInspection
   }
 
-  async audit() {
+  async audit(forgets = false) {
     while (this.auditing) await this.auditing
     const { failure, retryMs } = this
-    this.auditing = this.compareAndRepair().catch(error => this.fail(error))
+    this.auditing = this.compareAndRepair(forgets).catch(error => this.fail(error))
     await this.auditing
     this.auditing = null
     this.retryMs = this.failure === failure ? 0 : Math.min(retryMs + AUDIT_MS, RETRY_MAX_MS)
-    if (this.isSaved) this.refusedBytes = 0
+    if (this.isSettled) this.refusedBytes = 0
     this.planAudit()
     this.changed()
   }
 
-  async compareAndRepair() {
+  /** @param {boolean} forgets */
+  async compareAndRepair(forgets) {
     const { doc, server } = this
     await this.tasks.until(() => server.isLoaded)
     const noted = { ...this.noted }
@@ -278,7 +311,7 @@ export class Saver {
     if (version.sv.size) {
       this.publishBatch()
       await server.settle()
-      await this.repair(version, { isEdited, isRequested })
+      await this.repair(version, { isEdited, isRequested, forgets })
       await server.settleTabs()
     }
     this.audited = noted
@@ -288,19 +321,22 @@ export class Saver {
 
   /**
    * @param {Y.Snapshot} version
-   * @param {{isEdited: boolean, isRequested: boolean}} reasons  for a snapshot
+   * @param {{isEdited: boolean, isRequested: boolean, forgets: boolean}} reasons  for a snapshot
    */
   async repair(version, reasons) {
-    const { store, usesLog } = this.server
+    const { log, room, store, usesLog } = this.server
     const isStored = await this.waitUntilStored(store, version)
     const isEdited = reasons.isEdited || !isStored
-    const situation = { ...reasons, isEdited, isFull: this.isFull && !isStored }
+    const mustForget = reasons.forgets && log.hasDeletions && room.allowsSnapshots
+    const isRequested = reasons.isRequested || mustForget
+    const situation = { isEdited, isRequested, isFull: this.isFull && !isStored }
     const plan = usesLog && (await this.snapshots.planIfDue(situation))
     if (plan) {
       if (await this.writeSnapshot(plan)) return this.repair(version, reasons)
       if (plan.error) throw plan.error
     } else if (!isStored) {
       await this.reportingRefusals(() => this.publish(store.replica.findMissing(this.doc)))
+      if (room.owner) await log.refresh() // to see whether that had deletions
     }
   }
 
@@ -374,8 +410,19 @@ export class Saver {
 
   /** Waits until the server has the document as it is now. */
   async flush() {
+    await this.settle()
+    if (this.lacksHistory) throw noHistory()
+  }
+
+  /** The last save, before the provider leaves. */
+  async finish() {
+    await this.settle()
+    if (this.server.room.owner && this.server.isLoaded) await this.audit(true)
+  }
+
+  async settle() {
     const { failure, server } = this
-    if (!server.isConnected && this.isSaved && !this.hasNew('borrowed')) return
+    if (!server.isConnected && this.isSettled && !this.hasNew('borrowed')) return
     this.flushes++
     try {
       this.publishBatch()

@@ -50,6 +50,7 @@ export class Viewer {
     throw new HistoryError(READ_ONLY, 'denied')
   }
 
+  async finish() {}
   start() {}
   awaitEarlierVisit() {}
   noteBorrowed() {}
