@@ -29,9 +29,10 @@ const $ = id => document.getElementById(id)
 
 /** An editor's link yields the writer's key pair. A view-only link has only the public key. */
 async function findDocument() {
-  if (isViewer) return { password: key, writer: fromHex(query.get('view')) }
+  if (isViewer) return { password: key, writer: fromHex(query.get('view')), public: true }
   // A room with a chosen name has no password, so that its stored document keeps opening.
-  if (!query.has('protected')) return isRandom(key) ? { password: key } : { title: key }
+  if (!query.has('protected'))
+    return isRandom(key) ? { password: key } : { title: key, public: true }
   const writer = await Encryption.createKeyPair(`writer ${key}`)
   const password = createKey(await Encryption.createSharedKey(`password ${key}`))
   const view = $('view')
@@ -40,7 +41,7 @@ async function findDocument() {
   offerCopy(view, () => view.dataset.link)
   // Readers could otherwise recover the text that was deleted before they got the link.
   view.addEventListener('click', () => provider.compact().catch(showProblem))
-  $('grants').append(' The view-only link lets people read it, and also what you delete later.')
+  $('grants').append(' The view-only link lets people read it.')
   return { password, writer }
 }
 
@@ -110,6 +111,7 @@ new EditorView({
 keepAboveKeyboard($('text'))
 
 function describeSaving() {
+  if (provider.room?.hasHistory === false) return 'not saved'
   if (!provider.saved) return provider.connected ? 'saving …' : 'waiting to save …'
   if (!provider.connected) return 'offline'
   return provider.synced ? (isViewer ? 'view only' : 'saved') : 'loading …'
@@ -119,8 +121,9 @@ for (const event of ['status', 'synced', 'saved']) {
   provider.on(event, () => ($('saving').textContent = describeSaving()))
 }
 provider.once('synced', () => ($('protect').hidden = Boolean(access.writer)))
-provider.on('error', showError)
-provider.on('warning', warning => warning.code === 'weak_password' || showProblem(warning))
+// explainRetention() tells of missing history.
+provider.on('error', error => error.cause?.code === 'no_history' || showError(error))
+provider.on('warning', showProblem)
 provider.on('expired', ({ expired }) => {
   if (expired && !doc.getText().length) showNotice('The text of this room has expired.')
 })

@@ -9,7 +9,7 @@ export function makeDesk({ Doc, Encryption, SrpProvider, network }) {
       if (skewMs) Date.now = () => now() + skewMs
       const options = { clusterId: await Encryption.createClusterId(cluster), peers, state }
       const given = isShared ? { network: await (shared ??= network(options)) } : options
-      const provider = new SrpProvider(title, new Doc(), given)
+      const provider = new SrpProvider(title, new Doc(), { ...given, public: true })
       provider.on('error', error => (provider.error = error.name))
       provider.once('synced', () => (provider.loaded = `${provider.doc.getText()}`))
       providers.set(tab, provider)
@@ -24,9 +24,21 @@ export function makeDesk({ Doc, Encryption, SrpProvider, network }) {
     connect: provider => provider.connect(),
     flush: provider => provider.flush(),
     close: provider => provider.destroy(),
-    look({ awareness, connected, doc, error = '', expired, loaded = null, saved, synced }) {
-      const cursors = awareness.getStates().size
-      return { connected, cursors, error, expired, loaded, saved, synced, text: `${doc.getText()}` }
+    /** `held`: the server has the edits, if only in its cache. */
+    look(provider) {
+      const {
+        awareness,
+        connected,
+        doc,
+        error = '',
+        expired,
+        loaded = null,
+        saved,
+        synced
+      } = provider
+      const [cursors, text] = [awareness.getStates().size, `${doc.getText()}`]
+      const held = provider.binding?.saver.isSettled ?? false
+      return { connected, cursors, error, expired, held, loaded, saved, synced, text }
     },
     async chat(_, { title, peers, count }) {
       const net = await network({

@@ -63,6 +63,12 @@ const DAY_MS = 86_400_000
  * @property {AbortSignal} [signal]  ends that wait
  */
 
+/**
+ * @typedef {object} JoinOptions
+ * @property {boolean} [public]  true: anybody may read and write, so the secret may have under 16
+ *   characters
+ */
+
 /** @typedef {(options: Options, use: {contactMs: number}) => Promise<Network>} StartNetwork */
 
 /** One member in any number of rooms. Made by connect() or join(). */
@@ -133,9 +139,12 @@ export class Client {
    * A new handle of the room that a secret selects. Closing it leaves other handles working.
    * @template {Schema} [S={}]
    * @param {string} secret
+   * @param {JoinOptions} [options]
    * @returns {Promise<Room<S>>}
    */
-  join(secret) {
+  async join(secret, options = {}) {
+    checkOptions(options, ['public'], 'join')
+    checkSecret(secret, options)
     return this.openRoom(secret, false)
   }
 
@@ -160,7 +169,6 @@ export class Client {
    */
   async openRoom(secret, closesClient) {
     const { clock, clusterId, signingKeys } = this.#network
-    checkSecret(secret)
     const key = await Encryption.createSharedKey(secret)
     const keys = await Encryption.createKeyPair(key)
     if (isEqual(keys.publicKey, signingKeys.publicKey)) throw exposedIdentity()
@@ -289,7 +297,11 @@ export class Client {
     for (const entry of lost) publisher.remove(entry)
     await Promise.all(closings)
     publisher.promised.isAwaited = false
-    await this.#network.close(wait.signal?.aborted ? 0 : Math.max(0, endMs - clock.now()))
+    const leftMs = wait.signal?.aborted ? 0 : Math.max(0, endMs - clock.now())
+    await this.#network.close(leftMs).catch(error => {
+      if (!loss) throw error
+      loss.undelivered.push(...error.undelivered)
+    })
     if (loss) throw loss
   }
 
@@ -362,13 +374,14 @@ export async function connectWith(start, server, application, options = {}) {
  * @param {Options['peers']} server
  * @param {string} application
  * @param {string} secret
- * @param {ClientOptions} options
+ * @param {ClientOptions & JoinOptions} options
  * @internal
  */
 export async function joinWith(start, server, application, secret, options = {}) {
-  checkOptions(options, OPTIONS, 'join')
-  checkSecret(secret, options.identitySecret)
-  const client = await connectWith(start, server, application, options)
+  checkOptions(options, [...OPTIONS, 'public'], 'join')
+  checkSecret(secret, options)
+  const { public: _, ...rest } = options
+  const client = await connectWith(start, server, application, rest)
   return closeOnFailure(client, client.openRoom(secret, true))
 }
 
