@@ -108,7 +108,8 @@ cdef inline void drain_queue(State *s, srp.Peer *p) noexcept nogil:
         reorder.note_fetched(s, result == merge.ACCEPTED)
         if result == merge.ACCEPTED:
             f.link.packets += 1
-            s.refill.retained += merge.expiry_s(slot) <= s.now.s
+            s.refill.retained += merge.expiry_s(slot) <= s.now.s \
+                and merge.has_retention(s, slot.data, slot.size)
             s.refill.gained_us = s.now.us
         f.first += 1
         f.count -= 1
@@ -169,7 +170,9 @@ cdef inline void queue_if_wanted(State *s, const Item *item) noexcept nogil:
     cdef uint32_t entry = listings.find(s, f.link.nonce, &item.name)
     cdef Slot *slot = slot_at(s, f.first + f.count)
     f.link.items += 1
-    if entry == srp.NONE or merge.has_lost_its_age(s, entry, srp.get32(item.age_s)):
+    if entry == srp.NONE and merge.is_beyond_reach(s, item):
+        srp.store_note_evicted(&s.cache, s.now.s - srp.get32(item.age_s))
+    elif entry == srp.NONE or merge.has_lost_its_age(s, entry, srp.get32(item.age_s)):
         slot.item = item[0]
         slot.queued_s = s.now.s
         slot.size = 0

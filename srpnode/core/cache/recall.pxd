@@ -1,0 +1,43 @@
+"""Whether the cache would recognise the old packets that a reference peer may send back.
+
+Such a peer offers a packet for six hours after it has got it. If we have forgotten its ID, the
+packet comes back as a new one, is relayed, and evicts another one, which then comes back too.
+"""
+from libc.stdint cimport uint32_t
+
+from srpnode.core cimport srp, state
+from srpnode.core.cache cimport reach, summary
+from srpnode.core.state cimport Packet, State
+
+cdef inline uint32_t offered_s() noexcept nogil:
+    return srp.TTL_MS // 1000
+
+cdef inline uint32_t started_s(const State *s) noexcept nogil:
+    return <uint32_t>(s.me.started_us // state.SECOND_US)
+
+cdef inline bint is_refilling(const State *s) noexcept nogil:
+    """Whether peers may have current packets from before our start, and nobody else brings them."""
+    return not s.publish.has_restored and s.publish.evicted_age_s == 0 \
+        and s.now.s - started_s(s) < min(s.publish.ttl_s, offered_s())
+
+cdef inline bint is_young(const State *s) noexcept nogil:
+    """Whether peers may offer packets from before the cache began, even if we have restarted."""
+    return reach.age_s(s) < offered_s()
+
+cdef inline bint remembers_all(const State *s) noexcept nogil:
+    return s.publish.ttl_s >= offered_s() and <int>(s.now.s - s.cache.forgotten_until_s) >= 0
+
+cdef inline void note_first_eviction(State *s, const srp.Entry *victim) noexcept nogil:
+    """We may lack the IDs of the packets that the last process had evicted."""
+    if <int>(victim.arrived_s - started_s(s)) < 0:
+        srp.store_note_forgotten(&s.cache, victim.arrived_s)
+
+cdef inline void note_refused_upload(State *s) noexcept nogil:
+    """If we have evicted nothing, its packets are from before our start, and unknown to us."""
+    if s.publish.evicted_age_s == 0:
+        srp.store_note_forgotten(&s.cache, started_s(s))
+
+cdef inline bint is_returned(const State *s, const Packet *packet) noexcept nogil:
+    """Whether a peer sends back a copy from our cache, which may have expired here since."""
+    return packet.frame.hops >= srp.HOPS_MAX and not is_refilling(s) \
+        and summary.is_served_by_room(s, packet.sender)
