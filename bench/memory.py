@@ -19,6 +19,7 @@ from pathlib import Path
 import aiohttp
 
 from bench.support import programs, servers
+from srpnode.config.schema import SMALLEST_DEFAULT_CACHE_BYTES
 from srpnode.core import logwire
 from srpnode.process import machine
 from tests.support.servers.gateway import Page
@@ -170,7 +171,8 @@ def main() -> None:
     web = {"memory_bytes": int(machine.GATEWAY_SHARE * spare_bytes)}
     application = "[[application]]", 'name = "chat"', 'history = "1d"'
     rates = "[limits]", *(f"{name} = 0" for name in servers.UNLIMITED)
-    with Site(*application, *rates, http=http, web=web, busy="chat") as site:
+    cache = "[cache]", f"max_bytes = {SMALLEST_DEFAULT_CACHE_BYTES}"
+    with Site(*application, *rates, *cache, http=http, web=web, busy="chat") as site:
         loads = {name: partial(hold_connections, site, *row) for name, row in HTTP_LOADS.items()}
         loads["history"] = lambda: asyncio.run(use_history(site))
         loads["browsers"] = partial(hold_sessions, site)

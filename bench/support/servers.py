@@ -204,8 +204,7 @@ def config(
             f"port = {port}",
         ]
         lines += [f"probe_port = {port + 1000}", f'advertise = "{ADDRESS}"']
-    if cache_bytes is not None:
-        lines += ["[cache]", f"max_bytes = {cache_bytes}"]
+    lines += ["[cache]", f"max_bytes = {cache_bytes or 16_000_000}"]  # the same on every machine
     lines += ["[limits]", *(f"{key} = 0" for key in UNLIMITED)]
     if peers is not None:
         lines.append(f"peers = {peers}")

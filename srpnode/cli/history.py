@@ -206,7 +206,7 @@ async def _purge(
             text += f", and {store.count(packets, 'packet')} in the node's cache"
         if problem := answer["unsaved"]:
             text += f"\nthe node cannot remember all purged packets ({problem}); "
-            text += "if it restarts within six hours or cache_retention, purge again"
+            text += "if it restarts while they would still be cached, purge again"
     except OperatorError as error:
         text += f"\nthe node's cache was not purged: {error}"
     if options.room is not None and age_s is None and not size and not packets:

@@ -10,7 +10,6 @@ from srpnode.config.load import load
 from srpnode.core import codec
 from srpnode.daemon.commands import control
 from tests.support.base.c_files import built
-from tests.support.base.waiting import eventually
 from tests.support.clients.release import RELEASED, TODAY
 from tests.support.servers.descriptor_store import DescriptorStore
 from tests.support.servers.fixtures import Clients
@@ -31,7 +30,9 @@ def test_it_gets_the_events_except_purged_ones(net):
     with closing(Node()) as node, DescriptorStore(node) as systemd, closing(clients.process):
 
         def start(version, days):
-            shift = [f"LD_PRELOAD={built('skew.so')}", f"BOOT_SKEW_S={days * DAY}"]
+            # The sixth day is today, so that the newcomer's clock agrees with the node's.
+            shift = [f"BOOT_SKEW_S={days * DAY}", f"SKEW_S={(days - 6) * DAY}"]
+            shift.append(f"LD_PRELOAD={built('skew.so')}")
             node.command = lambda *words: ["env", *shift, *version.srpnode, *words]
             if node.process:
                 node.end()
@@ -87,4 +88,4 @@ def test_it_gets_the_events_except_purged_ones(net):
 
         start(TODAY, 8)
         assert cached() == {0}
-        eventually(lambda: "cache-a.purged" not in systemd.stored(), "the end of the purged ones")
+        assert not systemd.stored()

@@ -150,9 +150,9 @@ def test_an_id_in_place_of_a_cluster_text_causes_a_warning(digits, load):
 
 
 @pytest.mark.parametrize(
-    ("max_bytes", "need"), [("16MB", ""), ("60MB", ""), ("100MB", "600.0 MB"), ("200MB", "1.1 GB")]
+    ("max_bytes", "need"), [("16MB", ""), ("60MB", ""), ("120MB", "532.0 MB"), ("300MB", "1.2 GB")]
 )
-def test_check_warns_of_a_cache_that_a_small_machine_cannot_restart(
+def test_check_warns_of_a_cache_that_a_small_machine_cannot_hold(
     max_bytes, need, file, monkeypatch, capsys
 ):
     monkeypatch.setattr(machine, "memory_bytes", lambda: 470_000_000)  # what 512 MB leave
@@ -167,7 +167,7 @@ def test_check_warns_of_a_cache_that_a_small_machine_cannot_restart(
 
 @pytest.fixture
 def container(file, tmp_path, monkeypatch):
-    """An LXC container, whose limit is only in /proc/meminfo, and caches that need 400 MB."""
+    """An LXC container, whose limit is only in /proc/meminfo, and caches that need 316 MB."""
     monkeypatch.setattr(machine, "MEMINFO", tmp_path / "meminfo")
     monkeypatch.setattr(machine, "memory_bytes", lambda: 8_000_000_000)
     machine.MEMINFO.write_text("MemTotal:         262144 kB\nMemFree:          200000 kB\n")
@@ -180,7 +180,7 @@ def container(file, tmp_path, monkeypatch):
 def test_a_cache_that_exceeds_an_lxc_container_causes_a_warning(command, file, capsys):
     main([command, "--json", "-c", str(file)])
 
-    assert "400.0 MB in all, but the memory limit is 268.4 MB" in "".join(capsys.readouterr())
+    assert "316.0 MB in all, but the memory limit is 268.4 MB" in "".join(capsys.readouterr())
 
 
 @pytest.mark.usefixtures("container")

@@ -69,8 +69,10 @@ def test_stops_cleanly(node: Node, number: signal.Signals) -> None:
     assert number.name in node.lines[-1]
     assert not (node.directory / "control.sock").exists()
     assert sorted(os.listdir(node.directory / "state")) == [
+        "a.cache",
         "a.key",
         "a.peers",
+        "b.cache",
         "b.key",
         "b.peers",
         "lock",
@@ -109,7 +111,7 @@ def test_status_and_peers_show_what_the_node_counted(node: Node) -> None:
     assert first["counters"]["in_ping"] >= 2
     assert first["counters"]["out_pong"] >= 2
     assert first["counters"]["drop_short"] + first["counters"]["drop_magic"] == 1
-    assert first["gauges"]["cache_max_bytes"] == 16_000_000
+    assert first["gauges"]["cache_max_bytes"] >= 16_000_000
     text = srpnode("status", "--all", "-c", str(node.file), check=True).stdout
     assert f"process {status['pid']}" in text
     assert first["peerId"] in text

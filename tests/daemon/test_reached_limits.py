@@ -16,7 +16,7 @@ NOT_NAMED = {
     "history_full reports it.": "application.history_bytes application.history_room_bytes",
     "The writer gets an error.": "application.history_source_bytes",
     "A healthy node reaches it, and refuses nobody.": (
-        "cache.ttl limits.gate_entries limits.saved_peers limits.introductions "
+        "cache.ttl cache.retention limits.gate_entries limits.saved_peers limits.introductions "
         "limits.room_members limits.reference_members limits.publish_fan_out "
         "limits.cross_cluster_per_minute"
     ),

@@ -1,21 +1,17 @@
-"""What the node owes to systemd: its state, the watchdog, its exit status, sockets and caches."""
+"""What the node owes to systemd: its state, the watchdog, its exit status and its sockets."""
 
-import os
 import signal
 import socket
 import sys
 import time
-from contextlib import closing
 
 import pytest
 
 from srpnode.peer.transport.probe import Ping
-from tests.daemon.surroundings import first_entry, run_before_main
+from tests.daemon.surroundings import run_before_main
 from tests.support.base.c_files import built
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.descriptor_store import DescriptorStore
-from tests.support.wire import datagram
-from tests.support.wire.raw import RawPeer
 
 pytestmark = [pytest.mark.full, pytest.mark.relay]
 
@@ -24,7 +20,6 @@ from tests.support.servers import libsystemd
 sys.modules["systemd.daemon"] = libsystemd
 """
 WATCHDOG_S = 0.3
-CLUSTER = bytes(range(32))
 
 
 @pytest.fixture
@@ -83,43 +78,6 @@ def test_systemd_learns_of_the_start_a_reload_and_the_stop(node, systemd):
 
     states = ["READY=1", "RELOADING=1", "READY=1", "STOPPING=1"]
     assert [line for line in systemd.messages() if line in states] == states
-
-
-def cache_one_packet(node):
-    entry = first_entry(node)
-    packet = datagram.Packet(
-        datagram.PUBLISH, hops=1, cluster_id=CLUSTER, packet_id=os.urandom(32), message=b"news"
-    )
-    with closing(RawPeer("127.0.0.1")) as publisher:
-        publisher.connect(entry, cluster_id=CLUSTER)
-        publisher.send(packet, entry)
-    eventually(lambda: count_cached(node) == [1, 1], "the packet in both caches")
-
-
-def count_cached(node):
-    return [identity["gauges"]["cache_packets"] for identity in node.ask("status")["identities"]]
-
-
-def test_the_cache_is_handed_to_the_next_process(node, systemd):
-    systemd.start_node()
-    cache_one_packet(node)
-
-    assert node.end() == 0
-    systemd.start_node()
-
-    assert count_cached(node) == [1, 1]
-
-
-def test_a_purged_packet_leaves_the_cache_of_this_process_and_the_next(node, systemd):
-    systemd.start_node()
-    cache_one_packet(node)
-
-    node.query("purge", cluster=CLUSTER.hex(), room=None, age_s=None, bytes=0)
-
-    assert count_cached(node) == [0, 0]
-    assert node.end() == 0
-    systemd.start_node()
-    assert count_cached(node) == [0, 0]
 
 
 def test_the_next_process_answers_a_ping_that_arrives_after_a_crash(node, systemd):

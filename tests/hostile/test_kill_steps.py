@@ -98,10 +98,8 @@ def test_each_step_of_the_first_start() -> None:
             killed.serves()
             assert killed.node.end() == 0
             left = {path.name for path in (killed.node.directory / "state").iterdir()}
-            assert left == {"a.key", "a.peers", "b.key", "b.peers", "lock", "volume.json"}, (
-                steps,
-                left,
-            )
+            own = {f"{name}.{kind}" for name in "ab" for kind in ("cache", "key", "peers")}
+            assert left == own | {"lock", "volume.json"}, (steps, left)
         finally:
             killed.node.close()
     assert {"open", "write", "fsync", "link", "bind", "listen", "mkdir"} <= set(steps), steps

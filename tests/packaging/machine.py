@@ -5,6 +5,7 @@ import ctypes
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import tempfile
@@ -67,6 +68,7 @@ class Machine:
         self.namespace = self.directory.name.replace("_", "x")  # it is also the host name
         self._groups = [Path(mount, self.namespace) for mount in control_groups()]
         self._process: subprocess.Popen[bytes] | None = None
+        self._options = options
         self.leader = 0
         try:
             # In memory: dpkg waits for the disk after each file, and so would its removal.
@@ -151,6 +153,16 @@ class Machine:
             said = "\n".join((done.stdout, done.stderr, journal))
             raise AssertionError(f"{' '.join(words)}: exit {done.returncode}\n{said}")
         return done
+
+    def cut_power_and_boot(self) -> None:
+        """Kills all processes at once, and boots from the same files."""
+        assert self._process is not None
+        os.kill(self.leader, signal.SIGKILL)
+        self._process.wait(DEADLINE_S)
+        for mount in control_groups():
+            remove_group(Path(mount, self.namespace))
+            Path(mount, self.namespace).mkdir()
+        self._boot(self._options)
 
     def pause(self, seconds: float) -> None:
         """Freezes every process, as a container's host does for a backup. The clocks go on."""

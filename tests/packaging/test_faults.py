@@ -157,7 +157,6 @@ def test_a_node_that_cannot_start_is_retried_after_a_pause_and_keeps_its_cache(m
     wait_active(machine)
     assert not set(process_ids(machine)) & {0, *before}
     assert sum(cached_packets(machine)) >= packets > 0
-    assert "memfd:cache" not in machine.run("ls", "-l", "/proc/1/fd", check=False).stdout
 
 
 @pytest.mark.long

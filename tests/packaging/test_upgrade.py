@@ -71,6 +71,8 @@ def test_an_upgrade_keeps_edited_files_and_all_state(debian, tmp_path):
             machine.run("systemctl", "disable", "--now", "srpnode-web")
 
         upgrade(machine)
+        assert "memfd:cache" not in machine.run("ls", "-l", "/proc/1/fd", check=False).stdout
+        systemctl(machine, "restart", "srpnode")  # by now, only the file has the cache
 
         assert (conf.read_text(), profile.read_text()) == (edited, own_profile)
         assert [*map(bool, process_ids(machine))] == [True, not is_gateway_disabled, True]

@@ -1,6 +1,7 @@
 """What the server and its commands confirm is on disk, and survives a power failure."""
 
 import json
+import os
 import subprocess
 from contextlib import closing
 
@@ -10,6 +11,9 @@ from srpnode.core.logwire import LogError
 from tests.promises.scene import DEADLINE, Room, Server, connect
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.wire import datagram, summaries, used
+from tests.support.wire.datagram import Packet
+from tests.support.wire.raw import RawPeer
 
 pytestmark = pytest.mark.xdist_group("promises")
 
@@ -124,3 +128,27 @@ def test_a_block_that_cannot_be_synced_has_a_warning(server, disk):
     run(server.command("unblock", "192.0.2.2"))
 
     assert "restart" in json.loads(done.stdout)["warnings"][0]
+
+
+def test_a_packet_that_an_outbox_may_drop_survives_a_power_failure(server, disk):
+    packet_id = os.urandom(32)
+    digits = packet_id.hex()
+    buckets = [bytes(20) if f"{digit:x}" == digits[11] else None for digit in range(16)]
+    question = Packet(datagram.SYNC, message=summaries.encode(digits[:11], bytes(20), buckets))
+    entry = used.read_entry(server.node.query("info")[0])
+
+    def is_confirmed():
+        sender.send(question, entry)
+        responses = (summaries.decode(at.packet.message) for at in sender.arrivals(datagram.SYNC))
+        return any(prefix == digits[:12] and any(found) for prefix, _, found in responses)
+
+    with closing(RawPeer("127.0.0.1")) as sender:
+        sender.connect(entry)
+        sender.send(Packet(datagram.PUBLISH, hops=1, packet_id=packet_id, message=b"news"), entry)
+        eventually(is_confirmed, "the confirmation", nap_s=0.05)
+        rebooted = Server(disk)
+        disk.after_power_failure(server.state, rebooted.state)
+
+    with rebooted:
+        assert packet_id in (rebooted.state / "a.cache").read_bytes()
+        assert rebooted.node.query("status")["identities"][0]["gauges"]["cache_packets"] >= 1

@@ -61,6 +61,7 @@ class Server:
         )
         self._config.write_text(
             f'state_dir = "{self._directory}/state"\n{listen}{peers}'
+            f"[cache]\nmax_bytes = {used.CACHE_BYTES}\n"
             f'[metrics]\nlisten = ""\n[control]\nsocket = "{self._directory}/node.sock"\n'
             f'[web]\nstate_dir = "{self._directory}/web"\n'
             f'status_file = "{self._directory}/web.json"\n'

@@ -151,6 +151,8 @@ class SrpNode:
         if self._settings.access:
             lines += ["[access]", *self._settings.access]
         lines += [
+            "[cache]",
+            f"max_bytes = {used.CACHE_BYTES}",
             "[metrics]",
             'listen = ""',
             "[control]",
@@ -164,6 +166,8 @@ class SrpNode:
 
     def _start(self) -> None:
         self._write_config()
+        for path in self._directory.glob("state/*.cache"):  # the reference remembers nothing either
+            path.unlink()
         with self._log.open("ab") as log:
             process = self._process = subprocess.Popen(
                 [*self._launcher, *self.command(), "run", "-c", str(self._config)],

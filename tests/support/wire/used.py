@@ -19,7 +19,8 @@ from tests.support.wire.reference import Entry
 
 ROOMS = 300  # in each cluster
 OTHER_APPLICATIONS = ("used chat", "used sensors")
-FULL_PACKETS = 20_000  # more than a default cache holds
+CACHE_BYTES = 16_000_000  # the default of a small machine
+FULL_PACKETS = 20_000  # more than such a cache holds
 PAYLOAD_BYTES = (312, 1024)
 EVENTS_PER_SECOND = 3
 PUBLISHER = "127.250.0.1"  # in a /24 that no test uses
@@ -59,7 +60,7 @@ def full_cache(*clusters, rooms=ROOMS):
 
 
 def restoring(file, packets):
-    """Saves packets in the handover format. Returns the words to put before `srpnode run`."""
+    """Saves packets as 0.18.0 hands them over. Returns the words to put before `srpnode run`."""
     if not packets:
         return []
     expiry_s = int(time.clock_gettime(time.CLOCK_BOOTTIME)) + KEPT_S
@@ -114,6 +115,8 @@ def read_entry(info):
 def running(node, cluster=OTHER_APPLICATIONS[0]):
     """Starts a configured Node of tests/daemon as a used one. Yields its bootstrap entries."""
     with contextlib.closing(node):
+        if "[cache]" not in (settings := node.file.read_text()):
+            node.file.write_text(f"{settings}[cache]\nmax_bytes = {CACHE_BYTES}\n")
         node.start(through=restoring(node.directory / "cache", full_cache(cluster)))
         entries = node.ask("info")
         with contextlib.closing(Traffic(read_entry(entries[0]), PUBLISHER, cluster)):

@@ -1,0 +1,66 @@
+"""The default size of the cache follows the memory that the service really has."""
+
+import pytest
+
+from srpnode.config.schema import Cache, Config, Listen
+from srpnode.daemon.health import conditions
+from srpnode.process import machine
+
+MB = 1_000_000
+TWO = Config(listen=[Listen(), Listen()])
+
+
+@pytest.fixture(autouse=True)
+def large_host(tmp_path, monkeypatch):
+    """Neither file with the total is there yet, as in a sandbox."""
+    monkeypatch.setattr(machine, "MEMINFO", tmp_path / "meminfo")
+    monkeypatch.setattr(machine, "MEMINFO_COPY", tmp_path / "copy")
+    monkeypatch.setattr(machine, "CGROUPS", tmp_path)
+    monkeypatch.setattr(machine.os, "sysconf", {"SC_PHYS_PAGES": 2**24, "SC_PAGE_SIZE": 4096}.get)
+
+
+def write_total(path, megabytes):
+    path.write_text(f"MemTotal:  {megabytes * MB // 1024} kB\nMemFree:   1000 kB\n")
+
+
+@pytest.mark.parametrize(
+    ("memories", "size"),
+    [
+        ((256, 470, 537), 16),
+        ((940, 1074), 32),
+        ((1950, 2148), 128),
+        ((3900, 4295), 256),
+        ((7800, 8590, 64_000), 512),
+    ],
+)
+def test_machines_of_one_type_get_one_size_that_fits(memories, size):
+    for megabytes in memories:
+        write_total(machine.MEMINFO, megabytes)
+        assert machine.cache_bytes(TWO) == size * MB
+        assert not list(conditions.memory(TWO, megabytes * MB))
+
+
+def test_more_identities_share_the_same_memory():
+    write_total(machine.MEMINFO, 2000)
+    assert machine.cache_bytes(Config(listen=[Listen()] * 8)) == 32 * MB
+
+
+@pytest.mark.parametrize("group", ["", "system.slice/srpnode.service"], ids=["container", "unit"])
+def test_a_limit_of_the_container_or_the_service_counts_for_every_command(group):
+    write_total(machine.MEMINFO, 64_000)
+    (machine.CGROUPS / group).mkdir(parents=True, exist_ok=True)
+    (machine.CGROUPS / group / "memory.max").write_text("1000000000\n")
+    assert machine.cache_bytes(TWO) == 32 * MB
+
+
+def test_the_sandbox_learns_an_lxc_limit_from_the_copy():
+    write_total(machine.MEMINFO_COPY, 2000)
+    assert machine.cache_bytes(TWO) == 128 * MB
+
+
+def test_a_sandbox_without_the_copy_gets_the_smallest_size():
+    assert machine.cache_bytes(TWO) == 16 * MB
+
+
+def test_a_configured_size_applies_as_it_is():
+    assert machine.cache_bytes(Config(cache=Cache(max_bytes=70_000))) == 70_000
