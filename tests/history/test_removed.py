@@ -105,7 +105,7 @@ def test_the_next_node_also_refuses_purged_packets(ending):
         node.write(APPLICATIONS)
         config, at = load(str(node.file)).config, ("127.0.0.1", node.ports[0])
         *purged, later = foreign_packets(["chat"], 201, rooms=1)
-        (other,) = foreign_packets(["board"], 1)
+        (other,) = foreign_packets(["board"], 1, seed=1)  # with another packet ID
 
         def offer(packets, application, count):
             with Outside(at) as member:
