@@ -168,7 +168,7 @@ class Sequence:
             "sync_per_minute": rng.choice([0, 1, 10, 512]),
             "sync_summaries_per_minute": rng.choice([0, 3, 2048]),
             "privileged_ports": rng.random() < 0.3,
-            "separate_rooms": rng.random() < 0.3,
+            "separate_rooms": rng.random() < 0.5,
             "bandwidth_out_bytes_per_second": rng.choice([0, 0, 0, 2000]),
             "address_out_bytes_per_second": rng.choice([0, 2000, 2_000_000]),
             "publish_fan_out": rng.choice([3, 12, 108]),
@@ -319,6 +319,22 @@ class Sequence:
             message=body[: rng.choice([None, None, rng.randrange(1, len(body))])],
         )
 
+    def page_request(self, peer: Liar) -> bytes:
+        """Of our own clients, or of socket-relay.js."""
+        rng = self.rng
+        cursor = rng.choice([bytes(8), self.packet_id()[:4] + rng.randrange(50).to_bytes(4)])
+        since_s = rng.choice([0, self.world.wall_ms // 1000 - rng.randrange(100), 2**32 - 1])
+        body = rng.randbytes(8) + cursor + rng.choice([bytes(8), rng.randbytes(8)])
+        body += peer.given_cookie.to_bytes(4) + since_s.to_bytes(4)
+        return codec.encode(
+            codec.SYNC,
+            clock=peer.given_cookie,
+            cluster_id=peer.cluster,
+            subcluster_id=peer.subcluster,
+            usr1=rng.choice([b"\1", b"\x08"]),
+            message=body[: rng.choice([None, None, rng.randrange(1, len(body))])],
+        )
+
     def query(self, peer: Liar) -> bytes:
         rng = self.rng
         if self.questions and rng.random() < 0.4:
@@ -351,8 +367,9 @@ class Sequence:
                 self.sync,
                 self.query,
                 self.keep_alive,
+                self.page_request,
             ],
-            weights=[4, 5, 4, 1, 8, 2, 4, 4, 4],
+            weights=[4, 5, 4, 1, 8, 2, 4, 4, 4, 2],
         )[0]
         data = make(peer)
         luck = rng.random()

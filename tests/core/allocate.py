@@ -44,7 +44,11 @@ def main() -> None:
         for name, value in world.counters().items():
             counters[name] = counters.get(name, 0) + value
     world = World(
-        peers=2000, unvalidated_per_second=0, replicated_per_minute=0, cross_cluster_per_minute=0
+        separate_rooms=False,
+        peers=2000,
+        unvalidated_per_second=0,
+        replicated_per_minute=0,
+        cross_cluster_per_minute=0,
     )
     inside.crowd(world.node, 2000, number("11.0.0.1"), 20, world.mono_us, world.wall_ms)
     world.take()

@@ -16,6 +16,7 @@ OTHER = named("another room")
 HOPS_MAX = 16
 STEP_S = 0.25
 PLAIN, CONFINED, OLD_MODULE, MODULE = "plain", "confined", "old module", "module"
+WALKER = "module that requests pages"
 
 
 class Device(Reader):
@@ -42,10 +43,12 @@ class Device(Reader):
         if self.kind == CONFINED:
             proof = codec.decode(Holder(self.address, token=mint()).pong(ping))
             fields |= {"sig": proof["sig"], "usr1": proof["usr1"]}
-        if self.kind in (OLD_MODULE, MODULE):
+        if self.kind in (OLD_MODULE, MODULE, WALKER):
             fields["usr4"] = b"\2"
-        if self.kind == MODULE:
+        if self.kind in (MODULE, WALKER):
             fields["usr2"] = b"\1"
+        if self.kind == WALKER:
+            fields["next_id"] = b"\1"
         return codec.encode(codec.PONG, **fields)
 
     def keep(self, name, count, **fields):
@@ -93,7 +96,7 @@ class Scene:
     """
 
     def __init__(self, kind=MODULE, cached=20, **limits):
-        self._limits = {"separate_rooms": kind == PLAIN, "replicated_per_minute": 0, **limits}
+        self._limits = {"replicated_per_minute": 0, **limits}
         self._boot()
         self.publish("another room", 1, OTHER)
         self.ids = self.publish("cached", cached)

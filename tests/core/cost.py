@@ -83,6 +83,7 @@ def world_of(size: Size) -> World:
         cross_cluster_per_minute=0,
         control_per_minute=0,
         introductions=2,
+        separate_rooms=False,  # a publish then always has three receivers
         prefixes=CORE_PREFIXES,
     )
     if size.lists:

@@ -78,7 +78,12 @@ class Scene:
     """A node with the peers A and B."""
 
     def __init__(self, **settings):
-        self.world = World(peers=8, cache_max_bytes=4096, queue_datagrams=64, **settings)
+        self.world = World(
+            peers=8,
+            cache_max_bytes=4096,
+            queue_datagrams=64,
+            **{"separate_rooms": False, **settings},
+        )
         self.world.node.ask(node.INNER_SUBNETS, node.pack_inner_subnets([(0, "172.17.0.1", 16)]))
         self.world.advance(1)
         self.names = {LINKED.endpoint: "the linked server"}

@@ -40,6 +40,8 @@ from tests.support.core.world import (
     only,
 )
 
+pytestmark = pytest.mark.usefixtures("both_modes")
+
 
 @pytest.mark.parametrize("counter", REFUSED)
 def test_a_refused_client_learns_why_and_gets_no_service(counter):

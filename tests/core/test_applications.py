@@ -84,6 +84,7 @@ def test_the_peer_limit_does_not_affect_other_clusters():
     assert host.usage()["other"]["peers"] == 5
 
 
+@pytest.mark.usefixtures("strangers")
 def test_the_bandwidth_limit_spares_introductions_and_other_clusters():
     host = saturated()
     assert host.usage()["chat"]["out_bytes"] > 9_000

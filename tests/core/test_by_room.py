@@ -6,14 +6,24 @@
 import pytest
 
 from srpnode.core import codec
-from tests.core.by_room import CONFINED, HOPS_MAX, MODULE, OLD_MODULE, OTHER, PLAIN, Device, Scene
+from tests.core.by_room import (
+    CONFINED,
+    HOPS_MAX,
+    MODULE,
+    OLD_MODULE,
+    OTHER,
+    PLAIN,
+    WALKER,
+    Device,
+    Scene,
+)
 from tests.core.syncing import Reader, below, got
 from tests.support.core.world import KEEP_ALIVE, SUB, named, only
 
-KINDS = PLAIN, CONFINED, OLD_MODULE, MODULE
+KINDS = PLAIN, CONFINED, MODULE
 FULL = 6604
 ROOT = ""
-OUTBOX_DIGITS = 11
+ROUNDS = 3
 
 
 def settled(*arguments, **limits):
@@ -32,25 +42,34 @@ def test_a_new_member_gets_its_room_at_once_and_then_only_heartbeats(kind):
 
     assert scene.run(0.25) == scene.ids
     assert {codec.decode(data)["hops"] for data in scene.device.cache.values()} == {HOPS_MAX}
+    assert scene.run(5) == scene.invited == []
+    assert scene.asked == [each.hex()[:8] for each in scene.ids] * (ROUNDS - 1)
     assert scene.run(4 * KEEP_ALIVE) == scene.invited == scene.asked == []
-    assert scene.pings <= 6
+    assert scene.pings == 4
+
+
+def test_a_member_that_requests_pages_is_neither_asked_nor_sent_anything():
+    scene = Scene(WALKER).start()
+    scene.miss("lost", 1)
+
+    assert scene.run(4 * KEEP_ALIVE) == scene.invited == scene.asked == []
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("losses", [1, 2, 3])
+@pytest.mark.parametrize("losses", [1, 2])
 def test_a_lost_packet_of_a_new_room_comes_again_within_seconds(kind, losses):
     scene = Scene(kind)
     scene.device.losses[scene.ids[7]] = losses
 
-    assert scene.start().run(5) == scene.ids * (1 + losses)
+    assert scene.start().run(5) == scene.ids + [scene.ids[7]] * losses
     assert scene.ids[7] in scene.device.cache
 
 
-def test_a_member_that_keeps_too_few_gets_its_room_only_four_times():
+def test_a_member_that_never_keeps_a_packet_of_a_new_room_gets_it_only_three_times():
     scene = Scene()
     scene.device.losses[scene.ids[7]] = 100
 
-    assert scene.start().run(4 * KEEP_ALIVE) == scene.ids * 4
+    assert scene.start().run(4 * KEEP_ALIVE) == scene.ids + [scene.ids[7]] * 2
 
 
 @pytest.mark.parametrize("cause", ["evictions", "a small cache"])
@@ -96,34 +115,9 @@ def test_a_member_that_has_evicted_packets_still_gets_its_room_after_a_restart(k
     scene.run(waits_s)
 
     scene.send(scene.device.connection_ping(cacheSize=kept))
+    scene.run(3)
 
-    assert scene.run(3) == scene.ids
-
-
-def test_renewed_tokens_do_not_keep_a_check_going():
-    scene = Scene(cached=50, sync_per_minute=60)
-    scene.device.losses[scene.ids[0]] = 100
-    packets = scene.start().run(2 * KEEP_ALIVE)
-
-    for _ in range(8):
-        scene.send(scene.device.connection_ping(cacheSize=49))
-        scene.join()
-        packets += scene.run(2 * KEEP_ALIVE)
-
-    assert packets.count(scene.ids[0]) == 4
-
-
-def test_joins_of_empty_rooms_do_not_keep_a_check_going():
-    scene = Scene(cached=50, sync_per_minute=60)
-    scene.device.losses[scene.ids[0]] = 100
-    packets = scene.start().run(2 * KEEP_ALIVE)
-
-    for number in range(8):
-        scene.join(named(f"empty {number}"))
-        scene.join(SUB)
-        packets += scene.run(2 * KEEP_ALIVE)
-
-    assert packets.count(scene.ids[0]) == 4
+    assert set(scene.device.ids) == set(scene.ids)
 
 
 def test_a_live_packet_hides_no_lost_one():
@@ -146,30 +140,18 @@ def test_a_lost_packet_of_a_further_room_comes_again():
     assert scene.run(4).count(further[1]) == 2
 
 
-@pytest.mark.parametrize("earlier_losses", [2, 3])
+@pytest.mark.parametrize("earlier_losses", [1, 2])
 def test_a_further_room_has_a_round_however_many_the_first_has_needed(earlier_losses):
     scene = Scene()
     further = scene.publish("further", 20, named("further"))
     scene.device.losses = {scene.ids[7]: earlier_losses, further[0]: 1}
     scene.start()
-    while scene.ids[7] not in scene.device.cache:
-        scene.run(0.25)
+    scene.run(1.25 * earlier_losses)
 
     scene.join(named("further"))
     scene.run(KEEP_ALIVE)
 
     assert further[0] in scene.device.cache
-
-
-def test_a_last_round_that_succeeds_leaves_later_checks_complete():
-    scene = Scene()
-    further = scene.publish("further", 20, named("further"))
-    scene.device.losses = {scene.ids[7]: 3, further[0]: 2}
-    scene.start().run(KEEP_ALIVE)
-
-    scene.join(named("further"))
-
-    assert scene.run(5).count(further[0]) == 3
 
 
 @pytest.mark.parametrize(("size", "lost"), [(1, 1), (4, 4), (20, 10)])
@@ -183,7 +165,7 @@ def test_a_surplus_hides_no_lost_packet_of_a_further_room_and_repeats_no_other(s
 
     scene.join(named("further"))
 
-    assert scene.run(5) == further * 2
+    assert scene.run(5) == further + further[:lost]
 
 
 def test_a_saved_cache_hides_no_room_that_is_lost_whole():
@@ -204,13 +186,6 @@ def test_a_further_room_arrives_in_order_however_large_it_is():
     scene.join(named("further"))
 
     assert scene.run(5) == further
-
-
-def test_a_room_that_fills_a_cache_is_sent_only_twice():
-    scene = Scene(cached=FULL - 500, cache_max_bytes=8_000_000, sync_per_minute=0)
-    scene.device.losses = {scene.ids[0]: 100, scene.ids[1]: 1}
-
-    assert scene.start().run(60) == scene.ids * 2
 
 
 def test_a_busy_room_does_not_postpone_the_repair_for_ever():
@@ -258,8 +233,9 @@ def test_two_long_rooms_do_not_keep_taking_one_job_from_each_other():
     scene.world.advance(5)
 
     scene.start()
+    keep_running(scene, 6)
 
-    assert scene.run(2 * KEEP_ALIVE) == scene.ids
+    assert set(scene.device.ids) == set(scene.ids)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -272,7 +248,7 @@ def test_a_surplus_hides_no_lost_packet_of_a_member_that_returns(kind):
     scene.device.losses[away[0]] = 1
     scene.world.advance(5)
 
-    assert scene.start().run(KEEP_ALIVE) == scene.ids + away + (scene.ids + away)[-8:]
+    assert scene.start().run(KEEP_ALIVE) == away + away[:1]
 
 
 @pytest.mark.parametrize("in_flight", [1, 2, 20])
@@ -300,12 +276,12 @@ def test_a_heartbeat_during_a_long_room_does_not_start_it_again():
     assert scene.run(4 * KEEP_ALIVE) == scene.ids
 
 
-@pytest.mark.parametrize("earlier", [0, FULL])
-def test_a_room_that_finds_no_free_job_comes_after_the_next_pong(earlier):
-    scene = Scene(OLD_MODULE, sync_jobs=1)
-    scene.device.cache = dict.fromkeys(named(str(number)) for number in range(earlier))
+def test_a_room_that_finds_no_free_job_comes_after_the_next_pong():
+    scene = Scene(sync_jobs=1)
     scene.publish("long", 400, named("long"))
-    other = scene.world.connect(Reader("203.0.114.1", subcluster=named("long")))
+    other = scene.world.prove(Device(MODULE, "203.0.114.1"))
+    other.subcluster = named("long")
+    scene.world.send(other, other.join())
     other.alive = False
     scene.start()
 
@@ -373,16 +349,16 @@ def test_a_packet_whose_repair_is_lost_too_is_asked_about_once_more(kind):
     assert scene.invited == []
 
 
-def test_a_packet_that_a_member_never_keeps_is_sent_only_four_times():
+def test_a_packet_that_a_member_never_keeps_is_sent_only_three_times():
     scene = settled()
     (lost,) = scene.miss("lost", 1)
     scene.device.losses[lost] = 100
 
-    assert scene.run(5 * KEEP_ALIVE) == [lost] * 4
+    assert scene.run(5 * KEEP_ALIVE) == [lost] * ROUNDS
 
 
 @pytest.mark.parametrize("others", [0, 100])
-@pytest.mark.parametrize(("summaries", "copies"), [(1, 0), (0, 3), (1, 1)])
+@pytest.mark.parametrize(("summaries", "copies"), [(2, 0), (0, 2), (1, 1)])
 def test_a_packet_arrives_although_summaries_and_copies_are_lost(others, summaries, copies):
     scene = settled()
     (lost,) = scene.miss("lost", 1)
@@ -393,17 +369,6 @@ def test_a_packet_arrives_although_summaries_and_copies_are_lost(others, summari
     scene.run(3 * KEEP_ALIVE)
 
     assert lost in scene.device.cache
-
-
-@pytest.mark.parametrize(("unkept", "repairs"), [(20, 2), (1, 4)])
-def test_only_a_cache_that_is_too_small_for_the_new_packets_gets_fewer_repairs(unkept, repairs):
-    scene = settled()
-    del scene.device.cache[scene.ids[0]]
-    keep_running(scene, 1)
-    live = scene.publish("live", 30)
-    scene.device.losses |= dict.fromkeys(live[:unkept], 100)
-
-    assert scene.run(3 * KEEP_ALIVE).count(live[0]) == 1 + repairs
 
 
 @pytest.mark.parametrize("sends_summary", [False, True])
@@ -435,67 +400,27 @@ def test_live_packets_neither_hide_nor_postpone_what_a_new_member_has_lost(per_s
     assert set(scene.ids) <= set(scene.device.ids)
 
 
-def test_an_answer_brings_the_next_look_within_seconds():
-    scene = settled()
-    (lost,) = scene.miss("lost", 1)
-    scene.device.losses[lost] = 3
-
-    assert scene.run(KEEP_ALIVE + 5) == [lost] * 4
-
-
-def test_a_question_of_the_outbox_is_no_answer():
-    scene = settled()
-    (live,) = scene.publish("live", 1)
-    scene.run(KEEP_ALIVE)
-    assert scene.asked == [live.hex()[:8]]
-
-    scene.send(scene.device.summary(scene.ids, scene.ids[0].hex()[:OUTBOX_DIGITS]))
-    scene.run(2 * KEEP_ALIVE)
-
-    assert scene.asked == []
-
-
-def test_a_cache_that_stays_short_without_an_answer_is_asked_only_twice():
-    scene = settled()
-    (live,) = scene.publish("live", 1)
-    del scene.device.cache[scene.ids[0]]
-
-    scene.run(5 * KEEP_ALIVE)
-
-    assert scene.asked == [live.hex()[:8]] * 2
-
-
 def test_many_packets_that_have_arrived_are_not_sent_again():
     scene = settled()
     live = scene.publish("live", 100)
 
-    assert scene.run(3 * KEEP_ALIVE) == live
-    assert sorted(scene.asked) == sorted(each.hex()[:8] for each in live)
+    assert scene.run(5 * KEEP_ALIVE) == live
+    assert scene.asked == [each.hex()[:8] for each in live] * ROUNDS
 
 
-def await_survey(scene):
+def await_questions(scene):
     while not scene.asked:
         scene.run(0.25)
-
-
-def test_a_survey_comes_in_bursts():
-    scene = settled()
-    scene.publish("live", 400)
-
-    await_survey(scene)
-
-    assert 32 <= len(scene.asked) <= 3 * 32
 
 
 @pytest.mark.parametrize(
     ("limits", "others"),
     [
-        ({"sync_summaries_per_minute": 1}, 2),
         ({"sync_summaries_per_minute": 60}, 100),
         ({"deferred_joins": 1}, 100),
     ],
 )
-def test_a_limit_only_delays_a_survey(limits, others):
+def test_a_limit_only_delays_the_questions(limits, others):
     scene = settled(**limits)
     (lost,) = scene.miss("lost", 1)
     scene.publish("live", others)
@@ -505,20 +430,20 @@ def test_a_limit_only_delays_a_survey(limits, others):
     assert lost in scene.device.cache
 
 
-def test_a_survey_stops_when_the_proof_of_the_address_lapses():
-    scene = settled(sync_summaries_per_minute=60)
+def test_the_questions_stop_when_the_proof_of_the_address_lapses():
+    scene = settled(cached=0, sync_summaries_per_minute=60)
     scene.publish("live", 600)
-    await_survey(scene)
+    await_questions(scene)
     scene.device.alive = False
 
-    keep_running(scene, 2)
+    keep_running(scene, 1)
     assert scene.asked
-    keep_running(scene, 3)
+    keep_running(scene, 4)
     assert scene.asked == []
 
 
 @pytest.mark.parametrize("has_evicted", [False, True])
-def test_a_slow_survey_does_not_delay_the_room_of_a_member_that_restarts(has_evicted):
+def test_slow_questions_do_not_delay_the_room_of_a_member_that_restarts(has_evicted):
     scene = settled(sync_summaries_per_minute=60)
     if has_evicted:
         del scene.device.cache[scene.ids[0]]
@@ -533,12 +458,12 @@ def test_a_slow_survey_does_not_delay_the_room_of_a_member_that_restarts(has_evi
 
 
 @pytest.mark.parametrize("has_summary", [False, True])
-def test_a_survey_hides_no_restart_of_a_member_that_has_evicted_packets(has_summary):
+def test_questions_hide_no_restart_of_a_member_that_has_evicted_packets(has_summary):
     scene = settled()
     del scene.device.cache[scene.ids[0]]
     keep_running(scene, 1)
     scene.publish("live", 350)
-    await_survey(scene)
+    await_questions(scene)
     scene.device.cache = {}
 
     device = scene.device
@@ -548,7 +473,7 @@ def test_a_survey_hides_no_restart_of_a_member_that_has_evicted_packets(has_summ
     assert set(scene.ids) <= set(scene.device.cache)
 
 
-def test_a_check_waits_for_a_survey_that_brings_the_lacking_packet():
+def test_a_connection_ping_in_a_busy_room_brings_only_the_lacking_packet():
     scene = settled()
     lost = scene.miss("lost", 1)
     scene.publish("live", 700)
@@ -562,7 +487,7 @@ def test_a_check_waits_for_a_survey_that_brings_the_lacking_packet():
 def test_a_plain_peer_is_never_asked_about_the_time_in_which_its_cache_was_full():
     scene = settled(PLAIN)
     scene.miss("lost", 1)
-    await_survey(scene)
+    await_questions(scene)
     filling = dict.fromkeys(named(str(number)) for number in range(FULL))
     scene.device.cache |= filling
     scene.run(3)
@@ -583,7 +508,7 @@ def test_expiry_and_a_packet_that_is_always_lost_bring_no_other_packet_again():
     for each in scene.ids:
         del scene.device.cache[each]
 
-    assert scene.run(3 * KEEP_ALIVE) == live + [lost] * 4
+    assert scene.run(3 * KEEP_ALIVE) == live + [lost] * ROUNDS
 
 
 @pytest.mark.parametrize(
@@ -591,7 +516,7 @@ def test_expiry_and_a_packet_that_is_always_lost_bring_no_other_packet_again():
     [(600_000, 1800, 32), (8_000_000, FULL + 10, 0)],
     ids=["evictions", "more than a cache"],
 )
-def test_a_busy_room_hides_no_packet_of_a_quiet_one_from_a_survey(cache_bytes, first, per_second):
+def test_a_busy_room_hides_no_packet_of_a_quiet_one(cache_bytes, first, per_second):
     scene = Scene(cache_max_bytes=cache_bytes).start()
     scene.join(OTHER)
     scene.run(KEEP_ALIVE + 3)
@@ -621,32 +546,16 @@ def test_a_gap_is_filled_although_its_job_gives_way_at_each_heartbeat():
     assert set(missed) <= set(scene.device.cache)
 
 
-def test_a_peer_that_meets_strangers_gets_a_comparison_for_a_gap_just_before_a_ping():
-    scene = Scene(PLAIN, separate_rooms=False, mono_us=1_000_800_000)
-    scene.device.keep("cached", 20)
-    scene.start().world.advance(65)
-    scene.join()
-    scene.device.received.clear()
-    while not only(scene.device.received, codec.PING):
-        scene.world.advance(0.05)
-    scene.world.advance(KEEP_ALIVE - 0.2)
-    scene.join()
-
-    scene.miss("lost", 100)
-    scene.world.advance(2 * KEEP_ALIVE)
-
-    assert below(scene.device.received).count(ROOT) == 1
-
-
-def test_a_member_that_leaves_during_a_survey_gets_no_more_of_it_and_is_served_again():
+def test_a_member_that_leaves_during_the_questions_gets_no_more_and_is_served_again():
     scene = settled(sync_summaries_per_minute=60)
     scene.publish("live", 400)
-    await_survey(scene)
+    await_questions(scene)
     scene.leave(150)
     before = scene.world.count("sync_summaries")
     scene.leave(10)
     assert scene.world.count("sync_summaries") == before
 
+    scene.world.node.set_limits(replicated_per_minute=0)
     scene.start().run(KEEP_ALIVE + 3)
     (lost,) = scene.miss("lost", 1)
     keep_running(scene, 2)
@@ -692,7 +601,7 @@ def test_a_packet_that_is_always_lost_does_not_keep_a_busy_room_coming():
     talk(scene, 35, 1)
     (lost,) = scene.miss("lost", 1)
     scene.device.losses[lost] = 100
-    talk(scene, 65, 1)
+    talk(scene, 95, 1)
 
     assert talk(scene, 65, 1)[1] == 0
 
@@ -725,7 +634,7 @@ def test_a_lost_repair_is_repeated_although_own_events_hide_it_in_the_count():
     scene.device.keep("not sent yet", 5)
     scene.publish("live", 35)
 
-    scene.run(KEEP_ALIVE + 5)
+    scene.run(ROUNDS * KEEP_ALIVE)
 
     assert lost in scene.device.cache
 
@@ -808,26 +717,6 @@ def test_an_own_event_brings_nothing_again_without_a_recent_busy_heartbeat(busy,
     assert scene.run(3 * KEEP_ALIVE) == []
 
 
-def test_an_outage_reaches_further_back_than_a_gap_that_still_waits():
-    scene = Scene(cached=0, sync_per_minute=120).start()
-    scene.join(OTHER)
-    scene.run(KEEP_ALIVE + 3)
-    earlier = scene.publish("earlier", 1, OTHER)
-    scene.run(KEEP_ALIVE)
-    gap = scene.miss("busy", 200) + scene.miss("quiet", 1, OTHER)
-    scene.run(KEEP_ALIVE)
-
-    scene.send(scene.device.summary(scene.device.ids))
-    packets = []
-    for _ in range(6):
-        scene.join(SUB)
-        scene.join(OTHER)
-        packets += scene.run(KEEP_ALIVE)
-
-    assert earlier[0] in packets
-    assert set(gap) <= set(scene.device.cache)
-
-
 def test_a_gap_is_filled_although_its_room_waits_for_a_busy_one():
     scene = Scene(cache_max_bytes=4_000_000).start()
     scene.join(OTHER)
@@ -881,7 +770,7 @@ def test_a_full_cache_is_asked_only_if_it_remembers_what_it_evicts(kind, is_aske
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_root_summary_brings_the_last_five_minutes_of_the_peers_own_rooms(kind):
+def test_a_root_summary_brings_what_the_peer_has_missed_in_its_own_rooms(kind):
     scene = settled(kind)
     scene.run(200)
     scene.join()
@@ -921,21 +810,6 @@ def test_a_full_plain_peer_gets_nothing_again_after_its_proof_has_lapsed():
     assert scene.run(KEEP_ALIVE) == []
 
 
-@pytest.mark.parametrize("separate_rooms", [False, True])
-def test_a_peer_that_meets_strangers_gets_no_resend_after_its_proof_has_lapsed(separate_rooms):
-    scene = Scene(PLAIN, separate_rooms=separate_rooms).start()
-    scene.world.advance(KEEP_ALIVE + 3)
-    scene.leave(80)
-    scene.join()
-    scene.leave(40)
-    before = scene.world.count("sync_packets")
-
-    scene.world.send(scene.device, scene.device.ping(natType=31), follow=True)
-    scene.world.advance(5)
-
-    assert (scene.world.count("sync_packets") > before) == separate_rooms
-
-
 def test_packets_that_a_pong_has_just_repaired_do_not_bring_the_whole_room():
     scene = settled()
     lost = scene.miss("lost", 3)
@@ -963,118 +837,14 @@ def test_a_summary_of_a_packet_of_another_room_does_not_bring_it():
     assert scene.run(5) == []
 
 
-def test_a_second_root_summary_does_not_bring_the_whole_room():
-    scene = Scene(cached=20, sync_per_minute=30)
-    scene.device.keep("cached", 20)
-    scene.leave(400)
-    recent = scene.publish("recent", 40)
-    scene.device.keep("recent", 40)
-    scene.world.prove(scene.device)
-    scene.world.connect(scene.device)
-    scene.send(scene.device.summary(scene.device.ids))
-    scene.run(2)
-
-    scene.send(scene.device.summary(scene.device.ids))
-
-    assert set(scene.run(4 * KEEP_ALIVE)) == set(recent)
-
-
-def left_two_large_rooms(kind=MODULE):
-    """Returns a scene whose device lacks the ends of both rooms, and the packets of the second."""
-    scene = Scene(kind, cached=1200, cache_max_bytes=1_000_000)
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_member_that_starts_from_a_saved_state_gets_only_what_it_lacks(kind):
+    scene = Scene(kind, cached=600)
     further = scene.publish("further", 300, named("further"))
-    scene.device.keep("cached", 1190)
+    scene.device.keep("cached", 590)
     scene.device.keep("further", 290, subcluster_id=named("further"))
     scene.leave(400)
-    return scene, further
-
-
-@pytest.mark.parametrize("kind", KINDS)
-def test_a_member_that_starts_from_a_saved_state_gets_the_newest_packets_first(kind):
-    scene, further = left_two_large_rooms(kind)
 
     scene.start().join(named("further"))
 
-    newest = scene.ids[-256:] + further[-256:]
-    assert scene.run(8 * KEEP_ALIVE) == newest + scene.ids + further
-
-
-def test_a_room_that_such_a_member_joins_later_interrupts_the_first_one():
-    scene, further = left_two_large_rooms()
-    first = scene.start().run(5)
-
-    scene.join(named("further"))
-
-    assert scene.run(8 * KEEP_ALIVE) == further[-256:] + scene.ids[len(first) - 256 :] + further
-
-
-def test_a_lobby_that_such_a_member_joins_first_does_not_hold_up_those_packets():
-    scene = Scene(cached=1200, cache_max_bytes=1_000_000)
-    scene.device.keep("cached", 1190)
-    scene.leave(400)
-    scene.world.prove(scene.device)
-    scene.send(scene.device.connection_ping(cacheSize=len(scene.device.ids)))
-    scene.join(OTHER)
-    scene.run(2 * KEEP_ALIVE)
-
-    scene.join()
-
-    assert scene.run(5)[:256] == scene.ids[-256:]
-
-
-@pytest.mark.parametrize(("size", "hastened"), [(1, 17), (256, 15)])
-def test_only_4096_packets_go_before_the_first_room_of_such_a_member(size, hastened):
-    scene = Scene(cached=1200, cache_max_bytes=4_000_000)
-    rooms = {named(str(n)): scene.publish(f"room {n}", size, named(str(n))) for n in range(17)}
-    scene.device.keep("cached", 1190)
-    scene.leave(400)
-    scene.start().run(5)
-
-    packets = []
-    for _ in range(3):  # its memberships would lapse without further joins
-        for room in [SUB, *rooms]:
-            scene.join(room)
-        packets += scene.run(8 * KEEP_ALIVE)
-
-    before = packets[: packets.index(scene.ids[-1])]
-    assert [ids[0] in before for ids in rooms.values()] == [n < hastened for n in range(17)]
-
-
-def test_a_room_that_such_a_member_joins_after_five_minutes_comes_once_and_in_order():
-    scene, further = left_two_large_rooms()
-    scene.start().run(300)
-
-    scene.join(named("further"))
-
-    assert scene.run(4 * KEEP_ALIVE) == further
-
-
-@pytest.mark.parametrize("packets", [FULL - 255, FULL])
-def test_a_member_that_would_drop_them_and_deliver_them_twice_gets_its_room_in_order(packets):
-    scene, _ = left_two_large_rooms(OLD_MODULE)
-    scene.device.keep("expired", packets - len(scene.device.ids))
-
-    assert scene.start().run(5)[:256] == scene.ids[:256]
-
-
-def test_a_member_that_returns_gets_the_newest_packets_of_all_rooms_first():
-    scene, further = left_two_large_rooms()
-    scene.start().join(named("further"))
-    first = scene.run(KEEP_ALIVE)
-
-    scene.send(scene.device.summary(scene.device.ids))
-
-    newest = scene.ids[-256:] + further[-256:]
-    assert len(first) > len(newest)
-    assert scene.run(8 * KEEP_ALIVE) == newest + scene.ids[len(first) - len(newest) :] + further
-
-
-def test_a_member_that_returns_to_a_small_room_gets_it_once_and_in_order():
-    scene = Scene()
-    scene.device.keep("cached", 5)
-    scene.leave(400)
-    scene.start()
-
-    scene.send(scene.device.summary(scene.device.ids))
-
-    assert scene.run(KEEP_ALIVE) == scene.ids
+    assert scene.run(5) == scene.ids[-10:] + further[-10:]

@@ -341,6 +341,7 @@ SCENARIOS["federation_secret"] = intercepted
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.usefixtures("strangers")
 def test_a_drop_is_counted_under_its_reason_alone(name: str) -> None:
     drops = SCENARIOS[name]().drops({})
     assert drops.pop(name, 0) > 0, drops

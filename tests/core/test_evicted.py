@@ -48,6 +48,7 @@ def test_a_resupply_follows_the_vectors(row):
     ("packets", "traits", "fullness"),
     [(50, SERVES_ROOMS, "00"), (300, SERVES_ROOMS, "0000030e00000064"), (300, None, "00")],
 )
+@pytest.mark.usefixtures("strangers")
 def test_only_a_full_node_tells_its_fullness_and_only_to_our_peers(packets, traits, fullness):
     world = World(cache_max_bytes=SMALL_BYTES, replicated_per_minute=0)
     world.advance(100)

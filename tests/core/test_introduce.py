@@ -30,6 +30,7 @@ def world() -> World:
     return World()
 
 
+@pytest.mark.usefixtures("strangers")
 def test_both_peers_of_an_introduction_get_the_endpoint_of_the_other(world: World) -> None:
     """Everything that both sides are told."""
     other = world.connect(Peer("198.51.100.8", nat_type=7))
@@ -80,6 +81,7 @@ def test_a_member_whose_bandwidth_is_used_up_spoils_no_other_introduction() -> N
 # --- who meets whom ---
 
 
+@pytest.mark.usefixtures("strangers")
 def test_members_of_the_subcluster_first_then_of_the_cluster(world: World) -> None:
     near = world.connect_many(3, network="198.51.101")
     close = world.connect_many(2, network="198.51.102", subcluster=SUB)
@@ -91,6 +93,7 @@ def test_members_of_the_subcluster_first_then_of_the_cluster(world: World) -> No
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 4])
+@pytest.mark.usefixtures("strangers")
 def test_others_only_for_places_left_free(world: World, count: int) -> None:
     members = world.connect_many(count, network="198.51.101")
     others = world.connect_many(10, network="198.51.102", cluster=named("another"))
@@ -191,6 +194,7 @@ def test_version_0_5_behind_a_hard_nat_meets_no_peer_before_both_are_members(wor
 
 @pytest.mark.parametrize("one", HARD + EASY)
 @pytest.mark.parametrize("two", HARD + EASY)
+@pytest.mark.usefixtures("strangers")
 def test_peers_of_other_clusters_meet_only_if_a_few_pings_connect_them(one: int, two: int) -> None:
     """The others would need us as their proxy, or the port pool."""
     is_cheap = {one, two} <= set(EASY) or bool({one, two} & {15, 31})
@@ -211,6 +215,7 @@ def test_only_members_of_one_room_guess_ports_or_get_a_relay(world, one, two, ro
 
 
 @pytest.mark.parametrize(("nat_type", "meets"), [(5, False), (7, True)])
+@pytest.mark.usefixtures("strangers")
 def test_a_rendezvous_makes_no_stranger_guess_ports(world: World, nat_type: int, meets: bool):
     """A reference peer answers relayed joins for all rooms of its cluster."""
     joiner = world.connect(Peer("198.51.100.7", nat_type=7, subcluster=SUB))
@@ -221,6 +226,7 @@ def test_a_rendezvous_makes_no_stranger_guess_ports(world: World, nat_type: int,
     assert bool(only(world.send(stranger, answer), codec.INTRO)) == meets
 
 
+@pytest.mark.usefixtures("strangers")
 def test_the_join_of_another_server_reaches_no_stranger_that_would_guess_ports() -> None:
     server = Peer("203.0.113.6", 3511)
     world = World(siblings=(server,))
@@ -337,6 +343,7 @@ def test_joins_in_its_name_leave_a_peer_half_of_its_introductions(world: World) 
 # A pong names no cluster, and a connected peer takes no second introduction: a join tells them.
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_joiner_behind_a_hard_nat_hears_of_an_easy_member_by_a_join() -> None:
     world = World()
     easy = world.connect(Peer("198.51.100.8", nat_type=31))

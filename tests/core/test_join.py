@@ -84,6 +84,7 @@ def test_a_claimed_endpoint_is_told_to_nobody(
     assert world.count("claims_wrong") == 1
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_relayed_copy_says_who_observed_the_joiner(world: World) -> None:
     """Endpoint and rendezvous are ours to say. The rest is kept, but not the joiner's cookie."""
     joiner = world.connect(Peer("198.51.100.7", subcluster=SUB, nat_type=5))
@@ -117,6 +118,7 @@ def test_a_relayed_copy_says_who_observed_the_joiner(world: World) -> None:
 
 
 @pytest.mark.parametrize(("hops", "copies"), [(0, [2]), (1, [2])])
+@pytest.mark.usefixtures("strangers")
 def test_a_relayed_copy_is_no_direct_join(world: World, hops: int, copies: list[int]) -> None:
     """Its receiver must see that the node is not the joiner."""
     joiner = world.connect(Peer("198.51.100.7", nat_type=5))
@@ -278,6 +280,7 @@ def test_a_join_with_the_right_address_follows_one_with_the_old_one(world: World
 @pytest.mark.parametrize(
     "change", [{"subcluster": SUB}, {"nat_type": 15}, {"peer_id": named("a new key")}]
 )
+@pytest.mark.usefixtures("strangers")
 def test_something_new_makes_another_join(world: World, change: dict[str, Any]) -> None:
     """Another subcluster, a NAT type found out meanwhile, an application restarted on its port."""
     other = world.connect(Peer("198.51.100.8"))

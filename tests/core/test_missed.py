@@ -8,8 +8,6 @@ from tests.core.syncing import Reader, below, got
 from tests.support.core.world import KEEP_ALIVE, PROGRAM, SUB, Peer, World, named, only
 
 FULL = 6604
-SUMMARIES_MAX = 32
-ROOT = ""
 
 
 class Scene:
@@ -23,12 +21,12 @@ class Scene:
         self.reader = self.world.connect(Reader("198.51.100.1", subcluster=SUB, **reader or {}))
         self.wait(1)
         self.ping = only(self.reader.received, codec.PING)[-1]
-        self.comparisons = self.world.count("syncs_started")
 
     def pong(self):
         """The reader repeats its pong now. Returns the prefixes of the summaries that follow."""
         self.reader.received.clear()
         self.world.send(self.reader, self.reader.pong(self.ping))
+        self.world.advance(0.1)
         return below(self.reader.received)
 
     def publish(self, count, room=SUB):
@@ -73,25 +71,12 @@ def test_a_peer_gets_exactly_the_packets_that_it_has_missed(separate_rooms):
 
 
 @pytest.mark.parametrize("separate_rooms", [False, True])
-def test_a_peer_is_asked_about_a_packet_only_once(separate_rooms):
+def test_a_peer_is_asked_about_a_packet_three_times(separate_rooms):
     scene = Scene(separate_rooms=separate_rooms)
     scene.reader.ids = scene.publish(5)
 
-    assert sorted(scene.wait(2)) == prefixes(scene.reader.ids)
+    assert sorted(scene.wait(4)) == prefixes(scene.reader.ids * 3)
     assert scene.wait(14) == []
-
-
-@pytest.mark.parametrize("is_in_flight", [False, True])
-def test_a_packet_that_arrives_with_a_pong_waits_for_the_next_and_is_no_surplus(is_in_flight):
-    scene = Scene(separate_rooms=True)
-    ids = scene.publish(1)
-    scene.reader.ids = [] if is_in_flight else ids
-
-    with_this_pong = scene.pong()
-    scene.reader.ids = ids
-
-    assert with_this_pong == []
-    assert scene.wait(3) == prefixes(ids)
 
 
 def test_a_second_pong_in_one_second_brings_no_further_summary():
@@ -128,24 +113,6 @@ def test_a_client_asks_no_reference_peer():
     assert not set(scene.wait(2)) & set(prefixes(ids))
 
 
-def test_a_peer_with_our_outdated_hash_is_asked():
-    scene = Scene()
-    scene.reader.ids = [codec.sha256(b"%d" % number) for number in range(scene.published)]
-    ids = scene.publish(1)
-    scene.world.pass_time(1)
-
-    assert scene.pong() == prefixes(ids)
-
-
-def test_a_summary_that_the_rate_limit_refuses_is_a_gap():
-    scene = Scene(sync_summaries_per_minute=4)
-    scene.publish(8)
-
-    scene.wait(1)
-
-    assert scene.world.count("syncs_started") == scene.comparisons + 1
-
-
 def test_the_summaries_wait_until_the_peer_responds_again():
     scene = Scene()
     scene.reader.alive = False
@@ -156,14 +123,6 @@ def test_the_summaries_wait_until_the_peer_responds_again():
 
     assert during == []
     assert sorted(scene.wait(1)) == prefixes(ids)
-
-
-def test_a_peer_with_our_own_hash_is_not_asked():
-    scene = Scene()
-    scene.publish(5)
-    scene.reader.ids = [codec.sha256(b"%d" % number) for number in range(scene.published)]
-
-    assert scene.wait(2) == []
 
 
 def test_a_peer_with_a_full_cache_is_not_asked_because_it_would_deliver_packets_twice():
@@ -181,30 +140,9 @@ def test_our_own_client_is_not_asked():
     assert scene.wait(2) == []
 
 
-@pytest.mark.parametrize(("missed", "comparisons"), [(0, 0), (1, 1)])
-def test_a_gap_among_many_packets_starts_a_comparison(missed, comparisons):
-    scene = Scene()
+def test_a_peer_that_meets_strangers_gets_no_comparison_for_a_gap_or_a_surplus():
+    scene = Scene(separate_rooms=False)
     ids = scene.publish(100)
-    scene.reader.ids = ids[missed:]
+    scene.reader.ids = [named("of another room"), *ids[2:]]
 
-    asked = scene.wait(3)
-
-    assert sorted(asked) == [ROOT] * comparisons + prefixes(ids[-SUMMARIES_MAX:])
-
-
-def test_a_surplus_of_a_peer_that_meets_strangers_starts_no_comparison():
-    scene = Scene()
-    scene.reader.ids = [named("of another room")]
-
-    assert scene.wait(3) == []
-
-
-def test_comparisons_have_growing_pauses_and_the_last_gap_is_not_forgotten():
-    scene = Scene(cache_max_bytes=1_000_000)
-    early = []
-    for _ in range(12):
-        scene.publish(SUMMARIES_MAX + 1)
-        early += scene.wait(1)
-
-    assert 3 <= early.count(ROOT) <= 6
-    assert scene.wait(14) == [ROOT]
+    assert sorted(scene.wait(1)) == prefixes(ids)

@@ -164,6 +164,7 @@ def test_streams_leave_room_for_a_peers_other_packets() -> None:
     assert len(world.send(senders[0], senders[0].publish(b"x" * 900))) == 2
 
 
+@pytest.mark.usefixtures("strangers")
 def test_peers_on_one_address_do_not_multiply_its_bandwidth() -> None:
     """Each asks for the whole cache. A live packet still reaches another member there."""
     world = World(address_out_bytes_per_second=100_000)

@@ -10,6 +10,8 @@ from tests.core.private import NEW, NOW_S, OLD, SERVER, SHOP, Holder, challenge,
 from tests.support.core import inside
 from tests.support.core.world import CLUSTER, START_MS, SUB, Peer, World, named, number, only
 
+pytestmark = pytest.mark.usefixtures("both_modes")
+
 OTHER = named("other")
 OPTIONAL = AccessSettings(issuers=(SHOP,))
 LIST = {"clusters": [CLUSTER], "clusters_allow": True}

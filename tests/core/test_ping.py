@@ -307,6 +307,7 @@ def test_a_ping_makes_a_member_at_a_peer_of_the_same_subcluster() -> None:
     assert clusters == [named("sub")[:8].hex(), CLUSTER[:8].hex()]
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_connection_ping_starts_a_sync(world: World) -> None:
     """At most every six seconds, and ever less often while caches differ."""
     peer = world.connect(Peer("198.51.100.7"))
@@ -546,6 +547,7 @@ def test_silent_indexed_peer_stays() -> None:
     assert world.node.gauges()["indexed"] == 1
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_restarted_node_is_found_by_its_peers() -> None:
     """The same identity, nothing remembered: heartbeats and joins of the peers suffice."""
     peers = World().connect_many(5)

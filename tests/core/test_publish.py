@@ -164,6 +164,7 @@ def test_fragments_are_packets_too(world: World) -> None:
     assert world.cached() == 6
 
 
+@pytest.mark.usefixtures("strangers")
 def test_packets_of_no_cluster_are_stored_and_relayed(world: World) -> None:
     sender, other = world.connect_many(2)
     data = sender.publish(b"x", cluster_id=None, subcluster_id=None)
@@ -352,9 +353,10 @@ EMPTY_ROOM = named("a room without members")
 
 @pytest.mark.parametrize("ttl_s", [1, 10, 64, 1000, 21_600, 40_000, 4_000_000])
 @pytest.mark.parametrize("cache_ttl", [100, 21_600])
+@pytest.mark.usefixtures("strangers")
 def test_an_expired_packet_is_relayed_one_last_time(ttl_s: int, cache_ttl: int) -> None:
     """It expires after its ttl, at most after six hours or the configured time."""
-    world = World(cache_ttl=cache_ttl)
+    world = World(cache_ttl=cache_ttl, cache_retention=0)
     sender, *_ = world.connect_many(4)
     data = sender.publish(b"x", ttl=ttl_s * 1000, subcluster_id=EMPTY_ROOM)
     world.send(sender, data)
@@ -368,6 +370,7 @@ def test_an_expired_packet_is_relayed_one_last_time(ttl_s: int, cache_ttl: int) 
 
 
 @pytest.mark.parametrize(("ttl", "hops", "copies"), [(0, 1, 3), (5000, 16, 0)])
+@pytest.mark.usefixtures("strangers")
 def test_the_least_time_and_the_most_hops(world: World, ttl: int, hops: int, copies: int) -> None:
     sender, *_ = world.connect_many(4)
     world.send(sender, sender.publish(b"x", ttl=ttl, hops=hops, subcluster_id=EMPTY_ROOM))
@@ -376,9 +379,12 @@ def test_the_least_time_and_the_most_hops(world: World, ttl: int, hops: int, cop
     inside.check(world.node)
 
 
+@pytest.mark.usefixtures("strangers")
 def test_many_expire_in_bounded_steps(world: World) -> None:
     """A thousand packets that expire in one second leave over several ticks, each once."""
-    world.node.set_limits(replicated_per_minute=0, sync_per_minute=0, cross_cluster_per_minute=0)
+    world.node.set_limits(
+        separate_rooms=False, replicated_per_minute=0, sync_per_minute=0, cross_cluster_per_minute=0
+    )
     sender, *_ = world.connect_many(4)
     for i in range(1000):
         world.send(sender, sender.publish(b"%d" % i, ttl=5000, subcluster_id=EMPTY_ROOM))

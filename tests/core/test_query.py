@@ -161,6 +161,7 @@ def test_a_query_ends_after_too_many_hops(world: World, hops: int) -> None:
         b'{"a":{"b":1}}',
     ],
 )
+@pytest.mark.usefixtures("strangers")
 def test_queries_of_other_forms_are_relayed(world: World, message: bytes) -> None:
     asker, *_ = world.connect_many(5)
     data = codec.encode(
@@ -448,6 +449,7 @@ def test_a_large_room_does_not_take_all_copies_of_a_question(world: World) -> No
     assert set(list_endpoints(few)) < set(receivers)
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_question_without_a_room_still_reaches_strangers_that_carry_packets(world: World) -> None:
     asker, *roommates = enter(world, 5, "ours", "198.51.100")
     carriers = world.connect_many(3, network="198.51.101")

@@ -582,7 +582,7 @@ def test_connected_members_do_not_get_the_week_again_but_newcomers_get_all_of_it
 
 
 def test_a_member_is_offered_a_comparison_after_the_fetch():
-    net, a, b = linked()
+    net, a, b = linked(separate_rooms=False)
     net.fill([a, b], 100)
     b.reboot()
     member = net.client(1)
@@ -645,7 +645,9 @@ def test_a_dead_source_suspends_neither_the_other_sources_nor_repairs():
     net.run(40)
     assert b.missing(ids) == [0, 0]
 
-    lost = net.fill([c], 5) + net.publish(b.endpoints[:1], hops=16)
+    lost = net.fill([c], 5) + net.publish(
+        b.endpoints[:1], hops=16, peer={"port": 9001, "traits": 0}
+    )
     net.run(70)
     assert b.missing(lost) == [0, 0]
     assert not b.is_ready()

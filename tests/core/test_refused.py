@@ -8,6 +8,8 @@ from tests.core.joins import join
 from tests.support.core.applications import Host
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only
 
+pytestmark = pytest.mark.usefixtures("strangers")
+
 PACKET_ID = codec.sha256(b"secret")
 BLOCKED = "203.0.113.99", 32, False
 

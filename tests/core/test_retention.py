@@ -84,7 +84,7 @@ def test_a_new_member_gets_its_room_after_six_days_and_nothing_after_seven():
 
 
 def test_only_the_default_lifetime_of_that_application_is_retained():
-    host = Host(WEEK, Application("plain"))
+    host = Host(WEEK, Application("plain"), cache_retention=0)
     retained = publish(host, 1)
     retained += publish(host, 1, ttl=codec.TTL_MS - 600_000)  # as from another node's cache
     publish(host, 1, ttl=5 * HOUR * 1000)

@@ -67,6 +67,7 @@ def test_a_client_evicts_as_the_vectors_say(row):
 @pytest.mark.parametrize(
     "row", VECTORS["lastCopies"], ids="{reason}, {members} members, {strangers} others".format_map
 )
+@pytest.mark.usefixtures("strangers")
 def test_only_strangers_get_a_last_copy_and_only_of_an_expired_packet(row, is_client):
     server = Peer("203.0.113.1", 3511, cluster=None)
     world = (client if is_client else World)(cache_max_bytes=4096, siblings=(server,))
@@ -104,6 +105,7 @@ def test_a_bad_request_gets_no_response(reason):
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1", "198.51.100.66"])
+@pytest.mark.usefixtures("strangers")
 def test_a_large_room_loses_its_oldest_packets_and_a_small_one_none(address):
     world = World(cache_max_bytes=16_000_000, replicated_per_minute=0)
     small, large = fill(world, 100), fill(world, 37_000, named("40 MB"), address)
@@ -160,6 +162,7 @@ def crowded(**settings):
 
 
 @pytest.mark.full
+@pytest.mark.usefixtures("strangers")
 def test_a_new_room_keeps_its_packets_among_many_smaller_old_ones():
     world = crowded()
     new = fill(world, 20)
@@ -170,6 +173,7 @@ def test_a_new_room_keeps_its_packets_among_many_smaller_old_ones():
 
 @pytest.mark.full
 @pytest.mark.parametrize(("others", "least", "most"), [(1, 0, 40), (3, 1700, 1900)])
+@pytest.mark.usefixtures("strangers")
 def test_rooms_from_other_servers_get_their_part_of_a_full_cache(others, least, most):
     """Half of it with a second server. One address gains nothing through our second identity."""
     world = crowded(siblings=tuple(Peer(f"203.0.113.{i + 6}", 3511) for i in range(others)))
@@ -229,6 +233,7 @@ def test_only_a_join_with_our_cookie_waives_the_rate_limit(has_cookie, least, mo
     assert least <= len(got(peer)) <= most
 
 
+@pytest.mark.usefixtures("strangers")
 def test_any_number_of_lacking_ranges_fits_into_one_job():
     world = World(cache_max_bytes=16_000_000, replicated_per_minute=0, sync_per_minute=0)
     ids = fill(world, 3000)

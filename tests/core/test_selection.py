@@ -49,6 +49,7 @@ def got(peers: list[Peer]) -> set[bytes]:
 # --- members, and others ---
 
 
+@pytest.mark.usefixtures("strangers")
 def test_members_of_the_subcluster_first_then_of_the_cluster(world: World) -> None:
     sender, *close = world.connect_many(3, subcluster=SUB)
     near = world.connect(Peer("198.51.102.1"))
@@ -59,6 +60,7 @@ def test_members_of_the_subcluster_first_then_of_the_cluster(world: World) -> No
         assert targets[2:] == [near.endpoint]
 
 
+@pytest.mark.usefixtures("strangers")
 def test_others_fill_the_places_left_and_vary(world: World) -> None:
     sender, member = world.connect_many(2)
     others = world.connect_many(10, network="198.51.101", cluster=named("another"))
@@ -83,6 +85,7 @@ def test_every_member_has_its_turn(world: World) -> None:
     assert max(received.values()) <= 15
 
 
+@pytest.mark.usefixtures("strangers")
 def test_the_nearer_of_others_is_preferred(world: World) -> None:
     """Draft: peers are weighed by temporal distance, the time from ping to pong."""
     sender = world.connect(Peer("198.51.100.7"))
@@ -374,6 +377,7 @@ def others_of(world: World) -> list[Peer]:
     return [peer for peer in world.peers.values() if peer.cluster == named("cluster")]
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_busy_network_gets_half_of_the_crossings(crossing: World) -> None:
     flood(crossing, 1000)
     assert MINUTE // 2 <= len(got(others_of(crossing))) <= MINUTE // 2 + 1
@@ -381,6 +385,7 @@ def test_a_busy_network_gets_half_of_the_crossings(crossing: World) -> None:
     assert len(inside.packets(crossing.node)) == 1000, "they are stored all the same"
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_batch_crosses_no_more_than_single_packets(crossing: World) -> None:
     flooder = flood(crossing, 0)
     packets = [(flooder, flooder.publish(b"%d" % i)) for i in range(200)]
@@ -390,6 +395,7 @@ def test_a_batch_crosses_no_more_than_single_packets(crossing: World) -> None:
     assert crossing.count("crossings_refused") == 200 - MINUTE // 2
 
 
+@pytest.mark.usefixtures("strangers")
 def test_crossings_come_back_with_time(crossing: World) -> None:
     flooder = flood(crossing, 50)
     for second in range(90):
@@ -400,6 +406,7 @@ def test_crossings_come_back_with_time(crossing: World) -> None:
     assert refilled + MINUTE // 2 - 3 <= len(got(others_of(crossing))) <= refilled + MINUTE
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_quiet_network_is_served_beside_a_flood(crossing: World) -> None:
     """Until all is used up: endpoints enough that publish little each get what there is."""
     flood(crossing, 1000)
@@ -417,6 +424,7 @@ def test_members_get_all_packets_beside_a_flood(crossing: World) -> None:
         assert len(set(publish(crossing, sender, b"event %d" % i)) & endpoints(rest)) == 3
 
 
+@pytest.mark.usefixtures("strangers")
 def test_joins_cross_within_a_limit_of_their_own(crossing: World) -> None:
     """Each joins another cluster; a publisher's packets are counted apart from them."""
     liar = flood(crossing, 0)
@@ -434,6 +442,7 @@ def test_joins_cross_within_a_limit_of_their_own(crossing: World) -> None:
     inside.check(crossing.node)
 
 
+@pytest.mark.usefixtures("strangers")
 def test_questions_cross_within_a_limit_of_their_own(crossing: World) -> None:
     """Else one question would reach every peer of the network four times."""
     asker, member, *_ = crossing.connect_many(2, network="203.0.113", cluster=named("another"))
@@ -445,10 +454,14 @@ def test_questions_cross_within_a_limit_of_their_own(crossing: World) -> None:
     assert sum(len(receivers) > 1 for receivers in sent) == MINUTE // 2
 
 
+@pytest.mark.usefixtures("strangers")
 def test_sync_counts_each_crossing_packet_once(crossing: World) -> None:
     """However many late joiners get it; in the end all have all."""
     crossing.node.set_limits(
-        replicated_per_minute=0, sync_per_minute=0, cross_cluster_per_minute=MINUTE
+        separate_rooms=False,
+        replicated_per_minute=0,
+        sync_per_minute=0,
+        cross_cluster_per_minute=MINUTE,
     )
     source = crossing.connect(Peer("203.0.113.66", cluster=named("another")))
     for i in range(300):
@@ -481,7 +494,8 @@ def test_an_indexed_peer_keeps_room_for_what_has_members_here() -> None:
         assert sibling.endpoint in publish(world, member, b"event %d" % i)
 
 
+@pytest.mark.usefixtures("strangers")
 def test_crossings_may_be_unlimited(crossing: World) -> None:
-    crossing.node.set_limits(sync_per_minute=0, cross_cluster_per_minute=0)
+    crossing.node.set_limits(separate_rooms=False, sync_per_minute=0, cross_cluster_per_minute=0)
     flood(crossing, 1000)
     assert len(got(others_of(crossing))) == 1000

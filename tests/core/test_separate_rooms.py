@@ -102,6 +102,7 @@ def test_strangers_hear_of_a_room_only_without_the_setting(cause, separate_rooms
 
 
 @pytest.mark.parametrize("cause", CAUSES)
+@pytest.mark.usefixtures("strangers")
 def test_peers_with_the_module_hear_of_no_other_room_without_the_setting(cause):
     world = World()
     strangers = add_strangers(world, wish=KEEPS_TO_ROOMS)
@@ -112,6 +113,7 @@ def test_peers_with_the_module_hear_of_no_other_room_without_the_setting(cause):
 
 
 @pytest.mark.parametrize(("wish", "met"), [(KEEPS_TO_ROOMS, 0), (b"\1", 3), (b"\2\2", 3)])
+@pytest.mark.usefixtures("strangers")
 def test_a_joiner_with_the_module_meets_no_stranger(wish, met):
     world = World()
     add_strangers(world)
@@ -134,6 +136,7 @@ def test_members_meet_and_get_live_and_cached_packets():
     assert got(second) == [codec.sha256(b"cached"), codec.sha256(b"live")]
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_packet_that_strangers_carried_before_a_reload_expires_unheard():
     world = World()
     writer = enter(world)
@@ -191,16 +194,17 @@ def test_a_linked_server_without_the_setting_passes_a_join_only_to_members():
     assert introduced(rendezvous, member) == [joiner.endpoint]
 
 
-def test_the_empty_summary_of_a_member_brings_only_the_packets_of_its_room():
+def test_the_empty_summaries_of_a_member_bring_only_the_packets_of_its_room():
     world = World(separate_rooms=True)
     writer, reader = enter(world), world.connect(Reader("192.0.2.2", subcluster=SUB))
     for number in range(200):
         room = SUB if number < 20 else OTHER
-        world.send(writer, writer.publish(b"%d" % number, hops=16, subcluster_id=room))
+        world.send(writer, writer.publish(b"%d" % number, subcluster_id=room))
     world.advance(1)
     reader.received.clear()
 
-    world.send(reader, reader.summary([]))
+    for number in range(200):
+        world.send(reader, reader.summary([], codec.sha256(b"%d" % number).hex()[:8]))
     world.advance(5)
 
     assert set(got(reader)) == {codec.sha256(b"%d" % number) for number in range(20)}

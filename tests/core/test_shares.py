@@ -134,6 +134,7 @@ def test_many_ports_get_no_larger_share_than_one(setting, spread):
 
 @pytest.mark.parametrize("has_cookie", [False, True], ids=["plain peer", "own client"])
 @pytest.mark.parametrize("callers", [1, 8])
+@pytest.mark.usefixtures("strangers")
 def test_a_newcomer_behind_a_busy_nat_gets_the_cached_events(callers, has_cookie):
     calls = Calls("address_out_bytes_per_second")
     world = calls.world

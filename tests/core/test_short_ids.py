@@ -65,6 +65,7 @@ def test_members_meet_and_get_packets_with_their_own_cluster_id(cluster):
     inside.check(world.node)
 
 
+@pytest.mark.usefixtures("strangers")
 def test_a_summary_brings_the_packets_that_a_member_lacks():
     world = World()
     packet_id = publish(world, TEST)

@@ -11,6 +11,8 @@ from tests.core.pair import Pair
 from tests.core.private import NEW, PRIVATE, SHOP, Holder, mint, private
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only, with_cookie
 
+pytestmark = pytest.mark.usefixtures("strangers")
+
 METERED = CURRENT_TRAITS | 1
 SECRET_ADDRESS = "192.0.2.77"
 EMPTY_FILTER = b"\1" + bytes(63)

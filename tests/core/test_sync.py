@@ -26,6 +26,8 @@ from tests.support.core.world import (
 )
 from tests.support.wire import summaries
 
+pytestmark = pytest.mark.usefixtures("strangers")
+
 VECTORS = Path(__file__).parents[1] / "vectors" / "summaries.json"
 
 
@@ -267,7 +269,7 @@ def test_packets_of_its_own_clusters_come_first(world: World) -> None:
 
 def test_joins_forged_in_its_name_do_not_stop_its_packets(world: World) -> None:
     """A join for another cluster adds to the packets that go first. It does not begin them anew."""
-    world.node.set_limits(sync_per_minute=60, cross_cluster_per_minute=0)
+    world.node.set_limits(separate_rooms=False, sync_per_minute=60, cross_cluster_per_minute=0)
     ids, clusters = some_ids(100), [named(f"cluster {i}") for i in range(20)]
     put(world, ids, cluster=CLUSTER)
     for i, cluster in enumerate(clusters):
@@ -355,7 +357,12 @@ def test_the_clock_of_the_other_side_does_not_matter(world: World) -> None:
 
 
 def test_a_job_ends_with_its_peer(world: World) -> None:
-    world.node.set_limits(replicated_per_minute=0, sync_per_minute=100, cross_cluster_per_minute=0)
+    world.node.set_limits(
+        separate_rooms=False,
+        replicated_per_minute=0,
+        sync_per_minute=100,
+        cross_cluster_per_minute=0,
+    )
     put(world, some_ids(700), cluster=CLUSTER)
     peer = late_joiner(world, cluster=CLUSTER)
     world.send(peer, peer.summary([]))
@@ -460,7 +467,7 @@ def live_and_stored(**limits: int) -> tuple[World, Peer, Peer]:
     put(world, some_ids(1500), cluster=named("cluster"))
     publisher = world.connect(Peer("198.51.100.9"))
     peer = late_joiner(world, cluster=named("cluster"))
-    world.node.set_limits(**limits)
+    world.node.set_limits(separate_rooms=False, **limits)
     return world, publisher, peer
 
 
@@ -615,7 +622,7 @@ def test_a_late_joiner_is_served_when_all_jobs_are_taken(others: str) -> None:
     put(world, strange, cluster=named("another"))
     put(world, own, cluster=CLUSTER)
     is_one_network = others == "are of one network"
-    world.node.set_limits(sync_per_minute=0 if is_one_network else 250)
+    world.node.set_limits(separate_rooms=False, sync_per_minute=0 if is_one_network else 250)
     for i in range(4):
         address = f"203.0.113.{i + 1}" if is_one_network else f"203.0.{i}.1"
         greedy = late_joiner(world, address, named("another"))
@@ -636,7 +643,7 @@ def test_a_late_joiner_is_served_in_a_storm(greedy_peers: int) -> None:
     world = World(control_per_minute=0, replicated_per_minute=0, peers=1024, sync_jobs=16)
     ids = some_ids(400)
     put(world, ids, cluster=CLUSTER)
-    world.node.set_limits()
+    world.node.set_limits(separate_rooms=False)
     greedy = [
         late_joiner(world, f"203.0.{i // 200}.{i % 200 + 1}", CLUSTER) for i in range(greedy_peers)
     ]
@@ -708,9 +715,9 @@ def test_convergence_within_the_default_rates() -> None:
     """More packets than a minute allows take more than a minute."""
     pair = Pair(cache_max_bytes=4_000_000)
     source = Peer("198.51.100.250")
-    pair.one.node.set_limits(replicated_per_minute=0)
+    pair.one.node.set_limits(separate_rooms=False, replicated_per_minute=0)
     pair.put(pair.one, [b"packet %d" % i for i in range(2500)])
-    pair.one.node.set_limits()
+    pair.one.node.set_limits(separate_rooms=False)
     assert pair.one.view(source) is not None
     for _ in range(14):
         pair.advance(31, step=0.1)

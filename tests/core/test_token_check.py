@@ -39,6 +39,8 @@ from tests.support.core.world import (
     with_cookie,
 )
 
+pytestmark = pytest.mark.usefixtures("both_modes")
+
 LISTED = 4
 
 

@@ -12,6 +12,7 @@ from tests.core.by_room import (
     OLD_MODULE,
     OTHER,
     PLAIN,
+    WALKER,
     Device,
     Scene,
 )
@@ -122,17 +123,41 @@ def test_a_cache_that_has_forgotten_ids_still_takes_a_small_surplus(kind, unsent
     assert scene.start().count_new(3) == taken
 
 
-@pytest.mark.parametrize("cause", ["a restart", "an eviction", "six hours"])
-def test_a_peer_with_an_outbox_is_invited_only_while_the_node_refills(cause):
-    scene = aged(MODULE, FILLING if cause == "an eviction" else 0)
-    if cause == "a restart":
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_peer_with_an_outbox_is_not_invited_once_the_cache_is_six_hours_old(restarts):
+    scene = aged(MODULE, 0)
+    scene.leave(6 * HOUR)
+    if restarts:
         scene.restart(keeps_cache=True)
-    if cause == "six hours":
-        scene.leave(6 * HOUR)
     scene.device.keep("expired", 5)
 
     scene.start().run(KEEP_ALIVE)
 
+    assert scene.invited == []
+
+
+@pytest.mark.parametrize("kind", [PLAIN, MODULE, WALKER])
+def test_a_sender_brings_its_events_back_after_a_reboot_without_the_file_and_a_restart(kind):
+    scene = Scene(kind, cached=0)
+    scene.leave(7 * HOUR)
+    scene.device.keep("lost in the reboot", 40)
+    scene.restart(keeps_cache=False)
+    scene.publish("live", 1, OTHER)
+    scene.leave(600)
+    scene.restart(keeps_cache=True)
+
+    assert scene.start().count_new(5) == 40
+
+
+def test_a_repair_brings_no_upload_of_a_peer_that_has_old_packets():
+    scene = Scene(PLAIN)
+    scene.device.keep("expired", 50, hops=HOPS_MAX)
+    scene.restart(keeps_cache=True)
+    scene.start().run(2 * KEEP_ALIVE)
+
+    lost = scene.miss("lost", 3)
+
+    assert scene.run(4 * KEEP_ALIVE) == lost
     assert scene.invited == []
 
 
@@ -173,7 +198,7 @@ def test_only_a_peer_that_is_served_by_room_cannot_hand_in_a_last_hop(separate_r
 
 
 def test_an_upload_does_not_renew_the_packets_that_the_node_has():
-    scene = Scene(PLAIN)
+    scene = Scene(PLAIN, cache_retention=0)
     scene.device.keep("cached", 20)
     scene.leave(5 * HOUR)
     scene.device.keep("unsent", 1)
@@ -419,6 +444,7 @@ def test_only_a_linked_server_with_older_packets_ends_the_refill_from_peers(othe
     net.run(30)
     assert server.missing(ids) == [0, 0]
 
-    returned = net.fill([server], 3)
+    returned = net.publish(server.endpoints, 3, hops=HOPS_MAX)
+    net.run(0.01)
 
     assert server.missing(returned) == [lacking] * 2

@@ -38,6 +38,8 @@ from tests.support.core.world import (
     with_cookie,
 )
 
+pytestmark = pytest.mark.usefixtures("both_modes")
+
 CHECKS, ADMITTED, LISTED = 1, 2, 4
 SUPPLIES, RELAYS = 8, 16  # in the mark of every node's pong
 CLUSTER_REFUSED, APPLICATION_FULL = 32, 64

@@ -221,9 +221,9 @@ class Network:
         peer = Peer(f"198.51.{number % 250}.{number // 250 + 1}", **{"subcluster": SUB, **values})
         return self.hosts.get(peer.endpoint) or Client(self, peer)
 
-    def publish(self, endpoints, count=1, size=300, sender=0, **fields):
+    def publish(self, endpoints, count=1, size=300, sender=0, peer=None, **fields):
         """Returns the packet IDs."""
-        client = self.client(sender)
+        client = self.client(sender, **peer or {})
         ids = [named(f"packet {next(self._packets)}") for _ in range(count)]
         for packet_id in ids:
             values = {"cluster_id": CLUSTER, "packet_id": packet_id, **fields}
@@ -233,9 +233,12 @@ class Network:
         return ids
 
     def fill(self, servers, count, **values):
-        """Gives each identity the same packets, with too many hops to be relayed."""
+        """Gives each identity the same packets, with too many hops to be relayed.
+
+        They come from our own client, because a node refuses such packets from a Socket peer.
+        """
         endpoints = [at for server in servers for at in server.endpoints]
-        ids = self.publish(endpoints, count, hops=16, **values)
+        ids = self.publish(endpoints, count, hops=16, peer={"port": 9001, "traits": 0}, **values)
         self.run(0.01)
         return ids
 
