@@ -183,7 +183,11 @@
           listen: "{{ private_address }}:4222"
           authorization { user: srpnode, password: "{{ password }}" }
           http: "127.0.0.1:8222"
-          jetstream { store_dir: "/var/lib/nats", max_file_store: {{ disk.stdout_lines[1] | int * 3 // 4 }}MB }
+          jetstream {
+            store_dir: "/var/lib/nats"
+            max_file_store: {{ disk.stdout_lines[1] | int * 3 // 4 }}MB
+            sync_interval: always  # a confirmed event survives a power failure of all servers
+          }
           cluster {
             name: srpnode
             listen: "{{ private_address }}:6222"
