@@ -107,7 +107,7 @@ def check(options: argparse.Namespace) -> int:
 
     try:
         loaded = configuration.load(options.config)
-        problems = preflight.find_problems(loaded)
+        problems = [*loaded.doubts, *preflight.find_problems(loaded)]
         advice = preflight.find_outages(loaded.config) + preflight.find_advice(loaded.config)
         moved = key_check.find_warnings(loaded)
         warnings = (*loaded.warnings, *moved, *preflight.find_warnings(loaded), *advice)

@@ -19,6 +19,7 @@ class Validator:
     def __init__(self, document: Document, renamed: Mapping[str, str]) -> None:
         """`renamed`: the current name of each deprecated key, as table.key; "" if it has none."""
         self.warnings: list[str] = []
+        self.doubts: list[str] = []
         self._document = document
         self._known: set[Where] = set()
         self._tables: set[Where] = set()  # that were filled
@@ -92,6 +93,10 @@ class Validator:
     def warn(self, where: Where, reason: str) -> None:
         """Adds a warning about a key that is accepted."""
         self.warnings.append(self._describe(where, reason))
+
+    def doubt(self, where: Where, reason: str) -> None:
+        """Adds a problem that must not stop a start, which may be unattended."""
+        self.doubts.append(self._describe(where, reason))
 
     def _describe(self, where: Where, reason: str) -> str:
         file, line = self._document.place(where)

@@ -43,6 +43,8 @@ class Follower:
             return None
         try:
             loaded = configuration.load(self._path)
+            if loaded.doubts and configuration.take_over(copy.deepcopy(running), loaded.config):
+                raise OperatorError("\n".join(loaded.doubts))
         except OperatorError as error:
             self._error = "; ".join(str(error).split("\n"))
             self._log.write(journal.REFUSED, f"keeping the previous configuration: {self._error}")

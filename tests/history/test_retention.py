@@ -1,6 +1,8 @@
 """No single mistake destroys history, and every limit warns first."""
 
 import re
+import signal
+import subprocess
 from unittest.mock import ANY
 
 import pytest
@@ -12,6 +14,7 @@ from srpnode.history.engine import START
 from srpnode.history.serving.pace import GRACE_S, Pace
 from tests.history.machines import DAY_S, clock, machine, new_machine
 from tests.history.replacing import make_version, open_value, replace
+from tests.support.servers.site import Site
 from tests.support.servers.stage import Stage, next_ms, refusal, staged, until
 
 pytestmark = pytest.mark.full
@@ -29,8 +32,6 @@ async def wait(machine, clock, days):
 @pytest.mark.parametrize(
     ("text", "days", "warning"),
     [
-        ("30", 0, "no unit"),
-        ("6m", 0, "means minutes"),
         ("10s", 0, "longer time"),
         ("6M", 182, None),
         ("6 months", 182, None),
@@ -43,6 +44,36 @@ def test_a_doubtful_retention_is_valid_with_a_warning(tmp_path, text, days, warn
     warnings = [each for each in load(str(stage.file)).warnings if "history" in each]
     assert retention_s(application) // DAY_S == days
     assert [warning in each for each in warnings] == [True] * bool(warning)
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds", "readings"),
+    [("30", 30, '"30s", or "30d"'), ("6m", 360, '"6min", or "6mo"')],
+)
+def test_only_a_start_accepts_an_unclear_retention(text, seconds, readings):
+    def configure(history):
+        return "[[application]]", 'name = "chat"', f'history = "{history}"'
+
+    def find_conditions():
+        return {each["name"]: each["text"] for each in site.node.ask("status")["conditions"]}
+
+    with Site(*configure(text), gateway=False) as site:
+        assert retention_s(*load(str(site.node.file)).config.application) == seconds
+        assert readings in find_conditions()["history_unclear"]
+        site.configure(*configure("30d"))
+        site.node.ask("reload")
+        site.configure(*configure(text))
+
+        for command in "check", "reload":
+            done = subprocess.run(
+                site.node.command(command, "-c", str(site.node.file)),
+                capture_output=True,
+                text=True,
+            )
+            assert (done.returncode, readings in done.stderr) == (1, True)
+        assert "history_unclear" not in find_conditions()
+        site.service.process.send_signal(signal.SIGHUP)
+        assert readings in site.service.wait_for("keeping the previous configuration")
 
 
 @staged

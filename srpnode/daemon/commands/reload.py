@@ -55,6 +55,8 @@ class Reloader:
         systemd.reloading()
         try:
             loaded = configuration.load(self.path)
+            if loaded.doubts:
+                raise OperatorError("\n".join(loaded.doubts))
             unsynced = accepted.sync(loaded, issuers.all_files(loaded.config))
             moved = moved_keys.find_warnings(loaded, self.identities.config.state_dir)
             moved += certificate.find_warnings(loaded)

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from srpnode import parse
+from srpnode.config.applications import explain_unclear_retention
 from srpnode.config.schema import Config
 from srpnode.daemon.health import backup, history, processes
 from srpnode.daemon.health.history import Cause, Found
@@ -87,6 +88,7 @@ KINDS = {
     "history_low": (WARNING, SETTING_REMEDY),
     "history_busy": (WARNING, BUSY_REMEDY),
     "history_expiring": (WARNING, EXPIRING_REMEDY),
+    "history_unclear": (WARNING, "correct the unit and reload; until then, reloads are refused"),
     "history_clock": (WARNING, "correct the clock; if it is right, this ends within a week"),
     "history_damaged": (WARNING, "check the disk; readers get #gap for that record"),
     "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
@@ -118,8 +120,8 @@ KINDS = {
 
 # These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
 # always at some limit, an edit alone changes nothing, and a server need not run every part.
-# No client depends on a backup. The version of NATS, the machine's memory and the addresses in
-# [[peer]] are the same as before the upgrade.
+# No client depends on a backup. The version of NATS, the machine's memory, a retention and the
+# addresses in [[peer]] are the same as before the upgrade.
 HARMLESS = (
     "limit_reached",
     "cache_full",
@@ -127,6 +129,7 @@ HARMLESS = (
     "metrics_down",
     "history_unserved",
     "history_unsound",
+    "history_unclear",
     "backup_failed",
     "memory_short",
     "peer_private",
@@ -180,6 +183,7 @@ class Health:
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
         found += _unserved_history(status)
+        found += _unclear_retentions(config)
         found += backup.conditions(status)
         if signs.missing_history:
             found.append(("history_missing", signs.missing_history))
@@ -248,6 +252,12 @@ def advise(status: Facts, config: Config) -> list[Condition]:
     text = "the other servers do not share this SQLite history"
     remedy = "use NATS, or give clients the URL of only one server"
     return [{"name": "history_unshared", "severity": WARNING, "text": text, "remedy": remedy}]
+
+
+def _unclear_retentions(config: Config) -> Found:
+    for application in config.application:
+        if reason := explain_unclear_retention(application):
+            yield "history_unclear", f"the history of {application.name}: {reason}"
 
 
 def _unserved_history(status: Facts) -> Found:
