@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import srpnode
-from srpnode import CallError, ClosedError, TooLargeError, sync
+from srpnode import CallError, ClosedError, StalledError, TooLargeError, sync
 from srpnode.rooms.blocking import callbacks
 from srpnode.rooms.members import audience, broadcaster, handlers, links, wire
 from srpnode.testing import private_node
@@ -204,6 +204,28 @@ async def test_closing_one_handle_cancels_only_its_calls_and_handlers(node):
 
 
 @asynchronous
+async def test_a_blocked_callback_makes_its_senders_wait_but_not_a_call(node, monkeypatch):
+    for name, count in {"RESUME_BYTES": 1, "PAUSE_BYTES": 2, "UNREAD_BYTES_MAX": 200}.items():
+        monkeypatch.setattr(audience, name, count * audience.OVERHEAD_BYTES)
+    async with Meeting(node) as meeting:
+        sender, service = await meeting.join(), await meeting.join()
+        heard, gate = [], asyncio.Event()
+        service.on_broadcast("work", lambda each: heard.append(each.data) or gate.wait())
+        await sees(sender, None)
+        for number in range(3):  # the first is in the callback
+            await sender.broadcast("work", number)
+            await sender.call(service.client.id, "echo")
+
+        with pytest.raises(StalledError, match="too slow"):
+            await sender.broadcast("work", "not sent", timeout_s=0.2)
+        assert await sender.call(service.client.id, "echo", "unblocked") == "unblocked"
+        assert await sender.broadcast("work", "dropped", reliable=False) == 0
+        gate.set()
+        await sender.broadcast("work", 3)
+        await eventually(lambda: heard == [0, 1, 2, 3], lambda: heard)
+
+
+@asynchronous
 async def test_limits_are_counted_and_malformed_messages_harm_nobody(node, monkeypatch, caplog):
     monkeypatch.setattr(audience, "UNREAD_BYTES_MAX", 1)
     async with Meeting(node) as meeting:
@@ -223,6 +245,7 @@ async def test_limits_are_counted_and_malformed_messages_harm_nobody(node, monke
         assert counters["drop_member_malformed"] == len(VECTORS["malformed"])
         assert counters["drop_broadcast_unread"]
         assert "make it faster" in caplog.text
+        assert caller.client.network.counters()["broadcasts_unconfirmed"]
         with pytest.raises(TooLargeError, match="4096"):
             caller.set_presence("x" * 5000)
         with pytest.raises(ValueError, match="an entry from on_members"):

@@ -255,3 +255,25 @@ test('a handler that returns the whole call is told the remedy', async t => {
 
   assert.match(logOf(error), /use call\.data/)
 })
+
+test('a blocked callback makes its senders wait, but not a call [full]', async () => {
+  const [lab, a, b] = await gather()
+  const heard = []
+  let release
+  const gate = new Promise(resolve => (release = resolve))
+  b.room.onBroadcast('work', ({ data }) => heard.push(data[0]) && gate)
+  const send = number => a.room.broadcast('work', new Uint8Array(1_000_000).fill(number))
+  let sent = 0
+  const sendAll = async () => {
+    while (sent < 80) sent += await send(sent)
+  }
+
+  await assert.rejects(lab.wait(sendAll(), 600_000), /a member is too slow/)
+
+  assert.equal(await lab.wait(a.room.call(b.id, 'echo', 'unblocked')), 'unblocked')
+  assert.equal(await a.room.broadcast('work', 'dropped', { reliable: false }), 0)
+  release()
+  await lab.wait(send(sent))
+  await lab.expect(() => heard.length > sent)
+  assert.deepEqual(heard, [...Array(sent + 1).keys()])
+})

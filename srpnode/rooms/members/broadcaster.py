@@ -119,6 +119,7 @@ class Broadcaster:
         else:
             links = list({link for target in to for link in self._links.find(target)})
         if not is_reliable:
+            links = [link for link in links if not link.is_behind]
             for link in links:
                 self._room.send(link.member.device, payload, is_reliable=False)
             return len(links)
@@ -135,7 +136,8 @@ class Broadcaster:
     def _is_slow(self, link: Link) -> bool:
         """A member that may have crashed holds up nobody."""
         device = link.member.device
-        return self._room.queued_bytes(device) >= BACKLOG_BYTES and not self._room.is_silent(device)
+        is_full = link.is_behind or self._room.queued_bytes(device) >= BACKLOG_BYTES
+        return is_full and not self._room.is_silent(device)
 
     def _stall(self, reason: str) -> StalledError:
         self._room.count("broadcasts_stalled")

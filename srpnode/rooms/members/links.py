@@ -42,6 +42,8 @@ class Link:
     is_listed: bool = False
     presence_sent: bytes | None = None
     presence_sent_s: float = -math.inf
+    is_behind: bool = False  # the member has asked us to pause our broadcasts
+    pace_sent: int = wire.READY
 
 
 class Target(NamedTuple):
@@ -130,6 +132,16 @@ class Links:
         if link.presence_sent != self._presence:
             self._send_presence(link)
         return self._queue(link, payload)
+
+    def tell_pace(self, link: Link, pace: int) -> None:
+        if pace != link.pace_sent and self.send(link, wire.encode(wire.PACE, pace)):
+            link.pace_sent = pace
+
+    def take_pace(self, link: Link, frame: wire.Frame) -> None:
+        link.is_behind = frame.number != wire.READY
+        if frame.number == wire.MISSING:
+            self._room.count("broadcasts_unconfirmed")
+            self.warn_once("a member is too far behind, and has missed broadcasts: use send()")
 
     def set_presence(self, value: object) -> None:
         body = data.encode(value)

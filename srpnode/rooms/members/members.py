@@ -16,7 +16,7 @@ from srpnode.peer.subcluster import Peer
 from srpnode.rooms.hold import Hold
 from srpnode.rooms.listener import Remover, check_callback
 from srpnode.rooms.members import wire
-from srpnode.rooms.members.audience import Audience, Subscriber
+from srpnode.rooms.members.audience import Audience
 from srpnode.rooms.members.broadcaster import Broadcaster
 from srpnode.rooms.members.caller import Caller
 from srpnode.rooms.members.handlers import Handler, Handlers
@@ -121,7 +121,7 @@ class Members:
         if self._room.is_peer_starting():
             self._hold.begin()
             self._waiting.add("hold", self._end_hold_if_known)
-        return self._audience.on_broadcast(Subscriber(frozenset(names), callback))
+        return self._audience.on_broadcast(frozenset(names), callback)
 
     def _end_hold_if_known(self) -> bool:
         """In an outage the events wait anyway, so their timeouts should run."""
@@ -206,6 +206,9 @@ class Members:
             self._room.count("drop_unreliable")
         elif frame.kind == wire.BROADCAST:
             self._audience.take_broadcast(link, frame)
+        elif frame.kind == wire.PACE:
+            self._links.take_pace(link, frame)
+            self._waiting.hurry()
         elif frame.kind == wire.CALL:
             self._handlers.take_call(link, frame)
         elif frame.kind == wire.CANCEL:

@@ -6,7 +6,8 @@ from typing import NamedTuple
 from srpnode.peer.errors import TooLargeError
 from srpnode.rooms import data
 
-PRESENCE, BROADCAST, CALL, CANCEL, RESULT, ERROR = range(1, 7)
+PRESENCE, BROADCAST, CALL, CANCEL, RESULT, ERROR, PACE = range(1, 8)
+READY, BEHIND, MISSING = range(3)  # the number of PACE: how a member keeps up with broadcasts
 HEAD = struct.Struct(">BIB")
 NUMBERS = 2**32
 NAME_BYTES_MAX = 255
@@ -36,7 +37,7 @@ def decode(payload: bytes) -> Frame | None:
     except (struct.error, UnicodeDecodeError):
         return None
     most = PRESENCE_BYTES_MAX if kind == PRESENCE else BODY_BYTES_MAX
-    if not (PRESENCE <= kind <= ERROR and 0 <= len(payload) - start <= most):
+    if not (PRESENCE <= kind <= PACE and 0 <= len(payload) - start <= most):
         return None
     return Frame(kind, number, name, payload[start:])
 

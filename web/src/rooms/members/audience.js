@@ -1,29 +1,40 @@
-/** The application's listeners for the list of members, and for broadcasts. */
+/**
+ * The application's listeners for the list of members, and for broadcasts.
+ *
+ * A session never waits for a callback, or calls would wait too. Instead, while a callback is behind,
+ * each member that broadcasts to it is asked to pause. What is on its way still fits into the queue.
+ */
 
 import { warnOnce } from '../../base/warn.js'
 import * as data from '../data.js'
 import { Listener } from '../listener.js'
+import { BEHIND, MISSING, READY } from './wire.js'
 
 const FIRST_LIST_MS = 800 // a crashed member prolongs the discovery, but must not hide the others
-const UNREAD_MAX = 65_536
+const OVERHEAD_BYTES = 256 // of each waiting broadcast
+// The queue of one callback:
+const RESUME_BYTES = 8_000_000
+const PAUSE_BYTES = 16_000_000
 const UNREAD_BYTES_MAX = 64_000_000
 
 /** @import { Broadcast, Member } from './values.js' */
 /** @import { Frame } from './wire.js' */
 
-/** One callback of onBroadcast(). A session never waits for it, or calls would wait too. */
+/** One callback of onBroadcast(). */
 class Subscriber {
-  #unreadBytes = 0
+  unreadBytes = 0
 
   /**
    * @param {string[]} names
    * @param {(broadcast: Broadcast) => unknown} callback
+   * @param {() => void} onRead  runs when the queue becomes shorter
    */
-  constructor(names, callback) {
+  constructor(names, callback, onRead) {
     this.names = new Set(names)
     /** @type {Listener<[Member, Frame]>} */
     this.listener = new Listener(([member, { name, body }]) => {
-      this.#unreadBytes -= body.length
+      this.unreadBytes -= OVERHEAD_BYTES + body.length
+      onRead()
       return callback({ name, data: data.decode(body), author: member.id, member })
     }, 'onBroadcast()')
   }
@@ -33,8 +44,8 @@ class Subscriber {
    * @param {Frame} frame
    */
   admit(member, frame) {
-    if (this.listener.size >= UNREAD_MAX || this.#unreadBytes >= UNREAD_BYTES_MAX) return false
-    this.#unreadBytes += frame.body.length
+    if (this.unreadBytes >= UNREAD_BYTES_MAX) return false
+    this.unreadBytes += OVERHEAD_BYTES + frame.body.length
     this.listener.put([member, frame])
     return true
   }
@@ -46,6 +57,7 @@ export class Audience {
   #watchers = new Set()
   /** @type {Set<Subscriber>} */
   #subscribers = new Set()
+  #hasPaused = false
   #hasList = false
   #room
   #links
@@ -91,11 +103,12 @@ export class Audience {
    * @param {(broadcast: Broadcast) => unknown} callback
    */
   onBroadcast(names, callback) {
-    const subscriber = new Subscriber(names, callback)
+    const subscriber = new Subscriber(names, callback, () => this.#resumeIfReady())
     this.#subscribers.add(subscriber)
     return () => {
       this.#subscribers.delete(subscriber)
       subscriber.listener.close()
+      this.#resumeIfReady()
     }
   }
 
@@ -116,12 +129,24 @@ export class Audience {
       )
     }
     for (const subscriber of subscribers) {
-      if (subscriber.admit(link.member, frame)) continue
+      const isAdmitted = subscriber.admit(link.member, frame)
+      if (subscriber.unreadBytes >= PAUSE_BYTES) {
+        this.#hasPaused = true
+        this.#links.tellPace(link, isAdmitted ? BEHIND : MISSING)
+      }
+      if (isAdmitted) continue
       this.#room.count('drop_broadcast_unread')
       warnOnce(
         `the callback for '${frame.name}' is too far behind, and misses broadcasts: ` +
           'make it faster, or use send() and consume()'
       )
     }
+  }
+
+  #resumeIfReady() {
+    if (!this.#hasPaused) return
+    if ([...this.#subscribers].some(each => each.unreadBytes >= RESUME_BYTES)) return
+    this.#hasPaused = false
+    for (const link of this.#links.byPeer.values()) this.#links.tellPace(link, READY)
   }
 }

@@ -124,8 +124,9 @@ export class Broadcaster {
     const chosen = to?.flatMap(target => this.#links.find(target))
     const links = chosen ? [...new Set(chosen)] : this.#links.listed()
     if (!isReliable) {
-      for (const { peer } of links) this.#room.send(peer, payload, false)
-      return links.length
+      const ready = links.filter(link => !link.isBehind)
+      for (const { peer } of ready) this.#room.send(peer, payload, false)
+      return ready.length
     }
     if (links.some(link => this.#isSlow(link))) return null
     return links.filter(link => this.#links.send(link, payload)).length
@@ -141,8 +142,9 @@ export class Broadcaster {
    * A member that may have crashed holds up nobody.
    * @param {import('./links.js').Link} link
    */
-  #isSlow({ peer }) {
-    return this.#room.queuedBytes(peer) >= BACKLOG_BYTES && !this.#room.isSilent(peer)
+  #isSlow({ isBehind, peer }) {
+    const isFull = isBehind || this.#room.queuedBytes(peer) >= BACKLOG_BYTES
+    return isFull && !this.#room.isSilent(peer)
   }
 
   #expire() {

@@ -37,6 +37,8 @@ const ID = /^[0-9a-f]{64}$/i
  * @property {boolean} isListed
  * @property {Uint8Array} [presenceSent]
  * @property {number} [presenceSentMs]
+ * @property {boolean} [isBehind]  the member has asked us to pause our broadcasts
+ * @property {number} [paceSent]
  */
 
 /**
@@ -138,6 +140,26 @@ export class Links {
   send(link, payload) {
     if (link.presenceSent !== this.#presence) this.#sendPresence(link)
     return this.#queue(link, payload)
+  }
+
+  /**
+   * @param {Link} link
+   * @param {number} pace
+   */
+  tellPace(link, pace) {
+    if (pace === (link.paceSent ?? wire.READY)) return
+    if (this.send(link, wire.encode(wire.PACE, pace))) link.paceSent = pace
+  }
+
+  /**
+   * @param {Link} link
+   * @param {wire.Frame} frame
+   */
+  takePace(link, { number }) {
+    link.isBehind = number !== wire.READY
+    if (number !== wire.MISSING) return
+    this.#room.count('broadcasts_unconfirmed')
+    warnOnce('a member is too far behind, and has missed broadcasts: use send()')
   }
 
   /** @param {unknown} value */

@@ -237,6 +237,9 @@ export class Members {
       this.#room.count('drop_unreliable') // nothing else can overtake the first presence
     } else if (frame.kind === wire.BROADCAST) {
       this.#audience.takeBroadcast(link, frame)
+    } else if (frame.kind === wire.PACE) {
+      this.#links.takePace(link, frame)
+      this.#waiting.check()
     } else if (frame.kind === wire.CALL) {
       this.#handlers.takeCall(link, frame)
     } else if (frame.kind === wire.CANCEL) {

@@ -10,6 +10,11 @@ export const CALL = 3
 export const CANCEL = 4
 export const RESULT = 5
 export const ERROR = 6
+export const PACE = 7
+// The number of PACE: how a member keeps up with broadcasts.
+export const READY = 0
+export const BEHIND = 1
+export const MISSING = 2
 export const NUMBERS = 2 ** 32
 export const BODY_BYTES_MAX = 4_000_000
 export const PRESENCE_BYTES_MAX = 4096
@@ -43,7 +48,7 @@ export function encode(kind, number, name = '', body = EMPTY) {
  */
 export function decode(payload) {
   const kind = payload[0]
-  if (payload.length < HEAD_BYTES || kind < PRESENCE || kind > ERROR) return null
+  if (payload.length < HEAD_BYTES || kind < PRESENCE || kind > PACE) return null
   const start = HEAD_BYTES + payload[HEAD_BYTES - 1]
   const most = kind === PRESENCE ? PRESENCE_BYTES_MAX : BODY_BYTES_MAX
   if (start > payload.length || payload.length - start > most) return null
