@@ -153,7 +153,10 @@ class Actions:
         if value := await self._room.get_value(name, timeout_s=self._timeout_s):
             return value
         return await self._room.update_value(
-            name, lambda old: data if old is None else old, timeout_s=self._timeout_s
+            name,
+            lambda old: data if old is None else old,
+            allow_expired=True,
+            timeout_s=self._timeout_s,
         )
 
     async def _follow_values(self, names: tuple[str, ...]) -> None:

@@ -279,17 +279,24 @@ class Room:
         return cast(Value, await self._shared.values.overwrite(name, to_payload(data), caller))
 
     async def update_value(
-        self, name: str, function: Callable[[Any], object], *, timeout_s: Timeout = TIMEOUT_S
+        self,
+        name: str,
+        function: Callable[[Any], object],
+        *,
+        allow_expired: bool = False,
+        timeout_s: Timeout = TIMEOUT_S,
     ) -> Value:
         """Changes a value atomically, and returns the resulting version.
 
         function  gets a copy of the data or None, and returns the new data. It may run several
                   times. If it raises or returns equal data, nothing is stored
+        allow_expired  True: the function also gets None for a value that has expired
 
-        Raises the errors of get_value() and set_value().
+        Raises the errors of get_value() and set_value(). An expired value causes NotAcceptedError
+        with the code "expired".
         """
         caller = self._start_transfer(timeout_s, None)
-        return cast(Value, await self._shared.values.update(name, function, caller))
+        return cast(Value, await self._shared.values.update(name, function, caller, allow_expired))
 
     async def delete_value(self, name: str, *, timeout_s: Timeout = TIMEOUT_S) -> None:
         """Erases a value. Raises the errors of set_value()."""

@@ -393,6 +393,14 @@ def test_the_id_purges_the_room_and_a_reader_learns_of_the_gap(site, room, run, 
     assert "may lack events" in fail("read", "n", "--after", first.cursor)
 
 
+def test_a_purged_value_counts_as_missing(site, room, run):
+    room.set_value("limit", 5)
+    shell("srpnode history purge --application hello", site.node)
+
+    assert data_of(run("get", "limit", "--default=0")) == [0]
+    assert data_of(run("set", "limit", "1", "--if-missing")) == [1]
+
+
 def test_a_file_overrides_the_secret_of_the_environment(run, room, secret, tmp_path, monkeypatch):
     room.send("n", 1)
     (tmp_path / "secret").write_text(f"{secret}\r\n")

@@ -194,6 +194,22 @@ async def test_each_expired_value_has_one_warning(world, caplog):
 
 
 @simulated
+async def test_an_expired_value_is_updated_only_on_request(world):
+    room = await join(world)
+    await asyncio.gather(room.set_value("count", 4711), room.set_value("deleted", 4711))
+    await expire(world)
+    await room.delete_value("deleted")
+
+    with pytest.raises(NotAcceptedError, match="allow_expired=True") as raised:
+        await room.update_value("count", count_up)
+
+    assert (raised.value.code, await room.get_value("count")) == ("expired", None)
+    assert (await room.update_value("count", count_up, allow_expired=True)).data == 1
+    assert (await room.update_value("count", count_up)).data == 2
+    assert (await room.update_value("deleted", count_up)).data == 1
+
+
+@simulated
 async def test_equal_updates_of_one_identity_at_one_moment_both_count(world):
     identity = create_secret()
     rooms = [await join(world, identity_secret=identity) for _ in range(2)]

@@ -185,7 +185,12 @@ class Room:
         return self._run(lambda room: room.set_value(name, data, timeout_s=timeout_s))
 
     def update_value(
-        self, name: str, function: Callable[[Any], object], *, timeout_s: Timeout = TIMEOUT_S
+        self,
+        name: str,
+        function: Callable[[Any], object],
+        *,
+        allow_expired: bool = False,
+        timeout_s: Timeout = TIMEOUT_S,
     ) -> Value:
         """Changes a value atomically. The function runs in the calling thread, maybe repeatedly."""
         here = CallersThread()
@@ -193,7 +198,9 @@ class Room:
 
         async def update() -> Value:
             room = await self._twin.get()
-            return await room.update_value(name, function, timeout_s=timeout_s)
+            return await room.update_value(
+                name, function, allow_expired=allow_expired, timeout_s=timeout_s
+            )
 
         try:
             return here.run(update)

@@ -34,8 +34,9 @@ class Call:
     replaces      the head named by a request with this change, while that request may be stored
     """
 
-    def __init__(self, edit: bytes | Callback | None, handle: object) -> None:
+    def __init__(self, edit: bytes | Callback | None, handle: object, allows_expired: bool) -> None:
         self.handle = handle
+        self.allows_expired = allows_expired
         self.is_change = edit is not None
         self.ended: asyncio.Future[None] = asyncio.Future()
         self.value: Value | None = None

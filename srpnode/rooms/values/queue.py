@@ -116,7 +116,7 @@ class CallQueue:
         for call in tuple(islice(self._calls, MERGED_MAX)):
             if call.ended.done():
                 continue
-            changed = await call.apply(partial(self._read_data, reading, payload))
+            changed = await call.apply(partial(self._read_data, call, reading, payload))
             if call.ended.done():
                 continue
             payload = payload if changed is None else changed
@@ -128,9 +128,11 @@ class CallQueue:
                 break
         return merged
 
-    def _read_data(self, reading: Reading, payload: bytes | None) -> object:
+    def _read_data(self, call: Call, reading: Reading, payload: bytes | None) -> object:
         if payload is not None:
             return None if payload == DELETED else decode(payload)
+        if reading.has_expired and not call.allows_expired:
+            raise self.register.explain_expiry(reading)
         value = self.register.open(reading)
         return value.data if value else None
 

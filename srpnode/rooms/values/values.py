@@ -64,9 +64,11 @@ class Values:
     async def overwrite(self, name: str, payload: bytes, caller: Caller) -> Value | None:
         return await self._run(name, payload, caller)
 
-    async def update(self, name: str, function: Callback, caller: Caller) -> Value | None:
+    async def update(
+        self, name: str, function: Callback, caller: Caller, allows_expired: bool
+    ) -> Value | None:
         check_callback(function, "the second argument of update_value()")
-        return await self._run(name, function, caller)
+        return await self._run(name, function, caller, allows_expired)
 
     def watch(self, name: str, callback: Callback) -> Remover:
         register = self._open(name)
@@ -112,10 +114,12 @@ class Values:
             register.on_stored = copy.save_own
         return register
 
-    async def _run(self, name: str, edit: bytes | Callback | None, caller: Caller) -> Value | None:
+    async def _run(
+        self, name: str, edit: bytes | Callback | None, caller: Caller, allows_expired: bool = False
+    ) -> Value | None:
         register = self._open(name)
         queue = self._queues.setdefault(name, CallQueue(register, self._slots))
-        call = Call(edit, caller.waits)
+        call = Call(edit, caller.waits, allows_expired)
         await self._wait_for(call, queue, caller)
         if call.error is not None:
             raise call.error

@@ -331,17 +331,18 @@ export class Room {
 
   /**
    * Changes a value atomically, and returns the resulting version. Throws the errors of getValue()
-   * and setValue().
+   * and setValue(). An expired value causes NotAcceptedError with the code 'expired'.
    * @template {ValueName<S>} Name
    * @param {Name} name
    * @param {(data: ValuesOf<S>[Name] | null) => ValuesOf<S>[Name]} update  gets a copy, and may
    *   run several times. If it throws or returns equal data, nothing is stored
-   * @param {WaitOptions} [options]
+   * @param {WaitOptions & {allowExpired?: boolean}} [options]  `allowExpired`: the function also
+   *   gets null for a value that has expired
    * @returns {Promise<ValueOf<S, Name>>}
    */
-  async updateValue(name, update, options) {
-    const wait = readWaitOptions(options, 'updateValue')
-    return this.#useValues().update(name, update, wait, this)
+  async updateValue(name, update, options = {}) {
+    checkOptions(options, ['allowExpired', ...WAIT_OPTIONS], 'updateValue')
+    return this.#useValues().update(name, update, readWait(options), this, options.allowExpired)
   }
 
   /**

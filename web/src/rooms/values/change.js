@@ -44,8 +44,10 @@ export class Call {
   /**
    * @param {Edit} edit
    * @param {object} [handle]
+   * @param {boolean} [allowsExpired]
    */
-  constructor(edit, handle) {
+  constructor(edit, handle, allowsExpired = false) {
+    this.allowsExpired = allowsExpired
     this.#edit = edit
     this.isChange = edit !== null
     this.handle = handle

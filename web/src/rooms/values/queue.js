@@ -156,7 +156,7 @@ export class CallQueue {
     for (const call of [...this.#calls].slice(0, MERGED_MAX)) {
       if (!this.#calls.has(call)) continue
       signal.throwIfAborted()
-      const effect = await call.applyAsCaller(() => this.#readData(reading, payload))
+      const effect = await call.applyAsCaller(() => this.#readData(call, reading, payload))
       if (!this.#calls.has(call)) continue
       payload = effect.payload ?? payload
       const mayEnd = earlier.has(call) && !call.isPreviewed
@@ -169,11 +169,14 @@ export class CallQueue {
   }
 
   /**
+   * @param {Call} call
    * @param {Reading} reading
    * @param {Uint8Array | null} payload  of the last change since the reading
    */
-  #readData(reading, payload) {
-    return payload ? toData(payload) : (this.register.open(reading)?.data ?? null)
+  #readData(call, reading, payload) {
+    if (payload) return toData(payload)
+    if (!call.allowsExpired) this.register.checkUnexpired(reading)
+    return this.register.open(reading)?.data ?? null
   }
 
   /**

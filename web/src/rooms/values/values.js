@@ -80,10 +80,11 @@ export class Values {
    * @param {(data: any) => any} update
    * @param {Wait} wait
    * @param {object} handle
+   * @param {boolean} [allowsExpired]
    */
-  update(name, update, wait, handle) {
+  update(name, update, wait, handle, allowsExpired) {
     checkFunction(update, 'the second argument of updateValue()')
-    return this.#run(name, update, wait, handle)
+    return this.#run(name, update, wait, handle, allowsExpired)
   }
 
   /**
@@ -158,11 +159,12 @@ export class Values {
    * @param {import('./change.js').Edit} edit
    * @param {Wait} wait
    * @param {object} [handle]
+   * @param {boolean} [allowsExpired]
    */
-  async #run(name, edit, wait, handle) {
+  async #run(name, edit, wait, handle, allowsExpired) {
     const { log } = this.server.network
     const queue = this.#use(name)
-    const call = new Call(edit, handle)
+    const call = new Call(edit, handle, allowsExpired)
     if (call.isChange) this.#changes.set(call, queue)
     queue.add(call)
     const outcome = await this.#within(wait, signal => {
