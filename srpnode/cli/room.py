@@ -104,7 +104,7 @@ class Actions:
         if self._options.value:
             await self._follow_values(names)
         elif self._options.latest:
-            # The search may give up before it finds an event. All events up to `end` are old then.
+            # If the search finds no event, all events up to `end` are old.
             end = await self._find_end(names)
             await self._print_after(names, await self._print_latest(names) or end)
         else:

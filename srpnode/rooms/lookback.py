@@ -4,7 +4,7 @@ import logging
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
-from srpnode.core.logwire import START, Listed, position
+from srpnode.core.logwire import PAGE_RECORDS, START, Listed, position
 from srpnode.net.clock import now_ns
 from srpnode.peer.clock import monotonic, wall_ms
 from srpnode.peer.delivery.log.archive import OWN_CLOCK_LEAD_MS, Archive, Page
@@ -14,7 +14,6 @@ from srpnode.rooms.progress import DRIFT, MARGIN_MS, Mark
 from srpnode.rooms.records import Missing, Records
 
 OLDEST = ""  # in place of a cursor
-OTHERS_MAX = 10_000  # records that latest() looks at in vain
 NO_HASH = START.removeprefix("0")
 
 logger = logging.getLogger("srpnode")
@@ -76,25 +75,18 @@ async def latest(
     """Raises HistoryError."""
     found: dict[str, Event] = {}
     result = EventList()
-    others = 0
     has_gap = False
-    async for page in _pages_back(records.archive, count, before):
+    async for page in _pages_back(records.archive, count, before, frozenset(names)):
         has_gap |= page.has_gap
         for record in reversed(page.records):
             if len(found) == count:
                 break
             event = await records.open(record, names)
             has_gap |= event is Missing.GONE
-            others += not isinstance(event, Event) or event.id in found
             if isinstance(event, Event):
                 found.pop(event.id, None)  # the oldest copy has the event's place
                 found[event.id] = event
         if len(found) == count:
-            break
-        if others >= OTHERS_MAX and page.has_more:
-            text = "latest() gave up after %d events of other names: give %s a room of its own"
-            logger.warning(text, others, ", ".join(map(repr, names.values())))
-            result.complete = False
             break
     if has_gap:
         logger.warning("latest() lacks events that were removed or are damaged on the server")
@@ -104,13 +96,13 @@ async def latest(
 
 
 async def _pages_back(
-    archive: Archive, count: int, before: str | None = None
+    archive: Archive, count: int, before: str | None = None, names: frozenset[bytes] | None = None
 ) -> AsyncIterator[Page]:
     """The first page has `count` records. Further ones start small, since few may be missing."""
-    page = await archive.back(before, count)
+    page = await archive.back(before, count, names)
     yield page
     count = max(4, count // 4)
     while page.has_more and page.records:
-        page = await archive.back(page.records[0].cursor, count)
+        page = await archive.back(page.records[0].cursor, count, names)
         yield page
-        count *= 2
+        count = min(2 * count, PAGE_RECORDS)

@@ -183,7 +183,6 @@ class Room:
 
         before  an event's cursor, to page back through the events that precede it
 
-        It looks back over at most 10 000 events of other names.
         Raises NoHistoryError, StalledError.
         """
         self._use_events()

@@ -284,7 +284,7 @@ def test_an_outage_says_which_lines_are_stored_and_promises_no_queue(site):
     assert outcome == "line 1 is stored, and line 2 may be stored; later lines were not sent"
 
 
-def test_follow_repeats_no_old_event_when_its_search_gives_up(run, room, monkeypatch):
+def test_follow_misses_no_event_after_a_search_that_finds_none(run, room, monkeypatch):
     """The new event is sent from within the command, so that it comes right after the search."""
     search = lookback.latest
 
@@ -293,10 +293,8 @@ def test_follow_repeats_no_old_event_when_its_search_gives_up(run, room, monkeyp
         await asyncio.to_thread(room.send, "command", "new")
         return events
 
-    monkeypatch.setattr(lookback, "OTHERS_MAX", 3)
     monkeypatch.setattr(lookback, "latest", search_then_send)
-    for name in ["command"] * 2 + ["reading"] * 8:
-        room.send(name, "old")
+    room.send("reading", "old")
 
     assert data_of(run("follow", "command", "--latest=1", "-n1")) == ["new"]
 

@@ -1,12 +1,14 @@
 """on() and latest(): each reader has its own position, and pays only for what it reads."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
 from srpnode import GapError, StalledError
+from srpnode.core import logwire
 from srpnode.peer.wire.authorship import Proof
-from srpnode.rooms import lookback
+from srpnode.rooms.records import Records
 from tests.rooms.virtual import KEY, collect, delivered, expire, join, outage, send_all
 from tests.support.clients.simulated import simulated
 
@@ -152,16 +154,18 @@ async def test_latest_downloads_only_the_newest_events(world):
 
 
 @simulated
-async def test_latest_says_when_it_stops_early(world, monkeypatch, caplog):
-    monkeypatch.setattr(lookback, "OTHERS_MAX", 20)
+async def test_latest_passes_other_names_without_their_download(world, monkeypatch):
+    """Pages of four records stand in for a large room."""
+    monkeypatch.setattr(logwire, "PAGE_RECORDS", 4)
     room = await join(world)
-    await room.send("rare")
+    rare = await room.send("rare")
     await send_all(room, "said", range(60))
 
-    found = await room.latest("rare")
+    with mock.patch.object(Records, "open", autospec=True, side_effect=Records.open) as opened:
+        found = await room.latest("rare", 2)
 
-    assert (found, found.complete) == ([], False)
-    assert "give 'rare' a room of its own" in caplog.text
+    assert (found, found.complete) == ([rare], True)
+    assert opened.call_count <= 17  # the oldest of each page
 
 
 @simulated

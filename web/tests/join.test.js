@@ -302,18 +302,19 @@ scenario('readers skip repeats and records without a proof', async ({ stage, roo
   assert.equal(countWarnings(/do not prove their author/), 1)
 })
 
-scenario('latest() says when it stops early', async ({ stage, room, service }) => {
+scenario('latest() searches behind 11 000 others', async ({ stage, room, service }) => {
   await stage.sendAll(room, 'rare', [1, 2])
   await stage.sendAll(room, 'common', [3])
   const found = await stage.wait(room.latest('rare', 5))
   const { records } = service
-  while (records.length < 10_500) records.push({ ...records[2], cursor: `${records.length + 1}-0` })
+  while (records.length < 11_000) records.push({ ...records[2], cursor: `${records.length + 1}-0` })
 
-  const missed = await stage.wait(room.latest('rare'))
+  const page = mock.method(service, 'page')
+  const behind = await stage.wait(room.latest('rare'))
 
   assert.deepEqual([dataOf(found), found.complete], [[1, 2], true])
-  assert.deepEqual([missed, missed.complete], [[], false])
-  assert.equal(countWarnings(/stopped after 10000/), 1)
+  assert.deepEqual([dataOf(behind), behind.complete], [[2], true])
+  assert.ok(page.mock.calls.flatMap(call => call.arguments[0]).length < 100, 'few were downloaded')
 })
 
 scenario('reading once has a timeout and can be cancelled', async ({ stage, room }) => {

@@ -5,6 +5,9 @@ import * as wire from '../src/wire/logwire.js'
 
 const DELAY_MS = 20
 const PROGRESS_MS = 10_000
+
+const isWanted = ({ bytes }, names) =>
+  !names || bytes.length > wire.PART_BYTES || names.includes(toHex(wire.readRecord(bytes)[0].usr1))
 const GONE = { error: 'gone', message: 'the record was removed' }
 const CLOSED = { error: 'closed', message: 'the wait was ended' }
 const CONFLICT = { error: 'conflict', message: 'the room has changed' }
@@ -121,10 +124,11 @@ export class LogService {
       owners: true,
       follow: true
     }),
-    back: ({ before, limit = wire.PAGE_RECORDS_MAX }) => {
+    back: ({ before, names, limit = wire.PAGE_RECORDS_MAX }) => {
       const end = before ? wire.positionOf(before) : Infinity
       const older = this.retained.filter(({ cursor }) => wire.positionOf(cursor) < end)
-      const page = this.page(older.slice(Math.max(0, older.length - limit)))
+      const found = older.slice(Math.max(0, older.length - limit))
+      const page = this.page(found.filter((each, index) => !index || isWanted(each, names)))
       const retentionS = Number.isFinite(this.retentionMs) ? this.retentionMs / 1000 : 0
       const times = { time_ms: Math.floor(this.clock.time()), retention_s: retentionS }
       const cursor = cursorAt(this.records.length)
@@ -145,11 +149,7 @@ export class LogService {
       const rest = this.records.slice(first === this.hole ? first : first - 1)
       const found = rest.slice(0, first < this.hole ? Math.min(limit, this.hole - first) : limit)
       const gap = (Boolean(after) && start < floor) || first === this.hole
-      const isListed = ({ bytes }, index) =>
-        !names ||
-        (index === 0 && (gap || !after)) ||
-        bytes.length > wire.PART_BYTES ||
-        names.includes(toHex(wire.readRecord(bytes)[0].usr1))
+      const isListed = (each, index) => (index === 0 && (gap || !after)) || isWanted(each, names)
       const cursor = found.at(-1)?.cursor ?? cursorAt(this.records.length)
       return { ...this.page(found.filter(isListed)), cursor, more: rest.length > found.length, gap }
     },

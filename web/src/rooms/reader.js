@@ -20,7 +20,6 @@ import { openRecord, readNameHash, toEvent } from './records.js'
 import { abortable, onExpiry, until } from './waiting.js'
 
 const RECENT_MAX = 8192 // IDs, to drop repeats: more than an outbox holds
-const OTHERS_MAX = 10_000 // records of other names in one look back
 const PAGE_GROWTH = 4
 const SAMPLE_PART = 1 / 5 // of the wanted events
 const SHARE_MIN = 1 / 8 // the round trip of a page costs as much as this part of its records
@@ -83,13 +82,13 @@ function findGap(after, page) {
 }
 
 /**
- * Compares the records that each way downloads. The server filters `read` by name, but not `back`.
+ * Compares the records that each way downloads, from a server that filters only `read` by name.
  * @param {number} behind  the records up to the end of the log
  * @param {number} share  of the reader's names in them
  * @param {number} count  of the wanted events
  */
 const isLookingBackCheaper = (behind, share, count) =>
-  Math.min(count / share, count + OTHERS_MAX) < behind * Math.max(share, SHARE_MIN)
+  count / share < behind * Math.max(share, SHARE_MIN)
 
 /** @internal */
 export class Reader {
@@ -376,11 +375,14 @@ export class Reader {
   async lookBack(count, before) {
     /** @type {RoomEvent[]} */
     const events = []
-    let others = 0
+    const { names } = this.archive
+    let searched = 0
     let end, gap, more, floor
     do {
+      const others = searched - events.length
       const limit = Math.min(Math.max(count - events.length, others), PAGE_RECORDS_MAX)
-      const page = await this.#page({ op: 'back', before, limit })
+      searched += limit
+      const page = await this.#page({ op: 'back', before, limit, names })
       end ??= page.cursor ?? 'start'
       if (page.gap) gap = this.#noteGap()
       more = page.more && page.records.length > 0
@@ -391,16 +393,10 @@ export class Reader {
         before = step.cursor
         gap ??= step.gap
         if (step.event) events.push(step.event)
-        else others++
       }
-    } while (more && events.length < count && others < OTHERS_MAX)
-    const hasStopped = more && events.length < count
-    if (hasStopped) {
-      const problem = `stopped after ${OTHERS_MAX} events of other names`
-      warnOnce(`the search for ${describeNames(this.names)} ${problem}: give it a room of its own`)
-    }
+    } while (more && events.length < count)
     const hasExpired = !more && events.length < count && floor > 0
-    return { events: toList(events.reverse(), !hasStopped && !gap), before, end, gap, hasExpired }
+    return { events: toList(events.reverse(), !gap), before, end, gap, hasExpired }
   }
 
   /**
@@ -429,10 +425,9 @@ export class Reader {
     const hasRepeat = new Set(retained.map(({ id }) => id)).size < retained.length
     if (hasRepeat) return null
     if (events.length === count) return { events, before: events[0].cursor, end, hasExpired: false }
-    const hasSearchedAll = since === floor
-    if (!hasSearchedAll && positionOf(end) - since < OTHERS_MAX) return null
+    if (since !== floor) return null // the copy does not reach back to the oldest record
     const before = positionOf(end) > floor ? cursorAt(since + 1) : undefined
-    return { events, before, end, hasExpired: hasSearchedAll && floor > 0 }
+    return { events, before, end, hasExpired: floor > 0 }
   }
 
   /**

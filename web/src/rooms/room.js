@@ -200,7 +200,7 @@ export class Room {
   }
 
   /**
-   * The newest events, oldest first. `complete` is false if the search stopped early or met a gap.
+   * The newest events, oldest first. `complete` is false if the search met a gap.
    * Throws NoHistoryError, AccessError, StalledError.
    * @template {EventName<S>} Name
    * @param {Name | readonly Name[]} names
