@@ -13,7 +13,7 @@ from srpnode.config import applications, load, settings
 from srpnode.core import tokens
 from srpnode.errors import OperatorError
 from srpnode.peer.minting import mint
-from srpnode.peer.transport.proxy import routes_to
+from srpnode.peer.transport.proxy import proxy_for
 
 EXAMPLE = Path(__file__).parents[1] / "conf/srpnode.toml"
 VARIABLES = "http_proxy", "HTTPS_PROXY", "all_proxy", "no_proxy"
@@ -67,7 +67,7 @@ def read_proxies(data: bytes) -> None:
     except parse.InputError:
         return
     with patch.dict(os.environ, zip(VARIABLES, values, strict=True), clear=True):
-        assert all(route is None or "://" in route for route in routes_to(url))
+        assert "://" in (proxy_for(url) or "://")
 
 
 def example_tables() -> list[bytes]:

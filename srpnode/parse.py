@@ -9,7 +9,6 @@ import contextlib
 import ipaddress
 import json
 import re
-import socket
 import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, overload
@@ -40,8 +39,6 @@ _PREFIXES: dict[str, int] = {"": 1} | {
 }
 _NUMBER = r"(?:[0-9]+(?:_[0-9]+)*(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]{1,2})?"
 _TERM = rf"\+?({_NUMBER})\s*([A-Za-z]*)\s*"
-# It leaves out ::/16, where the C library and ipaddress write addresses differently.
-_PLAIN_PREFIX = re.compile(r"([1-9a-f][0-9a-f.:]+)(?:/([0-9]{1,3}))?")
 
 
 class InputError(ValueError):
@@ -197,8 +194,6 @@ def ascii_host(text: str) -> str:
 
 def prefix(value: str, name: str = "") -> str:
     """An IP address or prefix in canonical CIDR form. An IPv4-mapped one becomes IPv4."""
-    if plain := _plain_prefix(value):
-        return plain
     try:
         network = ipaddress.ip_network(value.strip().strip("[]"))
     except ValueError:
@@ -206,22 +201,6 @@ def prefix(value: str, name: str = "") -> str:
     if mapped := getattr(network.network_address, "ipv4_mapped", None):
         return f"{mapped}/{network.prefixlen - 96}"
     return str(network)
-
-
-def _plain_prefix(value: str) -> str:
-    """Like prefix() for the usual spellings, and "" for others. Long lists need its speed."""
-    family, bits = (socket.AF_INET6, 128) if ":" in value else (socket.AF_INET, 32)
-    parts = _PLAIN_PREFIX.fullmatch(value)
-    if not parts:
-        return ""
-    try:
-        packed = socket.inet_pton(family, parts[1])
-    except OSError:
-        return ""
-    length = int(parts[2] or bits)
-    if length > bits or int.from_bytes(packed) % (1 << (bits - length)):
-        return ""
-    return f"{socket.inet_ntop(family, packed)}/{length}"
 
 
 def port(value: object, name: str = "") -> int:

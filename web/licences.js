@@ -3,7 +3,7 @@
 import { appendFileSync, copyFileSync, readFileSync } from 'node:fs'
 
 const CRYPTO = ['@noble/hashes', 'libsodium', 'libsodium-wrappers']
-const YJS = ['lib0', 'y-protocols', 'yjs']
+const YJS = ['@noble/hashes', 'lib0', 'y-protocols', 'yjs']
 const CODEMIRROR = [
   ...['commands', 'language', 'state', 'streamparser', 'view'].map(name => `@codemirror/${name}`),
   ...['@lezer/common', '@lezer/highlight', '@marijn/find-cluster-break'],

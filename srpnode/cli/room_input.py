@@ -1,6 +1,5 @@
 """Reads the data of `srpnode room` from its arguments and from standard input."""
 
-import codecs
 import json
 import os
 import sys
@@ -14,7 +13,6 @@ from srpnode.errors import OperatorError
 from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
 
 INPUT = "-"
-BOM_BYTES = 4  # of the longest one
 
 
 @dataclass(frozen=True)
@@ -29,15 +27,15 @@ class Input:
         if word != INPUT:
             return self.parse(os.fsencode(word), "DATA")
         content = b""
-        async for chunk in _read_chunks() if self.is_bytes else self._read_utf8():
+        async for chunk in _read_chunks():
             content += chunk
             _check_size(content)
         return self.parse(content, "the input")
 
     async def read_lines(self) -> AsyncIterator[bytes]:
-        """Yields each line as soon as it is complete, in UTF-8 and without its end."""
+        """Yields each line as soon as it is complete, without its end."""
         rest = b""
-        async for chunk in self._read_utf8():
+        async for chunk in _read_chunks():
             *lines, rest = (rest + chunk).split(b"\n")
             for line in lines:
                 yield line.removesuffix(b"\r")
@@ -50,7 +48,8 @@ class Input:
         if self.is_bytes:
             return content
         try:
-            return content.decode("utf-8-sig") if self.is_text else json.loads(content)
+            text = content.decode("utf-8-sig")
+            return text if self.is_text else json.loads(text)
         except UnicodeDecodeError:
             raise OperatorError(
                 f"{source} is not UTF-8: convert it with iconv, or add --bytes to send bytes"
@@ -60,30 +59,6 @@ class Input:
             if isinstance(error, json.JSONDecodeError) and b"\n" not in content:
                 reason = f"{error.msg}: column {error.colno}"  # its "line 1" is not the input's
             raise OperatorError(f"{source} is not JSON ({reason}): add --text for text") from None
-
-    async def _read_utf8(self) -> AsyncIterator[bytes]:
-        """Converts the UTF-16 of Windows. UTF-8 stays unchecked, so that errors name their line."""
-        chunks = _read_chunks()
-        chunk = b""
-        async for part in chunks:
-            chunk += part
-            if len(chunk) >= BOM_BYTES or b"\n" in chunk:
-                break
-        encoding = json.detect_encoding(chunk)
-        is_guessed = encoding.endswith(("-le", "-be"))  # from zero bytes, which text may have
-        if encoding.startswith("utf-8") or (is_guessed and self.is_text):
-            yield chunk.removeprefix(codecs.BOM_UTF8)
-            async for chunk in chunks:
-                yield chunk
-            return
-        decoder = codecs.getincrementaldecoder(encoding)()
-        try:
-            while chunk:
-                yield decoder.decode(chunk).encode()
-                chunk = await anext(chunks, b"")
-            decoder.decode(b"", final=True)
-        except UnicodeError:
-            raise OperatorError(f"the input is damaged {encoding.upper()}: save it again") from None
 
 
 async def _read_chunks() -> AsyncIterator[bytes]:

@@ -20,6 +20,9 @@ ROOM = "--cluster demo --subcluster a-secret-of-enough-length --lan"
         (f"publish news {ROOM} hello", {"event": "news", "data": "hello"}),
         (f"publish news {ROOM} -5", {"data": "-5"}),
         (f"publish news {ROOM} -- --hello", {"data": "--hello"}),
+        # The parse_intermixed_args() of Python 3.11 refuses these two.
+        (f"publish {ROOM} -- news --hello", {"event": "news", "data": "--hello"}),
+        (f"publish news {ROOM} -1e-5", {"data": "-1e-5"}),
     ],
 )
 def test_an_argument_may_follow_an_option(words, expected):

@@ -206,11 +206,9 @@ def test_each_line_is_an_event_up_to_the_first_mistake(room):
     assert [event.data for event in room.latest("n", 9)] == [1, "two"]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("chunk_bytes", [1, 1000])
-def test_a_file_of_windows_gives_the_events_of_utf_8(run, give_input, encoding, chunk_bytes):
-    bom = "\ufeff" * encoding.endswith("be")
-    content = f'{bom}"größe \u0a0a😀"\r\n\r\n2\r\n'.encode(encoding)
+def test_a_file_of_windows_may_have_a_bom_and_carriage_returns(run, give_input, chunk_bytes):
+    content = '"größe \u0a0a😀"\r\n\r\n2\r\n'.encode("utf-8-sig")
 
     give_input(content, chunk_bytes)
     assert data_of(run("send", "n")) == ["größe \u0a0a😀", 2]
@@ -221,12 +219,12 @@ def test_a_file_of_windows_gives_the_events_of_utf_8(run, give_input, encoding, 
 @pytest.mark.parametrize(
     ("content", "option", "data"),
     [
-        ("für".encode("utf-16"), "--text", "für"),
+        ("für".encode("utf-8-sig"), "--text", "für"),
         (b"a\0b\0", "--text", "a\0b\0"),
         (b"\xff\xfea", "--bytes", b"\xff\xfea"),
     ],
 )
-def test_only_text_with_a_bom_is_converted(run, give_input, room, content, option, data):
+def test_only_text_loses_its_bom(run, give_input, room, content, option, data):
     give_input(content)
 
     run("set", "v", option)
@@ -239,10 +237,10 @@ def test_only_text_with_a_bom_is_converted(run, give_input, room, content, optio
     [
         (b"NaN\n2", "JSON lacks", "no line is stored; send the input again from line 1"),
         (b'1\n"\xe4"', "not UTF-8", "line 1 is stored; send the input again from line 2"),
-        ("1\n2\n3".encode("utf-16")[:-1], "damaged UTF-16", "lines 1 to 2 are stored"),
+        ("1\n2".encode("utf-16"), "convert it with iconv", "no line is stored"),
         (b"1\n\n" + bytes(9_000_000), "more than", "lines 1 to 2 are stored"),
     ],
-    ids=["nan", "latin-1", "truncated", "large"],
+    ids=["nan", "latin-1", "utf-16", "large"],
 )
 def test_a_failure_says_which_lines_are_stored(fail, give_input, content, cause, outcome):
     give_input(content, 1 << 20)

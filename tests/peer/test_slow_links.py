@@ -17,6 +17,7 @@ from srpnode.net.portable.system import Portable
 from srpnode.peer.delivery.log.connection import PATIENCE_TICKS, TICK_S, Connection
 from srpnode.peer.delivery.publishing.gossip import Gossip, Pace
 from srpnode.peer.delivery.publishing.outbox import Entry
+from srpnode.peer.errors import ServiceError
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import find, web
 from srpnode.peer.transport.proxy import proxy_for
@@ -34,6 +35,15 @@ def test_the_environment_chooses_the_proxy(case):
         assert (proxy_for(case["url"]) or "") == case["proxy"]
 
 
+@pytest.mark.parametrize(
+    ("variables", "proxy"), [({}, "http://system.test:8080"), ({"http_proxy": "other.test"}, None)]
+)
+def test_the_proxy_of_the_system_counts_only_without_variables(variables, proxy, monkeypatch):
+    monkeypatch.setattr("urllib.request.getproxies", lambda: {"https": "system.test:8080"})
+    with mock.patch.dict(os.environ, variables, clear=True):
+        assert proxy_for("https://node.test") == proxy
+
+
 @contextlib.asynccontextmanager
 async def serving(handle):
     """The port of an HTTP server on loopback."""
@@ -48,16 +58,10 @@ async def serving(handle):
 
 @pytest.mark.parametrize(
     ("scheme", "status", "route"),
-    [
-        ("http", 200, "proxy"),
-        ("http", 403, "direct"),
-        ("http", 502, "direct"),
-        ("https", 200, "direct"),  # the proxy does not speak TLS
-        ("socks5h", 200, "direct"),
-    ],
+    [("http", 200, "proxy"), ("http", 403, None), ("http", 502, None), ("socks5h", 200, "direct")],
 )
 @asynchronous
-async def test_an_all_proxy_that_fails_leaves_the_direct_route(scheme, status, route, monkeypatch):
+async def test_only_a_socks_proxy_in_all_proxy_is_bypassed(scheme, status, route, monkeypatch):
     async def direct(_):
         return server.json_response({"route": "direct"})
 
@@ -67,7 +71,8 @@ async def test_an_all_proxy_that_fails_leaves_the_direct_route(scheme, status, r
     monkeypatch.setattr(find, "resolve", mock.AsyncMock(return_value=["127.0.0.1"]))
     async with serving(direct) as port, serving(proxy) as proxy_port:
         variables = {"all_proxy": f"{scheme}://127.0.0.1:{proxy_port}"}
-        with mock.patch.dict(os.environ, variables, clear=True):
+        outcome = contextlib.nullcontext() if route else pytest.raises(ServiceError)
+        with mock.patch.dict(os.environ, variables, clear=True), outcome:
             assert await web.get(f"http://node.test:{port}", "/") == {"route": route}
 
 

@@ -2,7 +2,7 @@
 
 import ipaddress
 import os
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 from srpnode.peer.transport import find
 
@@ -13,7 +13,7 @@ def is_loopback(host: str) -> bool:
 
 
 def proxy_for(url: str) -> str | None:
-    """The proxy that the environment names. As in browsers, loopback never uses one."""
+    """The proxy of the environment or the system. As in browsers, loopback never uses one."""
     parts = urlsplit(url)
     host = (parts.hostname or "").removesuffix(".")
     port = parts.port or (443 if parts.scheme == "https" else 80)
@@ -22,23 +22,17 @@ def proxy_for(url: str) -> str | None:
         return None
     if proxy := _read_variable(f"{parts.scheme}_proxy"):
         return _add_scheme(proxy)
-    general = _read_variable("all_proxy")  # often names a SOCKS proxy, which we cannot use
-    return _add_scheme(general) if general and not general.lower().startswith("socks") else None
+    if general := _read_variable("all_proxy"):  # often names a SOCKS proxy, which we cannot use
+        return None if general.lower().startswith("socks") else _add_scheme(general)
+    return _ask_system(parts)
 
 
-def routes_to(url: str) -> list[str | None]:
-    """The proxies to try in turn; None is a direct connection.
+def _ask_system(parts: SplitResult) -> str | None:
+    """Windows and macOS have a setting, which urllib reads if no variable is set."""
+    from urllib.request import getproxies, getproxies_environment, proxy_bypass
 
-    The second is the choice of urllib, on which programs written for 0.3.0 may depend. It differs
-    mainly in ignoring all_proxy.
-    """
-    from urllib.request import getproxies, proxy_bypass
-
-    parts = urlsplit(url)
-    other = getproxies().get(parts.scheme)
-    if other and (is_loopback(parts.hostname or "") or proxy_bypass(parts.netloc)):
-        other = None
-    return list(dict.fromkeys([proxy_for(url), _add_scheme(other) if other else None]))
+    proxy = None if getproxies_environment() else getproxies().get(parts.scheme)
+    return _add_scheme(proxy) if proxy and not proxy_bypass(parts.netloc) else None
 
 
 def _read_variable(name: str) -> str:

@@ -21,7 +21,7 @@ from srpnode.peer.errors import ServiceError
 from srpnode.peer.options import TIMEOUT_S
 from srpnode.peer.tasks import in_thread, isolated
 from srpnode.peer.transport import find
-from srpnode.peer.transport.proxy import routes_to
+from srpnode.peer.transport.proxy import proxy_for
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession, ClientWebSocketResponse
@@ -30,7 +30,6 @@ BODY_BYTES = 65_536
 TEXT_MAX = 300  # characters of a server's explanation
 CONNECT_S = 7.0  # for one address, including TLS: three round trips and the certificates
 CLOSE_S = 1.0
-ROUTE_ERRORS = ("proxy", "connection", "certificate", "content", "status", "unavailable")
 CHECK_ROUTE = "check the URL, and that the reverse proxy forwards /srp/ with its path unchanged"
 
 T = TypeVar("T")
@@ -39,7 +38,7 @@ T = TypeVar("T")
 async def get(url: str, path: str) -> dict[str, Any]:
     """The JSON object at a path such as "/srp/peers". Raises ServiceError."""
     async with await _open_session(url) as session:
-        return await _try_routes(url + path, functools.partial(_request, session, url + path))
+        return await _send(url + path, functools.partial(_request, session, url + path))
 
 
 @contextlib.asynccontextmanager
@@ -49,7 +48,7 @@ async def websocket(
     """An open WebSocket at a path such as "/srp/log". Raises ServiceError if it does not open."""
     async with await _open_session(url, local) as session:
         upgrade = functools.partial(_upgrade, session, url + path, protocol, max_bytes)
-        opened = await _try_routes(url + path, upgrade)
+        opened = await _send(url + path, upgrade)
         try:
             yield opened
         finally:
@@ -106,19 +105,12 @@ async def _open_session(url: str, local: str = "0.0.0.0") -> ClientSession:
     )
 
 
-async def _try_routes(url: str, attempt: Callable[[str | None], Awaitable[T]]) -> T:
-    """Raises the error of the first route, unless a later one has reached the server."""
-    errors = []
-    for proxy in routes_to(url):
-        try:
-            with _explained(url, proxy):
-                async with asyncio.timeout(TIMEOUT_S):
-                    return await isolated(attempt(proxy))
-        except ServiceError as error:
-            if error.code not in ROUTE_ERRORS:
-                raise
-            errors.append(error)
-    raise errors[0]
+async def _send(url: str, attempt: Callable[[str | None], Awaitable[T]]) -> T:
+    """`attempt` gets the proxy, or None. Raises ServiceError."""
+    proxy = proxy_for(url)
+    with _explained(url, proxy):
+        async with asyncio.timeout(TIMEOUT_S):
+            return await isolated(attempt(proxy))
 
 
 async def _request(session: ClientSession, url: str, proxy: str | None) -> dict[str, Any]:

@@ -1,8 +1,13 @@
 /** Bytes and text. */
 
+export {
+  bytesToHex as toHex,
+  concatBytes as concat,
+  hexToBytes as fromHex
+} from '@noble/hashes/utils.js'
+
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
-const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'))
 
 /**
  * Unlike instanceof, this also recognizes values from another frame.
@@ -23,36 +28,11 @@ export function adoptBytes(value) {
   return new Uint8Array(buffer, byteOffset, length)
 }
 
-/** @param {Uint8Array} bytes */
-export function toHex(bytes) {
-  let text = ''
-  for (const byte of bytes) text += HEX[byte]
-  return text
-}
-
-/** @param {string} text an even number of hex digits */
-export function fromHex(text) {
-  const bytes = new Uint8Array(text.length >> 1)
-  for (let i = 0; i < bytes.length; i++) bytes[i] = parseInt(text.slice(2 * i, 2 * i + 2), 16)
-  return bytes
-}
-
 /** @param {string} text */
 export const toBytes = text => adoptBytes(encoder.encode(text))
 
 /** @param {Uint8Array} bytes */
 export const toText = bytes => decoder.decode(bytes)
-
-/** @param {Uint8Array[]} parts */
-export function concat(...parts) {
-  const whole = new Uint8Array(parts.reduce((size, part) => size + part.length, 0))
-  let at = 0
-  for (const part of parts) {
-    whole.set(part, at)
-    at += part.length
-  }
-  return whole
-}
 
 /**
  * @param {Uint8Array} a

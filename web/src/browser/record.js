@@ -86,6 +86,7 @@ export class Records {
   isSigned(record) {
     const { id, key, address, port, position, tag, signature } = record
     if (!isAddress(address) || !Number.isInteger(port)) return false
+    if ([id, key, signature].some(each => typeof each !== 'string')) return false
     if (![id, key].every(each => /^[\da-f]{64}$/.test(each))) return false
     if (!/^[\da-f]{128}$/.test(signature)) return false
     const text = this.text(record)

@@ -274,7 +274,7 @@ export class Packer {
   }
 
   /**
-   * Whether an event of ours has the constant signature where older peers expect its payload's.
+   * Whether an event of ours has the constant signature where reference peers expect its payload's.
    * @param {Packet[]} packets
    */
   hidesPayload(packets) {
@@ -446,7 +446,7 @@ function isHeadOf(head, digest) {
 /** @param {Packet} head */
 function promiseOf(head) {
   const text = toText(head.message)
-  const [, hash] = text.match(/"sha256":"(\w{64})"/) ?? []
+  const [, hash] = text.match(/"sha256":"([\da-f]{64})"/) ?? []
   return hash && text.includes(hashFields(head)) ? hash : ''
 }
 
