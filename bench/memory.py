@@ -82,8 +82,7 @@ async def use_history(site: Site) -> None:
         client = await connect(source)
         for number in range(500):
             room = await client.open(f"{source} {number}")
-            op = "follow" if number % 2 else "read"
-            await client.send(op, room=room.id.hex(), after=logwire.START, wait=True, credit=1)
+            await client.send("follow", room=room.id.hex(), after=logwire.START, credit=1)
 
     async def upload(source: str) -> None:
         room = await (await connect(source)).open("large")

@@ -164,7 +164,7 @@ def read_requests(data: bytes) -> None:
             if header.get("op") == "follow":
                 check_pages(own)
             else:
-                assert len(own) == 1 or (header.get("wait") and not own)
+                assert len(own) == 1
             needs_owner = header.get("op") in ("erase", "replace")
             assert not needs_owner or b"$q" in data or "error" in own[0]
 
@@ -219,7 +219,7 @@ def visit(at: int, **proof: str) -> list[bytes]:
         request(at, "open", proof=f"$p{at}", **rule, **proof),
         request(at, "append", f"$s{at}", mark=True),
         request(at, "append", f"$l{at}", follows=3),
-        request(at, "read", after=START, limit=100, wait=False),
+        request(at, "read", after=START, limit=100),
         request(at, "back", before=f"$f{at}", limit=1),
         request(at, "find", event="$c"),
         request(at, "snapshot", f"$l{at}", replaces=f"$f{at}", partial=True),
@@ -241,7 +241,7 @@ FOLLOW = [
     request(0, "append", "$s0"),
     request(0, "append", "$l0"),
     request(0, "refill", credit=10_000),
-    request(0, "read", after="$f0", wait=True),
+    request(0, "read", after="$f0"),
     request(0, "follow", credit=10_000, names=["$c"]),
     request(0, "close"),
 ]

@@ -94,7 +94,7 @@ def read_session(data: bytes) -> None:
     template = codec.encode(codec.STREAM)
     cipher = Cipher(bytes(32), bytes(32), template)
     other_end = Cipher(bytes(32), bytes(32), template)  # it can seal any frame
-    end = session.Session(session.Keys(b"", b"", cipher), takes_parts=True)
+    end = session.Session(session.Keys(b"", b"", cipher))
     end.send(MESSAGE._replace(payload=bytes(3000)), reliable=True)
     for now_s, frame in enumerate(data.split(SEPARATOR)):
         end.transmit(now_s)

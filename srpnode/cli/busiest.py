@@ -29,10 +29,9 @@ def rank(rows: Iterable[Row], shows_all: bool) -> dict[str, Any]:
     sums: dict[tuple[str, str], Row] = {}
     for row in rows:
         key = row["peerId"], row["address"]
-        total = sums.setdefault(key, row | {"bytes": 0, "cacheBytes": None})
+        total = sums.setdefault(key, row | {"bytes": 0, "cacheBytes": 0})
         total["bytes"] += row["bytes"]
-        if "cacheBytes" in row:  # a node of 0.12.0 lacks it
-            total["cacheBytes"] = (total["cacheBytes"] or 0) + row["cacheBytes"]
+        total["cacheBytes"] += row["cacheBytes"]
     peers = [row for row in sums.values() if "server" not in row]
     servers = [row for row in sums.values() if "server" in row]
     most = None if shows_all else SHOWN
@@ -54,7 +53,7 @@ def read_totals(status: Status) -> dict[str, int | None]:
         "sentBytes": sum(each.out_bytes for each in traffic.by_process(status).values()),
         "cachePackets": sum(each["counters"]["sync_packets"] for each in status["identities"]),
         "gatewayBytes": web["counters"]["to_pages_bytes"] if web else None,
-        "bypassBytes": web["counters"].get("bypass_out_bytes") if web else None,
+        "bypassBytes": web["counters"]["bypass_out_bytes"] if web else None,
     }
 
 
@@ -84,7 +83,7 @@ def _list_peers(title: str, figure: str, peers: list[Row]) -> RenderableType:
 def _list_servers(servers: list[Row]) -> RenderableType:
     rows = []
     for row in servers:
-        cached = "unknown" if row["cacheBytes"] is None else amount(row["cacheBytes"], "B")
+        cached = amount(row["cacheBytes"], "B")
         rows.append((*_cells(row, "bytes"), row["server"], cached))
     return table(">relayed", "address", "peer", "server", ">from cache", rows=rows)
 

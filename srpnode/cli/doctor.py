@@ -474,7 +474,7 @@ async def _ping(name: str, other: Endpoint, local: str) -> probe.Pong | Finding:
 
 def _compare_clock(host: str, skew_ms: int) -> Finding:
     text = f"{abs(skew_ms) / 1000:.1f} s {'behind' if skew_ms > 0 else 'ahead of'} {host}"
-    harm = "the Socket runtime and 0.1.0 drop queries, and at 30 s may fail to meet"
+    harm = "Socket peers drop queries, and at 30 s may fail to meet"
     remedy = "timedatectl set-ntp true, on the machine whose clock is wrong"
     return _judge("clock", text, harm if abs(skew_ms) >= SKEW_MS else "", remedy)
 

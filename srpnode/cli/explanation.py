@@ -17,24 +17,21 @@ STATE_WORDS = {"indexed": "server"}  # the JSON keeps the protocol's term
 
 
 def text(answer: Figures) -> Group:
-    """Each peer with its findings, then the verdict on the pair, and last the likeliest causes.
-
-    The answer of an older node lacks the traffic and the likeliest cause.
-    """
+    """Each peer with its findings, then the verdict on the pair, and last the likeliest causes."""
     parts: list[RenderableType] = []
     for peer in answer["peers"]:
         parts += *_peer(peer), *_findings(peer), ""
     if pair := answer.get("pair"):
         parts.append(Text("the pair", "bold"))
         about = {"rooms": " ".join(pair["sharedRooms"])} if pair["sharedRooms"] else {}
-        if pair.get("relayedAge") is not None:
+        if pair["relayedAge"] is not None:
             about["last relayed"] = f"{duration(pair['relayedAge'])} ago"
         parts.append(fields(about))
         parts += *_findings(pair), ""
     conclusions: list[RenderableType] = [
         f"Likeliest cause for {peer['query']}: {peer['likeliest']}."
         for peer in answer["peers"]
-        if peer.get("likeliest")
+        if peer["likeliest"]
     ]
     if not conclusions and not (pair and any(each["causes"] for each in pair["findings"])):
         conclusions.append(Text(answer["unseen"], "dim"))
@@ -49,17 +46,15 @@ def _peer(peer: Figures) -> Iterator[RenderableType]:
             "program": f"seems to be {peer['program']}",
             "NAT": NAT_NAMES.get(peer["natType"], str(peer["natType"])),
         }
-        if peer.get("gateway"):
+        if peer["gateway"]:
             about["via"] = "the gateway, as a page or a TCP client; its address is the gateway's"
-        if "traffic" in peer:
-            about |= _traffic(peer["traffic"])
+        about |= _traffic(peer["traffic"])
         yield fields(about | {f"at {at['identity']}": _sighting(at) for at in peer["identities"]})
 
 
 def _traffic(traffic: Figures) -> dict[str, str]:
     about = {"relayed": f"{amount(traffic['bytes'], 'B')} of messages that it sent or passed on"}
-    if "cacheBytes" in traffic:
-        about["from cache"] = amount(traffic["cacheBytes"], "B")
+    about["from cache"] = amount(traffic["cacheBytes"], "B")
     if traffic["relayedAge"] is not None:
         partner = traffic["partner"]
         who = f"{partner['peerId'][:16]} at {endpoints(partner)}" if partner else "a former peer"

@@ -108,7 +108,7 @@ async def _unless_undelivered(
 
 
 async def _flush(net: Network, sub: Subcluster, timeout_s: float) -> None:
-    """Waits as long as confirmations keep coming: older nodes give only 17 a second."""
+    """Waits as long as confirmations keep coming, because a server may limit their rate."""
     while True:
         before = net.counters()["outbox_confirmed"]
         try:

@@ -22,7 +22,7 @@ class Traffic(NamedTuple):
 
 
 def by_process(status: Status) -> dict[str, Traffic]:
-    """A process of an earlier release lacks some counters, which then count as 0."""
+    """The traffic of each running process, without what they send each other."""
     node: Counter[str] = Counter()
     for identity in status["identities"]:
         node.update({**identity["counters"], **identity["udp"]})
@@ -30,7 +30,7 @@ def by_process(status: Status) -> dict[str, Traffic]:
     sent = max(node["out_bytes"] - inner, 0)  # a sibling may belong to another process
     found = {"node": Traffic(status["uptime"], node["in_bytes"] - inner, sent)}
     if web := status["web"]:
-        counts = Counter(web["counters"])
+        counts = web["counters"]
         own = counts["bypass_in_bytes"], counts["bypass_out_bytes"]
         found["web"] = Traffic(web["uptime"] or 0, *own)
     if http := status["http"]:

@@ -59,8 +59,7 @@ VERDICTS = (
     "checks_tokens",
     "cloned",
 )
-# Never change these sentences: history sends them, and clients up to 0.7.0 recognize a refusal
-# by its exact text. Later ones do so at a server up to 0.7.0.
+# History sends these sentences too.
 EXPLANATIONS = {
     "token_missing": "the node requires an access token: ask its operator for one",
     "token_invalid": "the node does not accept this access token: check that it is for this node",

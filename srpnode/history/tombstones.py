@@ -8,8 +8,7 @@ a room's records from its start. A note therefore becomes a tombstone when the t
 record follows it, or when a user removes the records up to a purged one. Expiry leaves nothing.
 
 The service does not search a room's notes for such a removal. It only adds an erase note with the
-user's cursor, which exports and imports resolve (tombstone_sets.py). To 0.5.0, an erase note is
-a tombstone that applies to no record.
+user's cursor, which exports and imports resolve (tombstone_sets.py).
 """
 
 import struct

@@ -22,7 +22,7 @@ class Terms(NamedTuple):
     stamp: str = ""  # changes with issuers and revocations
 
 
-# An earlier release publishes only some of the keys.
+# During an upgrade, the running node may publish only some of the keys.
 _Published = TypedDict("_Published", Terms.__annotations__, total=False)  # type: ignore[misc]
 
 
@@ -46,7 +46,7 @@ def configured_terms(config: Config) -> Terms:
 
 
 def read_terms(config: Config) -> Terms:
-    """The published terms; the configuration supplies what an earlier release does not publish.
+    """The published terms; the configuration supplies those that the node has left out.
 
     Raises OSError or ValueError.
     """

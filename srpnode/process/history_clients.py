@@ -94,7 +94,7 @@ def read(config: Config) -> Iterator[Figures]:
         connection.settimeout(TIMEOUT_S)
         try:
             connection.connect(socket_path(config))
-        except (FileNotFoundError, ConnectionRefusedError):  # it is stopped, or an older release
+        except (FileNotFoundError, ConnectionRefusedError):  # it is stopped
             return iter(())
         clients = exchange.decode(_receive_all(connection), list[HistoryClient])
     return ({**AS_PEER, **client, "clusterIds": client["clusters"]} for client in clients)

@@ -93,9 +93,9 @@ class Gaps:
 
     async def check_clock(self) -> None:
         asked_ms = 1000 * monotonic()
-        if server_ms := await self._archive.told_time_ms():
-            for progress in self.progress.values():
-                progress.note_clock(server_ms, asked_ms)
+        server_ms = await self._archive.time_ms()
+        for progress in self.progress.values():
+            progress.note_clock(server_ms, asked_ms)
 
     def admit(self, event: Event, batch: Batch) -> bool:
         """False for an event to skip, which it counts."""

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from srpnode.core.logwire import PAGE_RECORDS, START, Listed, position
 from srpnode.net.clock import now_ns
-from srpnode.peer.clock import monotonic, wall_ms
-from srpnode.peer.delivery.log.archive import OWN_CLOCK_LEAD_MS, Archive, Page
+from srpnode.peer.clock import monotonic
+from srpnode.peer.delivery.log.archive import Archive, Page
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.rooms.event import Event, EventList, Names
 from srpnode.rooms.progress import DRIFT, MARGIN_MS, Mark
@@ -37,11 +37,10 @@ class Moment:
 
     async def find(self, log: LogClient, archive: Archive) -> Start:
         """A place before all events that were sent after the moment. Raises HistoryError."""
-        told_ms = await archive.told_time_ms()
-        server_ms = told_ms or wall_ms() - OWN_CLOCK_LEAD_MS
+        server_ms = await archive.time_ms()
         age_s = max(monotonic() - self._started_s, (now_ns() - self._started_ns) / 1e9)
         moment_ms = int(server_ms - 1000 * age_s * (1 + DRIFT) - MARGIN_MS)
-        mark = Mark(moment_ms if told_ms else 0, (), 1000 * self._started_s)
+        mark = Mark(moment_ms, (), 1000 * self._started_s)
         is_empty = True
         async for page in _pages_back(archive, 1):
             for record in reversed(page.records):

@@ -20,7 +20,7 @@ from srpnode.rooms.event import Event, Names, to_event
 FRAGMENT_FIELDS = ("kind", "cluster_id", "subcluster_id", "index", "packet_id", "message")
 UNPROVED = (
     "skipping a stored event without a valid signature of its author, and counting further ones as "
-    "drop_history_unproved. If an old client sends them, upgrade it"
+    "drop_history_unproved"
 )
 
 

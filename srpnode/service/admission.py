@@ -47,7 +47,6 @@ def describe(grant: Grant, quota: Quota) -> HistoryClient:
 
 
 def _refuse(code: str, verdict: str) -> LogError:
-    """Clients up to 0.7.0 ignore the reason, and depend on the exact sentence."""
     return LogError(code, EXPLANATIONS[verdict], verdict)
 
 

@@ -26,7 +26,7 @@ from srpnode.transfer.ticket import Kind, Ticket, derive, fingerprint_of, format
 
 HOST_S = 60.0  # after a crash of its node, a host may need a keep-alive of 30 s to join again
 NOTICE_S = 5.0
-SIDE_ROOMS = 12  # a node of version 0.2.0 keeps 15 rooms of a peer
+SIDE_ROOMS = 12  # both ends must agree on this number
 SIDE_ROOM_GUESTS = 3  # even in a crowded room, a restarted host is introduced to this many
 SIDE_ROOM_S = 0.5
 REDIAL_S = 0.5

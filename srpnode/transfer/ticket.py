@@ -68,7 +68,7 @@ class Ticket:
 
     def __str__(self) -> str:
         endpoints = _format_nodes([node for node in self.nodes if not isinstance(node, str)])
-        version, body = 1, endpoints.encode()  # 0.2.0 reads no other version
+        version, body = 1, endpoints.encode()  # the shorter form
         if self.urls or self.token:
             fields = [(NODES, ",".join(filter(None, (*self.urls, endpoints)))), (TOKEN, self.token)]
             version, body = VERSION, b"".join(_pack_field(*field) for field in fields)

@@ -103,7 +103,7 @@ def test_members_of_other_rooms_get_none():
     assert told_after_join(world, member(world, "198.51.100.1")) == []
 
 
-@pytest.mark.parametrize("release", [OURS, {"cookie": 77}], ids=["current", "0.1.0"])
+@pytest.mark.parametrize("release", [OURS, {"cookie": 77}], ids=["traits", "only a cookie"])
 def test_our_clients_are_named_in_reminders_but_get_and_cause_none(release):
     world = World()
     reference, ours = member(world, "198.51.100.1"), member(world, "198.51.101.1", **release)

@@ -167,7 +167,7 @@ def test_only_a_question_for_them_gets_the_figures():
 
 def test_the_busiest_are_summed_by_id_and_address_and_servers_stand_apart():
     def row(name, address, size, **more):
-        return {"peerId": name, "address": address, "bytes": size, **more}
+        return {"peerId": name, "address": address, "bytes": size, "cacheBytes": 0, **more}
 
     small = [row(f"small {i}", "192.0.2.9", 1) for i in range(30)]
     server = row("server", "203.0.113.1", 999, server="node.example.org")
@@ -177,7 +177,7 @@ def test_the_busiest_are_summed_by_id_and_address_and_servers_stand_apart():
     ranked = busiest.rank(rows, shows_all=False)
 
     assert [each["bytes"] for each in ranked["peers"]] == [120, 100, 5] + [1] * 17
-    assert ranked["servers"] == [server | {"cacheBytes": None}]
+    assert ranked["servers"] == [server]
     assert len(busiest.rank(rows, shows_all=True)["peers"]) == 33
 
 
@@ -206,16 +206,6 @@ def test_readers_of_the_cache_have_their_own_ranking_and_the_totals_end_the_text
         "gateway 500 B to pages and TCP clients",
         "bypass 700 B through the gateway, past the node",
     ]
-
-
-def test_the_bytes_from_the_cache_are_unknown_if_the_node_does_not_count_them():
-    rows = 2 * [{"peerId": "ab", "address": "192.0.2.5", "bytes": 4, "server": "far"}]
-    totals = {"sentBytes": 900, "cachePackets": 4, "gatewayBytes": None, "bypassBytes": None}
-
-    with console.capture() as captured:
-        console.print(busiest.text(busiest.rank(rows, shows_all=False) | {"totals": totals}))
-
-    assert "8 B 192.0.2.5 ab far unknown" in " ".join(captured.get().split())
 
 
 def test_the_busy_ones_of_100_000_peers_are_read_in_bounded_steps():

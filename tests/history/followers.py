@@ -61,9 +61,9 @@ class Followers:
             await room.client.send("refill", room=room.id.hex(), credit=pages.taken_bytes - before)
 
     async def _wait(self, room, cursors):
-        """As the clients of 0.4.0 do."""
+        """It follows anew for each page."""
         while True:
-            _note(await room.ask("read", after=_last(cursors), wait=True), cursors)
+            _note(await room.ask("follow", after=_last(cursors), credit=1), cursors)
 
     async def _stall(self, room, cursors):
         """It has ample credit, but leaves its socket unread."""

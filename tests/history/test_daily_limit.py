@@ -1,7 +1,5 @@
 """The daily limit of an address makes events wait. It deletes none, and keeps their order."""
 
-import asyncio
-
 import pytest
 
 from srpnode.core.logwire import LogError
@@ -52,20 +50,3 @@ async def test_a_small_event_does_not_overtake_one_that_waits(stage):
 async def test_an_event_that_can_never_fit_is_refused(sqlite):
     room = await use_up(sqlite, 100)
     assert await refusal(room.append(room.make(20_000))) == "quota"
-
-
-@staged
-async def test_a_client_that_repeats_at_once_waits_for_its_next_refusal(sqlite, monkeypatch):
-    room, pauses, sleep = await use_up(sqlite, 100), [], asyncio.sleep
-
-    async def note_pause(delay_s):
-        if asyncio.current_task().get_coro().__qualname__ == "Connection._append":
-            pauses.append(delay_s > 0)
-            delay_s = 0
-        await sleep(delay_s)
-
-    monkeypatch.setattr("srpnode.history.serving.connection.REFUSAL_PAUSE_S", 3_600)
-    monkeypatch.setattr(asyncio, "sleep", note_pause)
-    codes = [await refusal(room.append(room.make())) for _ in range(2)]
-
-    assert (codes, pauses) == (["busy", "busy"], [False, True])

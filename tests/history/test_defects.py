@@ -53,7 +53,7 @@ async def test_an_engine_that_cannot_start_is_down_until_it_can(sqlite, monkeypa
     [
         ("append", lambda room: room.fill(1)),
         ("read", lambda room: room.page()),
-        ("read", lambda room: room.page(wait=True)),
+        ("read", lambda room: room.wait()),
         ("watch", lambda room: room.client.open("other")),
     ],
     ids=["append", "read", "follow", "open"],
@@ -109,7 +109,7 @@ async def test_upkeep_that_hits_a_defect_is_reported_and_runs_again(sqlite, meth
 async def test_a_defect_in_a_notice_is_reported_and_delivery_goes_on(jetstream, monkeypatch):
     monkeypatch.setattr(JetStreamEngine, "poll_s", 3600)
     writer, reader = await jetstream.room(), await jetstream.room()
-    waiting = asyncio.create_task(reader.page(wait=True))
+    waiting = asyncio.create_task(reader.wait())
     await reader.page()
     (log,) = jetstream.service._store.rooms.values()  # the reader's
 

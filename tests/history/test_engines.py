@@ -55,7 +55,7 @@ async def test_pages_are_bounded_in_bytes_in_both_directions(stage):
 
 async def wake(reader, writer):
     """Whether a waiting reader gets the next record."""
-    waiting = asyncio.create_task(reader.page(wait=True))
+    waiting = asyncio.create_task(reader.wait())
     await asyncio.sleep(0)
     await reader.page()
     records, _ = await writer.fill(1)
@@ -172,7 +172,7 @@ async def test_trimming_never_leaves_half_a_record(stage):
 async def test_a_cursor_from_before_a_restore_is_a_gap(stage, cursor):
     room = await stage.room()
     records, _ = await room.fill(3)
-    page = await room.page(after=cursor, wait=True)
+    page = await room.wait(after=cursor)
     assert (page["gap"], page["data"]) == (True, records)
 
 
@@ -275,7 +275,7 @@ async def test_a_damaged_floor_in_nats_makes_only_its_room_unavailable(jetstream
     subject = subject_of(Room(room.client.cluster, room.id), "floor")
     await broker.publish(subject, b"damaged")
     try:
-        assert await refusal(room.page(wait=True)) == "unavailable"
+        assert await refusal(room.wait()) == "unavailable"
         assert await (await room.client.open(jetstream.room_name + "2")).fill(1)
     finally:
         await broker.publish(subject, b"[]")  # other tests export the whole application
@@ -326,7 +326,7 @@ async def write_and_follow(rooms, count, fault=lambda: None):
     async def follow(room):
         records, page = [], {"cursor": None}
         while len(records) < count * len(rooms):
-            page = await retry(room.page, after=page["cursor"], wait=True)
+            page = await retry(room.wait, after=page["cursor"])
             assert not page["gap"]
             records += page["data"]
         return records

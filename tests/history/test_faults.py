@@ -98,7 +98,7 @@ async def test_a_record_of_another_room_is_refused(sqlite):
 async def test_closing_a_room_ends_its_wait_and_frees_its_slot(sqlite, monkeypatch):
     monkeypatch.setattr(logwire, "ROOMS_MAX", 1)
     room = await sqlite.room()
-    waiting = asyncio.create_task(refusal(room.page(wait=True)))
+    waiting = asyncio.create_task(refusal(room.wait()))
     assert await refusal(room.client.open("other")) == "quota"
     await room.ask("close")
     assert await waiting == "closed"
@@ -278,7 +278,7 @@ async def test_nats_works_with_tls_and_a_password_and_after_an_outage(sqlite, mo
     await until(lambda: history.status()["ready"], history.status)
     room = await (await stage.connect()).open()
     records, cursors = await room.fill(2)
-    waiting = asyncio.create_task(refusal(room.page(after=cursors[-1], wait=True)))
+    waiting = asyncio.create_task(refusal(room.wait(after=cursors[-1])))
     await room.page()
 
     nats.kill(0)

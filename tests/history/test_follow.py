@@ -139,14 +139,14 @@ async def test_a_page_that_the_budget_refuses_is_freed_while_its_refusal_waits(s
 
 
 @pytest.mark.parametrize("credit", [0, 1_000_000], ids=["paused", "waiting"])
-@pytest.mark.parametrize("op", ["close", "follow", "read"])
+@pytest.mark.parametrize("op", ["close", "follow"])
 @staged
-async def test_closing_or_another_wait_ends_a_follow(sqlite, op, credit):
+async def test_closing_or_another_follow_ends_a_follow(sqlite, op, credit):
     room = await sqlite.room()
     _, cursors = await room.fill(1)
     pages = await room.follow(after=cursors[0], credit=credit)
 
-    await room.client.send(op, room=room.id.hex(), credit=0, wait=True)
+    await room.client.send(op, room=room.id.hex(), credit=0)
 
     assert await refusal(pages.take()) == "closed"
     await (await join(sqlite)).fill(1)

@@ -316,7 +316,7 @@ async def test_a_folder_that_moves_under_the_service_gets_every_confirmed_event(
     async with Machine(tmp_path / "machine") as machine:
         records, room = await have_history(machine), machine.opened
         cursor = (await room.page())["cursor"]
-        waiting = asyncio.create_task(retry(room.page, after=cursor, wait=True))
+        waiting = asyncio.create_task(retry(room.wait, after=cursor))
 
         move_and_link(machine.directory, tmp_path / "volume", move)
         await retry(room.append, later := room.make())

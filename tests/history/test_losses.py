@@ -51,7 +51,7 @@ async def test_a_log_that_goes_backwards_raises_a_condition(stage, is_reopened):
         await lose_all(stage, room)
         await room.client.open(stage.room_name)
     else:
-        waiting = asyncio.create_task(room.page(after=cursors[-1], wait=True))
+        waiting = asyncio.create_task(room.wait(after=cursors[-1]))
         await room.page()
         await lose_all(stage, room)
         assert (await waiting)["gap"]

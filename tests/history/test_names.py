@@ -42,7 +42,7 @@ async def test_a_page_that_continues_no_cursor_lists_its_first_record(sqlite, af
     await sqlite.trim(room, await next_ms())
     records, _ = await room.fill(3)
 
-    page = await room.page(after=after, names=NAMES, wait=wait)
+    page = await (room.wait if wait else room.page)(after=after, names=NAMES)
 
     assert (page["data"], page["gap"]) == (records[:1], after is not None)
 

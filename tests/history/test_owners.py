@@ -49,7 +49,6 @@ async def test_a_stranger_writes_to_an_inbox_and_does_nothing_else(stage):
     cursor = await stranger.append(letter := stranger.make(100_000), mark=True)
     for request in (
         stranger.ask("read"),
-        stranger.ask("read", wait=True, after=cursor),
         stranger.ask("follow", credit=1000),
         stranger.ask("back"),
         stranger.ask("find", event=EVENT.hex()),

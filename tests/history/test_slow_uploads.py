@@ -65,7 +65,7 @@ async def test_a_request_that_is_arriving_gets_more_time_but_not_forever(sqlite,
     counts = await serve_route(sqlite)
     idle, room = await sqlite.connect(), await (await sqlite.connect()).open()
     record = room.make(70_000)
-    waiting = asyncio.create_task(room.page(wait=True))
+    waiting = asyncio.create_task(room.wait())
     await room.ask("ping")
 
     finish = await upload_all_but_one_byte(room, record, counts)

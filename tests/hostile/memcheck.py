@@ -124,7 +124,7 @@ def main() -> int:
     print(
         {
             name: sum(c[name] for c in counters)
-            for name in ("proofs", "introductions", "cache_ejected", "sync_summaries")
+            for name in ("validations", "introductions", "cache_ejected", "sync_summaries")
         }
     )
     print(

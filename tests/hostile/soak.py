@@ -45,10 +45,10 @@ COUNTED: Final = (
     "out_datagrams",
     "in_kernel_drops",
     "in_calls",
-    "rounds",
+    "turns",
     "batches",
     "ticks",
-    "naps",
+    "idle_backoffs",
 )
 
 
@@ -176,9 +176,9 @@ def soak(site: Site, minutes: float, rate: int, endpoints: int) -> list[dict[str
                     "refused": did["refused"],
                     "us_each": round(1e6 * used_s / max(handled, 1), 2),
                     "each_call": round(did["in_datagrams"] / max(did["in_calls"], 1), 2),
-                    "rounds_s": round(did["rounds"] / passed),
+                    "rounds_s": round(did["turns"] / passed),
                     "ticks_s": round(did["ticks"] / passed),
-                    "naps_s": round(did["naps"] / passed),
+                    "naps_s": round(did["idle_backoffs"] / passed),
                     "ping_p50_ms": round(quantile(times_ms, 0.5), 2),
                     "ping_p99_ms": round(quantile(times_ms, 0.99), 2),
                 }

@@ -50,10 +50,6 @@ def test_a_missing_secret_names_the_variable(monkeypatch, capsys):
     assert "set SRPNODE_SECRET" in capsys.readouterr().err
 
 
-def test_the_released_abbreviation_of_lan_stays():
-    assert parse_words([*PUBLISH, "--subcluster=room", "--l"]).lan
-
-
 @pytest.mark.full
 def test_the_commands_share_events_and_the_fingerprint_with_join(monkeypatch):
     secret = srpnode.create_secret()

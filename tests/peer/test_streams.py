@@ -261,16 +261,12 @@ async def test_peers_with_and_without_quic_connect_through_their_session(new_wor
 
 
 @pytest.mark.parametrize("carrier", ["session"], indirect=True)
-@pytest.mark.parametrize(("bits", "remedy"), [(0, "upgrade"), (streams.QUIC, "libngtcp2-dev")])
 @asynchronous
-async def test_without_a_common_carrier_streams_name_the_remedy(
-    new_world, carrier, monkeypatch, bits, remedy
-):
-    """The peer is given the capabilities that 0.2.0 announces."""
-    monkeypatch.setitem(sys.modules, "srpnode.quic.endpoint", None)
+async def test_a_peer_without_a_session_has_no_streams(new_world, carrier):
+    """The peer is given the capabilities of a Socket peer."""
     async with two_members(new_world) as pair:
-        pair.peer._member.capabilities = bits
-        with pytest.raises(StreamsUnsupportedError, match=remedy):
+        pair.peer._member.capabilities = 0
+        with pytest.raises(StreamsUnsupportedError, match=r"use emit\(\)"):
             await pair.peer.open_connection("echo")
 
 

@@ -121,16 +121,10 @@ export class Standby {
   #followLog() {
     const { connection, isAbsent, link, problem } = this.#log
     if (connection) this.#contactMs = Math.min(this.#contactMs, this.#core.clock.now())
-    if (connection && this.#core.link.correctClock) this.#correctClock(connection.offsetMs)
+    if (connection) this.#core.link.correctClock?.(connection.offsetMs)
     if (isAbsent) this.end()
     else if (problem && link.turn >= link.urls.length) this.noteFailure()
     if (this.isActive && RENEWABLE.includes(problem?.reason)) this.#core.credential.reject()
-  }
-
-  /** @param {number} [offsetMs]  a server of 0.6.0 tells a page the time only through its gateway */
-  #correctClock(offsetMs) {
-    if (offsetMs === undefined) this.end()
-    else this.#core.link.correctClock(offsetMs)
   }
 
   /**

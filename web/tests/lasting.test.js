@@ -163,33 +163,29 @@ test('a value above 8 MB is reported at once, and the saved text still lasts', a
   assert.equal(await readLate(lab), 'title')
 })
 
-for (const tellsTime of [true, false]) {
-  const service = tellsTime ? 'this service' : 'a service of 0.3.0'
+test('a fast clock does not upload the document for each key', async t => {
+  const lab = startLab(t, { history: WEEK_MS, allowsSnapshots: false })
+  const { provider, text } = await load(lab, { skewMs: 9 * HOUR_MS })
 
-  test(`a fast clock does not upload the document for each key, with ${service}`, async t => {
-    const lab = startLab(t, { history: WEEK_MS, tellsTime, allowsSnapshots: false })
-    const { provider, text } = await load(lab, { skewMs: 9 * HOUR_MS })
+  for (const letter of 'typing') {
+    text.insert(0, letter)
+    await lab.wait(provider.flush())
+  }
 
-    for (const letter of 'typing') {
-      text.insert(0, letter)
-      await lab.wait(provider.flush())
-    }
+  assert.equal(lab.log.records.filter(({ marked }) => marked).length, 0)
+})
 
-    assert.equal(lab.log.records.filter(({ marked }) => marked).length, tellsTime ? 0 : 1)
-  })
+test('a slow clock does not put off renewal', async t => {
+  const lab = startLab(t, { history: 100_000 })
+  for (const word of ['one', 'two']) {
+    const { provider, text } = await load(lab, { skewMs: -9 * HOUR_MS })
+    text.insert(text.length, word)
+    await lab.wait(provider.destroy())
+    await lab.pass(60_000)
+  }
 
-  test(`a slow clock does not put off renewal, with ${service}`, async t => {
-    const lab = startLab(t, { history: 100_000, tellsTime })
-    for (const word of ['one', 'two']) {
-      const { provider, text } = await load(lab, { skewMs: -9 * HOUR_MS })
-      text.insert(text.length, word)
-      await lab.wait(provider.destroy())
-      await lab.pass(60_000)
-    }
-
-    assert.equal(await readLate(lab), 'onetwo')
-  })
-}
+  assert.equal(await readLate(lab), 'onetwo')
+})
 
 test('an expired document says so, and offline edits to it are not called saved', async t => {
   const [lab, disk] = [startLab(t, { history: 15_000 }), memoryDisk()]

@@ -25,7 +25,6 @@ export class LogService {
   hole = 0 // the position of a record that the disk has lost
   quotaBytes = Infinity
   allowsSnapshots = true
-  tellsTime = true
   wantsGossip = false
 
   constructor(lab, retentionMs = Infinity) {
@@ -132,11 +131,11 @@ export class LogService {
       const retentionS = Number.isFinite(this.retentionMs) ? this.retentionMs / 1000 : 0
       const times = { time_ms: Math.floor(this.clock.time()), retention_s: retentionS }
       const cursor = cursorAt(this.records.length)
-      return { ...page, ...(this.tellsTime && times), cursor, more: older.length > limit }
+      return { ...page, ...times, cursor, more: older.length > limit }
     },
     find: ({ event }) => ({
       ...this.page(this.retained.filter(each => each.marked === event).slice(-1)),
-      time_ms: this.tellsTime ? Math.floor(this.clock.time()) : undefined
+      time_ms: Math.floor(this.clock.time())
     }),
     fetch: ({ cursor, offset }) => {
       const { bytes } = this.retained.find(each => each.cursor === cursor) ?? {}

@@ -187,17 +187,6 @@ test('history does not stand in right after a slow first contact', async () => {
   assert.ok(!host.room.client.network.online)
 })
 
-test('a page starts its peer if history does not tell the time', async () => {
-  const site = new Site()
-  const dial = site.service.dial.bind(site.service)
-  site.service.dial = host => {
-    host.net.link.correctClock = () => {}
-    return dial(host)
-  }
-
-  assert.ok(hasPeer(await site.enter()))
-})
-
 test('a network that is first read late is online, unless its peer fails', async () => {
   const site = new Site()
   const host = await site.enter()

@@ -1,6 +1,6 @@
 """Verdicts: a node tells a client that it is admitted, or why it is refused.
 
-A verdict is a pong with the key `rejected` and no pingId, which earlier releases ignore. It echoes
+A verdict is a pong with the key `rejected` and no pingId, which reference peers ignore. It echoes
 the client's cookie or pingId, which nobody off the path knows. It is smaller than three times its
 cause. A verdict can be lost, so a mark in each pong also says whether its receiver is admitted.
 A peer without cookies gets no verdict on a join, so the mark also says why its last join failed.

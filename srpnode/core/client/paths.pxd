@@ -24,7 +24,7 @@ A direct path that answers pings but carries no streams is left as well (stream_
 Acknowledged traffic of a session puts off the probes of a path in use (confirmation.pxd).
 A relayed handshake in a whole room is no use: all members would probe a slow newcomer at once.
 
-Reference peers and older releases answer no relay probes. For them a relay counts as working while
+Reference peers answer no relay probes. For them a relay counts as working while
 it answers pings, and introductions and streams are the signs of life.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t

@@ -111,7 +111,7 @@ cdef inline bint is_first_of_cluster(const State *s, const Subscription *own) no
     return other == own
 
 cdef inline void count_differences(Watched *node, Agreement same) noexcept nogil:
-    """From LASTING on, both forms take turns until one agrees: version 0.4.0 knows only one."""
+    """From LASTING on, both forms take turns until one agrees: a node may refuse either."""
     cdef uint32_t bucket
     cdef uint8_t *count
     for bucket in range(CLUSTERS):

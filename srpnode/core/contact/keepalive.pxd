@@ -35,7 +35,7 @@ cdef enum:
     RESPONSE_BYTES = COMMON_BYTES + 8
 
 cdef enum:
-    TO_NODE = 0xffffffff        # version 0.4.0 agrees only if a bit is set for each of its peers
+    TO_NODE = 0xffffffff        # the receiver in a request to a bootstrap node
 
 cdef inline bint is_current(State *s, const srp.Peer *p) noexcept nogil:
     """Whether the last proof is recent enough that both ends still know each other."""

@@ -1,6 +1,6 @@
 """Joins that ask for an introduction to every member, as the member rooms of join() send them.
 
-The mark is the byte 1 in usr4, which older nodes and reference peers ignore. In a join it is the
+The mark is the byte 1 in usr4, which reference peers ignore. In a join it is the
 request. In an introduction it says that the room is small enough for the node to introduce
 everybody. A client thereby knows whether its list of members can be trusted. A join that comes
 too often gets a sample, and its renewals get the rest, so its introductions have the mark too.

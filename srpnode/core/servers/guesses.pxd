@@ -1,7 +1,7 @@
 """Guesses when a node that only compares summaries has sent us its cache.
 
-A node is synced when a release from 0.3.0 to 0.12.0 has reported the end of a comparison
-(sync.finish), or when the ping of an older one or of a reference peer has the hash of our cache.
+A node is synced when it has reported the end of a comparison (sync.finish), as a server does that
+has not listed us, or when the ping of a reference peer has the hash of our cache.
 """
 from libc.stdint cimport uint64_t
 

@@ -9,9 +9,9 @@ The pongs of that identity decide how. Silence decides nothing.
                           ten seconds without progress we turn to the next, and later read this one
                           from its start. We also repeat a reading that has skipped a packet.
     FETCHED     done      We have read it to the end, and no packet is missing. This is final.
-    COMPARING   waiting   It is a release before 0.13.0 or a reference peer, or we are none of its
-                          [[peer]], so summaries bring its packets. In this stage and the next two,
-                          a later pong may still lead to FETCHING.
+    COMPARING   waiting   It is a reference peer, or we are none of its [[peer]], so summaries
+                          bring its packets. In this stage and the next two, a later pong
+                          may still lead to FETCHING.
     COMPARED    done      It has reported the end of a comparison, or has the hash of our cache.
     ASSUMED     guessed   It has done neither, but few packets have arrived for a while.
 

@@ -41,8 +41,8 @@ cdef inline bint are_remote_siblings(const State *s, const srp.Peer *a,
                                      const srp.Peer *b) noexcept nogil:
     """Two identities at one address are siblings if both have the relay mark.
 
-    Reference introducers and releases before 0.14.0 lack the mark, and may not relay to their
-    siblings. Our own address shows nothing, because any number of servers may share it.
+    Reference introducers lack the mark, and may not relay to their siblings.
+    Our own address shows nothing, because any number of servers may share it.
     """
     return srp.is_same_address(&a.endpoint, &b.endpoint) and a.relay_mark and b.relay_mark \
         and a.endpoint.addr not in (s.me.address, a.endpoint.local)

@@ -116,9 +116,8 @@ def _has_report(failure: str) -> bool:
 
 
 def _read_report(path: str) -> Configuration | None:
-    """None for a process of an earlier release."""
     status = exchange.read(path, Status)
-    return status.get("configuration") if status else None
+    return status["configuration"] if status else None
 
 
 def conditions(processes: dict[str, Part]) -> Iterator[tuple[str, str]]:

@@ -58,12 +58,12 @@ def remote_entry(remote: RemoteStatus, resolved: Iterable[str] = ()) -> dict[str
 
 
 def state_of(peer: dict[str, Any]) -> str:
-    """How far a peer has got at one identity. The rows of an older node lack some keys."""
+    """How far a peer has got at one identity."""
     reached = {
         "indexed": peer["indexed"],
         "unnamed": not peer["peerId"],
-        "stuck": peer.get("stuck"),
-        "refused": peer.get("refused"),
+        "stuck": peer["stuck"],
+        "refused": peer["refused"],
         "connected": peer["connected"],
         "validated": peer["validated"],
     }

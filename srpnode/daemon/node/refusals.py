@@ -30,7 +30,7 @@ HELD_MAX = 1_024  # further refusals are logged at once
 class MissingTokens:
     """Logs a client without a token only if it does not show one soon.
 
-    Over TCP, Python clients up to 0.5.0 respond to the first challenge without their token.
+    A client may respond to the first challenge before its function has fetched the token.
     """
 
     def __init__(self, log: Journal) -> None:

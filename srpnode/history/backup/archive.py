@@ -1,7 +1,4 @@
-"""The format of an export, which docs/internals/history-protocol.md describes.
-
-Tombstones, holes and identities are in keys and bodies that 0.4.0 ignores, so it can import too.
-"""
+"""The format of an export, which docs/internals/history-protocol.md describes."""
 
 import os
 import struct

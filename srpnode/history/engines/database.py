@@ -64,7 +64,7 @@ PRAGMA application_id = {APPLICATION_ID};
 PRAGMA user_version = {VERSION};
 COMMIT;
 """
-# Added after 0.4.0, which ignores these tables. Tombstones name their room in full, so that a
+# A store of 0.4.0 or earlier lacks these tables. Tombstones name their room in full, so that a
 # rescue needs no other table for them.
 ADDITIONS = (
     "CREATE TABLE IF NOT EXISTS identities (key INTEGER PRIMARY KEY, id TEXT)",

@@ -3,7 +3,6 @@
 The followers at one cursor form a group, which writes one page to each socket and then moves to
 the page's cursor. A group at the end of the log gets its page from the commit, without a task or a
 query. A group that is behind, or that missed a commit, reads from the engine to catch up.
-A waiting `read` is a follower that ends with its first page.
 
     WAITING --a page that can leave at once--> WAITING, at the page's cursor
     WAITING --a page with only other names--> the same; a later page tells the client the cursor
@@ -114,13 +113,12 @@ class Group:
 
 
 class Follower:
-    """One `follow` or waiting `read`. It starts at once."""
+    """One `follow`. It starts at once."""
 
     __slots__ = (
         "_credit_bytes",
         "_expects_more",
         "_groups",
-        "_is_single",
         "_names",
         "_outlet",
         "_own_position",
@@ -139,8 +137,7 @@ class Follower:
         self._own_position = 0  # of the client's last append to the room
         self._expects_more = False  # the last page said so
         self._progress: asyncio.TimerHandle | None = None  # while the client's cursor is behind
-        self._is_single = request.op == "read"
-        self._credit_bytes = 1 if self._is_single else request.credit
+        self._credit_bytes = request.credit
         self._state = State.PAUSED
         self._wait()
 
@@ -197,8 +194,6 @@ class Follower:
         if not size:
             self._state = State.SENDING
             self._outlet.start(self._send(page))
-        elif self._is_single:
-            self._state = State.ENDED
         elif self._credit_bytes <= 0:
             self._state = State.PAUSED
         else:
@@ -222,8 +217,6 @@ class Follower:
     async def _send(self, page: Page) -> None:
         if self._state is State.ENDED:
             return
-        if self._is_single:
-            self._state = State.ENDED
         try:
             await self._outlet.deliver(self.request_id, page)
         except LogError as error:

@@ -61,7 +61,6 @@ class Request:
     bypassed: int = 0
     uncached: bool = False
     mark: bool = False
-    wait: bool = False
     partial: bool = False
     empty: bool = False
     repeat: bool = False
@@ -118,7 +117,7 @@ def _convert(key: str, value: Any) -> object:
         is_valid = len(value) == HEX_BYTES[key]
     elif key in ("after", "before", "cursor", "replaces"):
         is_valid = logwire.position(value) >= 0
-    elif key in ("mark", "wait", "partial", "uncached", "empty", "repeat"):
+    elif key in ("mark", "partial", "uncached", "empty", "repeat"):
         is_valid = isinstance(value, bool)
     elif key in ("limit", "size", "offset", "follows", "credit", "bypassed"):
         is_valid = type(value) is int and value >= 0

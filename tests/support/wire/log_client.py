@@ -158,6 +158,10 @@ class OpenRoom:
         data = [each.data or await self._fetch(each) for each in logwire.read_page(frame)]
         return {**frame.header, "data": data}
 
+    async def wait(self, **keys):
+        """The first page of a `follow`, which has no credit for a second one."""
+        return await self.page("follow", credit=1, **keys)
+
     async def read_all(self, after=None):
         records, page = [], {"more": True, "cursor": after}
         while page["more"]:

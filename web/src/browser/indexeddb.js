@@ -80,7 +80,7 @@ function changeFile(store, { room, name, bytes, isAppended, onFailure }) {
 }
 
 /**
- * A tab that is frozen, or runs an earlier version, blocks a removal and all requests after it.
+ * A frozen tab blocks a removal and all requests after it.
  * @template T
  * @param {IDBRequest<T>} request
  * @param {string} name

@@ -2,8 +2,8 @@
  * The pages to which a mesh lacks a channel, and the backoff of each.
  *
  * Of two pages, the one with the lower peer ID leads. The other one dials after a longer pause,
- * which each attempt of the leader restarts. Both must dial, because pages from before 0.2.0 dial
- * only once.
+ * which each attempt of the leader restarts. Both must dial, because only one of them may have
+ * noticed that the channel is gone.
  */
 
 import { BoundedMap } from '../base/limits.js'

@@ -125,7 +125,7 @@ export class Agreements {
   }
 
   /**
-   * From LASTING on, both forms take turns until one agrees: version 0.4.0 knows only one.
+   * From LASTING on, both forms take turns until one agrees: a node may refuse either.
    * @param {Known} node
    * @param {Agreement} same
    */

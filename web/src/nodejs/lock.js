@@ -161,7 +161,7 @@ function removeStaleFiles(folder) {
 }
 
 /**
- * The only lock that version 0.2.0 knows. It holds within one PID namespace.
+ * This lock also works where the folder can have no socket. It holds within one PID namespace.
  * @param {string} folder
  * @param {boolean} hasSocket
  * @param {Defer} defer

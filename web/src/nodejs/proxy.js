@@ -1,13 +1,13 @@
 /**
  * Chooses the HTTP proxy for a URL by the rules of curl. tests/policy/proxies.json has cases.
  *
- * Where those name no proxy, npm's variables count too, because released programs rely on them.
+ * Where those name no proxy, npm's variables count too.
  */
 
 import { BlockList, isIP } from 'node:net'
 
 const LOOPBACK = /^(localhost|127(\.\d+){3}|::1)$/
-// npm's setting is `noproxy`. Released programs may rely on the other spelling.
+// npm's setting is `noproxy`. Users also write the other spelling.
 const EXCEPTIONS = ['no_proxy', 'npm_config_noproxy', 'npm_config_no_proxy']
 
 /**

@@ -138,6 +138,6 @@ export class Gaps {
   async #checkClock() {
     const askedMs = this.reader.log.clock.now()
     const serverMs = await this.reader.askTime()
-    if (serverMs) for (const each of this.progress.values()) each.noteClock(serverMs, askedMs)
+    for (const each of this.progress.values()) each.noteClock(serverMs, askedMs)
   }
 }

@@ -1,7 +1,7 @@
 /**
  * The positions of consume() in the state: one for each room and name, with one user at a time.
  *
- * The commit times have a key of their own, which 0.6.0 ignores. It can move a cursor without them,
+ * The commit times have a key of their own. A stored cursor may have moved without them,
  * so each entry starts with the cursor for which it holds.
  */
 

@@ -12,7 +12,7 @@ import { RecentIds } from '../base/ids.js'
 import { startStopwatch } from '../base/stopwatch.js'
 import { warnOnce } from '../base/warn.js'
 import { Archive, Tail } from '../delivery/log/archive.js'
-import { isTransient } from '../delivery/log/connection.js'
+import { isTransient, unavailable } from '../delivery/log/connection.js'
 import { PAGE_RECORDS_MAX, START, positionOf } from '../wire/logwire.js'
 import { describeNames } from './arguments.js'
 import { DRIFT, MARGIN_MS } from './progress.js'
@@ -23,7 +23,7 @@ const RECENT_MAX = 8192 // IDs, to drop repeats: more than an outbox holds
 const PAGE_GROWTH = 4
 const SAMPLE_PART = 1 / 5 // of the wanted events
 const SHARE_MIN = 1 / 8 // the round trip of a page costs as much as this part of its records
-const OWN_SKEW_MS = 60_000 // of our clock, which stands in for that of a 0.3.0 server
+
 const NO_EVENT = '0'.repeat(64)
 
 /** @typedef {import('../wire/logwire.js').Listed} Listed */
@@ -300,11 +300,10 @@ export class Reader {
 
   /** Where the log ended when this reader was made, or a little earlier. `cursor` may be 'start'. */
   async findStart() {
-    const toldMs = await this.askTime()
-    const serverMs = toldMs ?? this.log.clock.time() - OWN_SKEW_MS
+    const serverMs = await this.askTime()
     const { ageMs, jumpMs } = this.start.readAge()
     const startMs = Math.trunc(serverMs - ageMs * (1 + DRIFT) - MARGIN_MS)
-    const mark = { timeMs: toldMs ? startMs : 0, ids: [], seenMs: this.start.nowMs }
+    const mark = { timeMs: startMs, ids: [], seenMs: this.start.nowMs }
     /** @param {Listed} record */
     const isPast = record => record.committedMs < startMs
     let before
@@ -338,12 +337,16 @@ export class Reader {
   }
 
   /**
-   * The time that a commit would get now. A server of 0.3.0 does not tell it.
-   * @returns {Promise<number | undefined>}
+   * The time that a commit would get now.
+   * @returns {Promise<number>}
    */
-  async askTime() {
-    const ask = () => this.archive.request({ op: 'find', event: NO_EVENT })
-    return (await this.#persist(ask)).header.time_ms
+  askTime() {
+    return this.#persist(async () => {
+      const { header } = await this.archive.request({ op: 'find', event: NO_EVENT })
+      // The time is missing if a reload has just removed the application.
+      if (!header.time_ms) throw unavailable('the server does not tell its time')
+      return header.time_ms
+    })
   }
 
   /**

@@ -7,7 +7,7 @@ import { SYNC } from './packet.js'
 export const SHORT_KEEP_ALIVES = 32 // trait: responds to them
 export const KEEP_ALIVE = 4 // labels, in usr1 of a sync packet
 export const KEPT_ALIVE = 5
-export const TO_NODE = 0xffffffff // version 0.4.0 agrees only if a bit is set for each of its peers
+export const TO_NODE = 0xffffffff // the receiver in a request to a bootstrap node
 
 const COMMON_SIZES = { challenge: 4, echo: 4, cookie: 4, uptimeS: 4, traits: 1, timeMs: 6 }
 const COMMON_BYTES = 23

@@ -43,8 +43,7 @@ const MISTAKES = [
 export const READS_VERDICTS = 16 // a trait
 
 /**
- * Never change these sentences: history sends them, and clients up to 0.7.0 recognize a refusal
- * by its exact text. Later ones do so at a server up to 0.7.0.
+ * History sends these sentences too.
  * @type {Record<string, string>}
  */
 export const EXPLANATIONS = {

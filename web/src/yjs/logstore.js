@@ -26,8 +26,7 @@ export class LogStore {
   isTrimmed = false
   hasDeletions = false // in a protected document that we edit, so the log has deleted text
   partsEnd = 0 // up to this position, batches are parts of the snapshot, which list old deletions
-  /** @type {number | null} */
-  offsetMs = null // of the server's time from our monotonic clock
+  offsetMs = 0 // of the server's time from our monotonic clock
   /** @type {Promise<unknown>} */
   reading = Promise.resolve()
 
@@ -46,10 +45,9 @@ export class LogStore {
     return this.log.retentionMs
   }
 
-  /** The server's time. A service of 0.3.0 does not tell it, so commit times correct our own. */
+  /** The server's time, which each refresh learns anew. */
   get timeMs() {
-    const { clock } = this.log
-    return this.offsetMs === null ? clock.time() : clock.now() + this.offsetMs
+    return this.log.clock.now() + this.offsetMs
   }
 
   set timeMs(timeMs) {
@@ -87,7 +85,6 @@ export class LogStore {
         const mayDelete = this.room.isOwner && !isRead && positionOf(listed.cursor) > this.partsEnd
         if (mayDelete) this.hasDeletions ||= isDeletion(records.at(-1))
         this.oldestMs = Math.min(this.oldestMs, listed.committedMs)
-        if (listed.committedMs > this.timeMs) this.timeMs = listed.committedMs
       }
       this.take(records.filter(Boolean))
       this.cursor = page.cursor

@@ -40,8 +40,8 @@ const NO_HISTORY =
   'without history, the server loses it within hours or when it stops: ' +
   "pass the server's URL as `peers`, and turn on history for the provider's cluster"
 const NOT_CACHED =
-  'this document is too large for the caches of nodes, so a client without history, such as ' +
-  '0.2.0, gets it only from present members: upgrade such clients, then set `gossip = false`'
+  'this document is too large for the caches of nodes, so a client without history gets it ' +
+  "only from present members: give such clients the server's URL, then set `gossip = false`"
 
 /** @type {(reason: string, cause: unknown, all?: import('srpnode').Undelivered[]) => Error} */
 const notSaved = (reason, cause, all) =>

@@ -1,6 +1,6 @@
 """What the floors stream of an application holds besides floors: tombstones, identities, stamps.
 
-The stream keeps the last message of each subject. Services of 0.4.0 ignore these subjects:
+The stream keeps the last message of each subject. The further subjects are:
 
     PREFIX.BUCKET.ROOM.erased        the room's newest tombstones, less than a chunk
     PREFIX.BUCKET.ROOM.erased.HASH   a full chunk

@@ -47,7 +47,7 @@ export class Tail {
   read() {
     const { log, names, packer } = this.archive
     this.connection = log.connection
-    const request = log.request(packer, { op: 'read', after: this.after, wait: false, names })
+    const request = log.request(packer, { op: 'read', after: this.after, names })
     const reading = request.then(response => {
       const page = toPage(response)
       free(response.body) // the page has copies

@@ -19,8 +19,8 @@
  *
  *     payload       Gossip is expected to carry the event: the server asks for that, has no
  *                   history, or has failed while members are connected. A slow link is no reason.
- *     constant      The server wants no gossip. The event is withheld, because Python clients of
- *                   0.3.0 accept a constant only from the log.
+ *     constant      The server wants no gossip. The event is withheld, because a member without
+ *                   history may refuse a constant.
  *     provisional   The server has never responded. The event signs its payload, and is withheld
  *                   unless the server fails while members are connected. If the server then wants
  *                   no gossip, the publisher replaces the signature before the event leaves.

@@ -2,7 +2,7 @@
  * Makes finished events unfinished again after close(); base/closers.js decides when.
  *
  * By then the state is released, and another process may have it. So this writes a new file among
- * those of the room, and the next join applies it. Earlier releases ignore that file.
+ * those of the room, and the next join applies it.
  */
 
 import { toBytes, toText } from '../../base/bytes.js'

@@ -2,7 +2,7 @@
  * Decides who is in a room, and keeps a session with each member that supports them.
  *
  * The core only reports candidates. A candidate is listed once it completes the handshake, which
- * needs the room key. Reference and older peers have no handshake: they are listed, as best effort,
+ * needs the room key. Reference peers have no handshake: they are listed, as best effort,
  * on their own join, seen by us or by a bootstrap node.
  *
  * Handshake: each side offers an ephemeral key, and has a session when a HELLO echoes that key.
@@ -20,7 +20,7 @@ import { BEST_EFFORT, HAS_SESSIONS, NOT_MEMBER, UNKNOWN } from '../../core/membe
 import { Framer, HELLO, NO_ECHO, REFUSE, SEALED, createEphemeral } from '../../wire/session.js'
 
 const RETRY_MS = [250, 250, 250, 250, 500, 1000, 2000, 4000, 8000]
-const PATIENCE = 5 // unanswered HELLOs, after which a candidate is taken for an older peer
+const PATIENCE = 5 // unanswered HELLOs, after which a candidate is taken for a reference peer
 const CHECK_MS = 6 * 3_600_000 // each check makes an idle path busy for a moment
 const CLAIMS_MAX = 4096
 const HELLOS_PER_SECOND = 10 // that we check of one peer
