@@ -27,6 +27,7 @@ from srpnode.peer.subcluster import Subcluster
 from srpnode.rooms.keys import check_length, fingerprint
 
 TOKEN_BYTES_MAX = 1024
+ROOM_FLAGS = "public", "socket_peers", "clear_signatures"  # not every command has them
 
 Given = ParamSpec("Given")
 
@@ -138,7 +139,8 @@ async def member(
         opened(options.via, clock, cluster_id, lan=options.lan, token=token, **more) as net,
         nullcontext() if options.lan else _until_refused(net),
     ):
-        yield net, await net.subcluster(key, latest=latest, public=options.public)
+        flags = {name: getattr(options, name, False) for name in ROOM_FLAGS}
+        yield net, await net.subcluster(key, latest=latest, **flags)
 
 
 def show_room(options: argparse.Namespace, net: Network, sub: Subcluster) -> None:

@@ -119,6 +119,8 @@ MEMBER = (
     option("--subcluster NAME", SUBCLUSTER),
     PUBLIC,
 )
+SOCKET_PEERS = option("--socket-peers", "the room has members that use the Socket runtime")
+CLEAR_SIGNATURES = "with --socket-peers: leave signatures unmasked, for older programs"
 TICKET_HOST = (
     TOKEN,
     option("--via HOST", VIA, required=True, **NODES),
@@ -302,6 +304,8 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "publish an event to a room",
         (
             *MEMBER,
+            SOCKET_PEERS,
+            option("--clear-signatures", CLEAR_SIGNATURES),
             option("event EVENT", "event name"),
             option("data DATA", "payload; standard input if omitted or -", nargs="?"),
             option("--lines", "publish each line as an event, as soon as it is complete"),
@@ -320,6 +324,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "print a JSON line for each event",
         (
             *MEMBER,
+            SOCKET_PEERS,
             option("event EVENT", "print only events with this name", nargs="?"),
             option("--raw", "write only the payload bytes"),
             option("--lines", "like --raw, with a newline after each event"),

@@ -77,7 +77,6 @@ class Closing:
         running = set(self._runner.jobs.all())
         await self._wait_for_jobs(lambda job: job in running or _is_from_log(job))
 
-        await self._wait_in_time(self._publisher.wait_for_signatures)
         streams_s = loop.time()
         await self._streams.close(self._left_s())  # our goodbye would end the members' streams
         self._end_s += loop.time() - streams_s

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import logging
+import operator
 import os
 import re
 from dataclasses import dataclass, field
@@ -24,6 +25,7 @@ SIGNATURE_BYTES = 64
 # A new kind of statement must begin with "srpnode\0".
 STATEMENT = re.compile(rb"srpnode(\0| hello| author)| {64}TLS 1\.3, |([0-9a-f]{64} ){3}")
 ESCAPE = b"srpnode\0payload"
+MASKED = 0x80  # in the last byte of a signature; Ed25519 never sets this bit
 
 
 class _Omitted:
@@ -208,6 +210,17 @@ class Sealer:
             raise SealError(
                 "not sealed with this subcluster's key, or changed on its way"
             ) from error
+
+    def mask(self, signature: bytes, sealed: bytes) -> bytes:
+        """Hides the signature of a sealed message from non-members, as socket-relay.js does."""
+        pad = bytearray(hashlib.blake2b(sealed, key=self._keys.private_key).digest())
+        pad[-1] |= MASKED
+        return bytes(map(operator.xor, signature, pad))
+
+    def unmask(self, signature: bytes, sealed: bytes) -> bytes:
+        """The reverse of mask(). A clear signature stays as it is."""
+        is_masked = len(signature) == SIGNATURE_BYTES and signature[-1] & MASKED
+        return self.mask(signature, sealed) if is_masked else signature
 
     def authenticate(self, *fields: bytes) -> bytes:
         """A code of 24 bytes for these fields. Only members of the subcluster can compute it."""

@@ -116,8 +116,7 @@ class Dispatcher:
         room = courier.room
         reader = self.rooms.readers[frame["subcluster_id"]]
         is_direct = frame["type"] == codec.STREAM
-        is_refused = room.is_sessions_only if is_direct else room.is_log_only
-        if is_refused or not room.has_publishes:
+        if room.is_log_only or not room.has_publishes:
             room.packer.unopened += 1
             return
         if not is_direct and reader.uses_log:

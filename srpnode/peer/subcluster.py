@@ -13,7 +13,7 @@ from srpnode.core import codec, logwire
 from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.delivery.publishing.flush import Flusher
 from srpnode.peer.delivery.publishing.loop_watch import LoopWatch
-from srpnode.peer.delivery.publishing.outbox import Entry, Signature
+from srpnode.peer.delivery.publishing.outbox import Entry
 from srpnode.peer.delivery.publishing.publisher import Publisher
 from srpnode.peer.delivery.reading.room_reader import RoomReader
 from srpnode.peer.delivery.room import Member, Room
@@ -157,7 +157,8 @@ class Subcluster(Emitter):
     owner           the public key that alone writes this room, or reads this inbox; else None
     is_owner        whether we have that key
     peers           by peer_id; empty without presence
-    unopened        number of messages that the key did not open, and of packets without a message
+    unopened        number of messages that the key did not open or the room refuses, and of
+                    packets without a message
 
     It is an async context manager.
     """
@@ -240,7 +241,7 @@ class Subcluster(Emitter):
             raise TypeError("parent: pass a Message from a listener or from history()")
         ttl_s = parse.seconds(ttl_s, "ttl_s")
         timeout_s = parse.seconds(timeout_s, "timeout_s")
-        entry = await self._pack(event, plain := to_bytes(value), ttl_s, parent)
+        entry = self._pack(event, plain := to_bytes(value), ttl_s, parent)
         self._services.loop_watch.note_emit()
         await self._services.publisher.publish(self._room, entry, plain, timeout_s)
         return list(entry.ids)
@@ -263,7 +264,7 @@ class Subcluster(Emitter):
         cursor = _read_cursor(replaces, "replaces")
         if self._room.rule:
             self._room.check_owner("replace its events")
-        entry = await self._pack(event, plain := to_bytes(value), None, None)
+        entry = self._pack(event, plain := to_bytes(value), None, None)
         entry.replaces = cursor
         entry.is_partial = partial
         return await self._services.publisher.publish_snapshot(self._room, entry, plain)
@@ -312,7 +313,6 @@ class Subcluster(Emitter):
         Raises DeliveryError for failures since the last flush, StalledError after the timeout.
         """
         self._home.check()
-        await self._services.publisher.wait_for_signatures()
         entries = self._services.publisher.unsettled(self.subcluster_id)
         members = self._room.members.values()
         await self._services.flusher.flush(self._listeners, members, entries, timeout_s)
@@ -395,28 +395,17 @@ class Subcluster(Emitter):
             raise NetworkError("a room without presence has no peers: use emit(), or another room")
         return self._courier
 
-    async def _pack(
-        self, event: str, plain: bytes, ttl_s: float | None, parent: Message | None
-    ) -> Entry:
+    def _pack(self, event: str, plain: bytes, ttl_s: float | None, parent: Message | None) -> Entry:
         room = self._room
         if room.rule and not room.is_inbox:
             room.check_owner("publish in it")
-        signature = await self._services.publisher.policy.choose_signature(room, len(plain))
         clock = room.history.tick(wall_s(), parent)
         position = clock, b"" if parent is None else parent.packet_id
-        packets = room.packer.pack(
-            event,
-            plain,
-            ttl_s,
-            position=position,
-            signs_constant=signature is Signature.CONSTANT,
-            is_provisional=signature is Signature.PROVISIONAL,
-        )
+        packets = room.packer.pack(event, plain, ttl_s, position=position)
         datagrams = [codec.encode(**packet) for packet in packets]
         entry = Entry(event, room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
         entry.is_log_only = room.is_log_only
         entry.rule = room.rule
-        entry.signature = signature
         entry.value = plain if room.is_inbox else None
         return entry
 

@@ -54,7 +54,7 @@ class Records:
             text = f"an event has at most {MESSAGE_BYTES_MAX} bytes: send larger data with upload()"
             raise NotAcceptedError(text, "too_large")
         position = room.history.tick(wall_s(), None), b""
-        packets = room.packer.pack(name, payload, position=position, signs_constant=True)
+        packets = room.packer.pack(name, payload, position=position)
         entry = Entry(name, room.shared_key, [codec.encode(**packet) for packet in packets])
         return entry, room.packer.read_own(entry.datagrams, payload)
 

@@ -67,9 +67,10 @@ class Office(contextlib.ExitStack):
             self._drivers[kind] = self._run(kind) if kind in KINDS[:2] else self._browse(kind)
         return self._drivers[kind]
 
-    def peer(self, kind, *urls):
+    def peer(self, kind, *urls, more=None):
         self._count += 1
-        return Client(self.driver(kind), f"{kind}-{self._count}", "0.0.0.0", map(Url, urls))
+        name = f"{kind}-{self._count}"
+        return Client(self.driver(kind), name, "0.0.0.0", map(Url, urls), more=more)
 
     def _run(self, kind):
         command = {

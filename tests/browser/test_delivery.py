@@ -15,7 +15,7 @@ from tests.support.clients.pairings import BROWSERS, gather, join, set_links
 from tests.support.clients.release import RELEASED, ROOT
 from tests.support.lab.fixtures import laboratory
 from tests.support.lab.link import OUTAGE, PERFECT, REALISTIC
-from tests.support.wire.reference import reference_command
+from tests.support.wire.reference import WITH_REFERENCE, reference_command
 from tools.node import node
 
 __all__ = ["laboratory"]
@@ -241,9 +241,10 @@ def test_other_peers_are_understood_and_only_the_reference_is_best_effort(
     else:
         program = request.getfixturevalue("released_page")
     set_links(internet, PERFECT)  # a reference peer repairs no streams
+    options = WITH_REFERENCE if kind == "reference" else {}
     old, page = (
         join(internet, program, "old", kind),
-        join(internet, pages["chromium"], "page", kind),
+        join(internet, pages["chromium"], "page", kind, **options),
     )
     old.listen(SUBCLUSTER, "thread")
     if kind == "released page":

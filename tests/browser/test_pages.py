@@ -29,7 +29,7 @@ from tests.support.clients.internet import (
 from tests.support.clients.pages import Page, poll
 from tests.support.lab.fixtures import laboratory
 from tests.support.lab.nat import NatKind
-from tests.support.wire.reference import Client, reference_command
+from tests.support.wire.reference import WITH_REFERENCE, Client, reference_command
 
 __all__ = ["laboratory"]
 
@@ -191,8 +191,9 @@ def test_pages_at_two_servers_meet_peers_of_all_kinds(
             ),
         ]
         for run in range(20 if IS_LONG else 1):
+            options = {"cluster": f"cluster {run}", "more": WITH_REFERENCE}
             peers = [
-                Client(program, f"peer {run}", HOST, server.entries, cluster=f"cluster {run}")
+                Client(program, f"peer {run}", HOST, server.entries, **options)
                 for program, server in programs
             ]
             exchange([settle(each) for each in peers])

@@ -15,7 +15,7 @@ from tests.support.base.coroutines import aside, asynchronous
 from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.fixtures import NewWorld
 from tests.support.servers.sut import ReferenceIntroducers, Settings
-from tests.support.wire.reference import Client
+from tests.support.wire.reference import WITH_REFERENCE, Client
 
 pytestmark = pytest.mark.full
 
@@ -56,7 +56,7 @@ async def test_exchanges_events_with_a_reference_peer(
 ) -> None:
     async with AsyncExitStack() as stack:
         world = new_world(stack)
-        ours = await member(scripts, world)
+        ours = await member(scripts, world, more=WITH_REFERENCE)
         assert ours.info()["natType"] == 31
         theirs = await settled(await world.reference())
         await aside(exchange, ours, theirs)

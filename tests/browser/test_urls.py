@@ -11,7 +11,7 @@ from tests.support.clients.pages import poll
 from tests.support.lab.fixtures import laboratory
 from tests.support.servers.proxies import running
 from tests.support.servers.sut import executable
-from tests.support.wire.reference import Client, reference_command
+from tests.support.wire.reference import WITH_REFERENCE, Client, reference_command
 
 __all__ = ["laboratory"]
 
@@ -35,8 +35,8 @@ def start(office):
     """Starts a member of each kind."""
     peers = []
 
-    def start_all(*urls):
-        peers.extend(office.peer(kind, *urls) for kind in reversed(KINDS))
+    def start_all(*urls, more=None):
+        peers.extend(office.peer(kind, *urls, more=more) for kind in reversed(KINDS))
         return [settle(peer) for peer in peers]
 
     yield start_all
@@ -47,7 +47,7 @@ def start(office):
 
 @pytest.mark.parametrize("front", ["caddy", "nginx"])
 def test_all_peers_reach_a_reference_peer_through_only_a_proxy(office, reference, start, front):
-    peers = start(f"{office.urls[front]}/missing", office.urls[front])
+    peers = start(f"{office.urls[front]}/missing", office.urls[front], more=WITH_REFERENCE)
     for peer in peers:
         peer.wait_join(reference)
         reference.wait_join(peer)

@@ -11,6 +11,7 @@ from tests.support.clients.release import TODAY
 from tests.support.wire.reference import (
     STABLE,
     VERSIONS,
+    WITH_REFERENCE,
     Client,
     ReferenceProcess,
     reference_command,
@@ -31,8 +32,8 @@ def test_the_node_names_the_loopback_address_until_the_bot_uses_the_public_one(v
         internet.programs.append(bots)
         local = [PageEntry(entry, address="127.0.0.1") for entry in server.entries]
 
-        wrong = settle(Client(bots, "wrong", "0.0.0.0", local))
-        right = settle(Client(bots, "right", "0.0.0.0", server.entries))
+        wrong = settle(Client(bots, "wrong", "0.0.0.0", local, more=WITH_REFERENCE))
+        right = settle(Client(bots, "right", "0.0.0.0", server.entries, more=WITH_REFERENCE))
 
         def judge(bot):
             answer = json.loads(server.run("peers", member.peer_id, bot.peer_id, "--json"))

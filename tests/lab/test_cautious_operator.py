@@ -20,7 +20,7 @@ from tests.support.lab.networks import block_udp
 from tests.support.lab.world import INTERNET, World
 from tests.support.servers.lists import UNROUTABLE, long_list, save_blocks, write_lists
 from tests.support.servers.node import Node
-from tests.support.wire.reference import Client, ReferenceProcess, reference_command
+from tests.support.wire.reference import WITH_REFERENCE, Client, ReferenceProcess, reference_command
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory", "reference_peers")]
 
@@ -64,7 +64,7 @@ class Operator(ExitStack):
         home = self.homes[number].hosts[0].namespace
         process = ReferenceProcess(home.enter(["env", f"JSREF_NETS={INTERNET}", *command]))
         self.callback(process.close)
-        return Client(process, f"client{number}", "0.0.0.0", entries)
+        return Client(process, f"client{number}", "0.0.0.0", entries, more=WITH_REFERENCE)
 
     def count_refused(self):
         identities = self.node.query("status")["identities"]

@@ -14,6 +14,7 @@ from tests.support.lab.link import LOSSLESS
 from tests.support.lab.nat import NatKind
 from tests.support.lab.networks import SERVER6, NetworkKind, allow_udp, block_udp
 from tests.support.servers.sut import executable
+from tests.support.wire.reference import WITH_REFERENCE
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
@@ -22,6 +23,7 @@ def test_every_kind_of_network_reaches_every_other_and_a_reference_peer():
     """The gate has Node.js with a small MTU below, and without IPv4 in tests/browser."""
     few = NetworkKind.UDP_BLOCKED, NetworkKind.NAT64, NetworkKind.DUAL_STACK
     with AnyNetwork(LOSSLESS.half()) as internet:  # the reference peer repairs no loss
+        internet.more = WITH_REFERENCE
         python = {kind: internet.join("python", kind) for kind in NetworkKind}
         nodejs = {kind: internet.join("nodejs", kind) for kind in (NetworkKind if IS_LONG else few)}
         reference = internet.join("reference", NatKind.PORT_RESTRICTED)

@@ -13,11 +13,12 @@ from tests.support.wire.reference import Client
 
 SUBCLUSTER = "subcluster"
 EVENT = "news"
+MIXED: dict[str, Any] = {"socket_peers": True, "clear_signatures": True}  # it lacks the module
 
 
 async def ours(world: World, **options: Any) -> tuple[Network, Subcluster]:
     net = await world.peer(**options)
-    sub = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER))
+    sub = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER), **MIXED)
     await net.ready(DEADLINE_S)
     return net, sub
 

@@ -27,9 +27,11 @@ from tests.support.wire.reference import Entry
 pytestmark = [pytest.mark.full, pytest.mark.lossless("every forged packet must arrive")]
 
 
-async def member(world: World, **options: Any) -> tuple[Network, Subcluster]:
+async def member(
+    world: World, socket_peers: bool = False, **options: Any
+) -> tuple[Network, Subcluster]:
     net = await world.peer(**options)
-    sub = await net.subcluster(KEY)
+    sub = await net.subcluster(KEY, socket_peers=socket_peers)
     await net.ready(DEADLINE_S)
     return net, sub
 
@@ -79,7 +81,7 @@ async def test_invented_fragments_and_heads_do_not_spoil_a_message(
         forged += [replace(packets[0], packet_id=os.urandom(32), message=text)]
         forged += [replace(packets[1], packet_id=os.urandom(32), index=77, message=b"")]
         await aside(enemy.send, forged)
-        _, late = await member(world)
+        _, late = await member(world, socket_peers=by_reference)
         message = await anext(late.events("news"))
         assert message == data
         assert message.signed
@@ -95,11 +97,14 @@ async def test_a_changed_name_sender_or_time_is_not_verified(
     """He is the sender's only relay. He sends the changed event first, then the true one."""
     async with AsyncExitStack() as stack:
         world = new_world(stack)
-        _, listener = await member(world)
+        _, listener = await member(world, socket_peers=True)
+        _, strict = await member(world)
         enemy = await aside(Attacker, world, raw)
         sender = await world.peer(peers=enemy.entries())
-        sub = await sender.subcluster(KEY)
+        sub = await sender.subcluster(KEY, socket_peers=True)
+        sub.on("#undelivered", lambda _: None)  # the attacker confirms nothing
         heard = listener.events("#message")
+        heard_strictly = strict.events("#message")
         data = os.urandom(size)
         packets = await aside(enemy.seen, len(await sub.emit("asked", data)))
         await aside(enemy.send, anew(packets, **{field: sha256(b"paid").digest()}))
@@ -107,12 +112,14 @@ async def test_a_changed_name_sender_or_time_is_not_verified(
         assert changed == data
         assert not changed.verified
         assert changed.signed == (field != "usr2")
+        await eventually(lambda: strict.unopened, "its refusal in an ordinary room")
         await aside(enemy.send, packets)
         true = await anext(heard)
         assert true == data
         assert true.verified
         assert true.event_id == sha256(b"asked").digest()
         assert true.public_key == sender.public_key
+        assert (await anext(heard_strictly)).id == true.id
 
 
 @asynchronous
@@ -163,7 +170,7 @@ async def test_introductions_do_not_exceed_max_peers(new_world: NewWorld, raw: N
     """An introducer invents members. Nobody answers there, so each would be met through him."""
     async with AsyncExitStack() as stack:
         world = new_world(stack)
-        net, sub = await member(world, max_peers=8)
+        net, sub = await member(world, socket_peers=True, max_peers=8)
         assert net.info is not None
         enemy = raw()
         victim = Entry("victim", net.info.address, net.info.port, 0, net.peer_id)

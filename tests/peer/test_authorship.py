@@ -88,7 +88,7 @@ def test_printing_a_key_pair_leaves_out_its_private_key():
 def test_a_relay_cannot_strip_the_author_or_move_an_event():
     (packet,) = packer().pack("news", b"hello", position=(7, b""))
     member = packer()
-    assert not read([{**packet, "usr3": None}], member).verified
+    assert read([{**packet, "usr3": None}], member) is None
     message = read([{**packet, "clock": 99, "packet_id": os.urandom(32)}], member)
     assert message.author == packet["usr2"]
     assert (message.clock, message.packet_id) == (7, packet["packet_id"])

@@ -142,7 +142,8 @@ def test_a_reference_peer_hears_it(via: list[str], node: Introducer, shared_net:
         client.join("a-secret-of-enough-length")
         client.listen("a-secret-of-enough-length", "to-reference")
         data = os.urandom(3000)
-        assert run("publish", "to-reference", "-", *WHERE, *via, data=data).returncode == 0
+        flags = "--socket-peers", "--clear-signatures"  # it lacks the module that unmasks
+        assert run("publish", "to-reference", "-", *flags, *WHERE, *via, data=data).returncode == 0
         client.wait_message(data)
     finally:
         clients.process.close()

@@ -41,6 +41,9 @@ def test_messages_of_the_reference_open(number: int) -> None:
     message = vector["message"]
     assert sealer.open(vector["sealed"]) == message
     assert verify(message, vector["sig"], vector["user_public_key"])
+    assert sealer.mask(vector["sig"], vector["sealed"]) == vector["masked_sig"]
+    for sig in vector["sig"], vector["masked_sig"]:
+        assert sealer.unmask(sig, vector["sealed"]) == vector["sig"]
     again = sealer.seal(message)
     assert again != vector["sealed"]
     assert len(again) == len(vector["sealed"])

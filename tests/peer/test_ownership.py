@@ -10,7 +10,7 @@ from srpnode.core import codec, logwire
 from srpnode.history.serving import requests, rights
 from srpnode.peer.crypto import sign_whole
 from srpnode.peer.wire.ownership import INBOX_KEY, Rule
-from srpnode.peer.wire.packing import Packer, has_constant_signature
+from srpnode.peer.wire.packing import Packer, SocketPeers
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/owned.json").read_text())
 CLUSTER = bytes.fromhex(VECTORS["cluster"])
@@ -57,16 +57,6 @@ def test_nothing_in_the_clear_depends_on_the_value(role, name):
     assert packer(role, "stranger").open_record(record) == (value if role == "writer" else None)
 
 
-@pytest.mark.parametrize("size", [0, 64, 65, 2000])
-@pytest.mark.parametrize("signs_constant", [False, True])
-def test_a_constant_signature_is_recognised_where_it_differs(size, signs_constant):
-    packets = Packer(CLUSTER, bytes(32), OWNER).pack(
-        "a", bytes(size), signs_constant=signs_constant
-    )
-    datagrams = [codec.encode(**each) for each in packets]
-    assert has_constant_signature(datagrams) == (signs_constant and size > 64)
-
-
 def test_a_published_payload_never_yields_the_owners_proof():
     header, nonce = VECTORS["rooms"]["writer"]["open"], bytes.fromhex(VECTORS["nonce"])
     room_id = bytes.fromhex(header["room"])
@@ -74,7 +64,9 @@ def test_a_published_payload_never_yields_the_owners_proof():
         logwire.room_challenge(nonce, CLUSTER, room_id, VECTORS["host"])
     )
     assert sign_whole(statement, OWNER.private_key).hex() == header["owner_proof"]
-    (packet,) = Packer(CLUSTER, bytes(32), OWNER).pack("echo", bytes(64) + statement)
+    (packet,) = Packer(CLUSTER, bytes(32), OWNER, None, SocketPeers.CLEAR).pack(
+        "echo", bytes(64) + statement
+    )
     assert packet["sig"].hex() != header["owner_proof"]
 
 

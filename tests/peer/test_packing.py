@@ -101,11 +101,11 @@ def test_a_changed_copy_of_an_old_head_fetches_nothing() -> None:
     ("hours", "verified"), [(-31, False), (-29, True), (24, True), (31, False)]
 )
 def test_a_tag_is_valid_for_six_hours_and_a_day_of_clock_skew(hours: int, verified: bool) -> None:
-    (packet,) = packer().pack("news", b"old")
+    (packet,) = packer().pack("news", old := b"old".ljust(100))
     member = packer()
     tag = packer()._tag(packet, packet_time_ms(packet) + hours * 3_600_000, ())
     event = member.unpack(frame(packet, previous_id=tag), PEER, asked=False)
-    assert event == b"old"
+    assert event == old
     assert event.signed
     assert event.verified == verified
 

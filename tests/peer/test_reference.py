@@ -11,8 +11,8 @@ import pytest
 from srpnode import Encryption, Subcluster
 from srpnode.peer.crypto import Sealer
 from tests.peer.attacker import Attacker
-from tests.peer.mixed import EVENT, SUBCLUSTER, both_met, ours, theirs
-from tests.support.base.coroutines import aside, asynchronous
+from tests.peer.mixed import EVENT, MIXED, SUBCLUSTER, both_met, ours, theirs
+from tests.support.base.coroutines import aside, asynchronous, collect
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.fixtures import NewWorld
@@ -92,7 +92,7 @@ async def test_peers_without_a_path_talk_through_the_node(new_world: NewWorld) -
         host = world.net.host()
         client = await theirs(world, blocked=[host])
         net = await world.peer(address=host)
-        sub = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER))
+        sub = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER), **MIXED)
         peer = await eventually(lambda: sub.peers.get(client.peer_id), "#join here")
         await publish_both_ways(sub, client)
         assert not peer.direct
@@ -116,7 +116,7 @@ async def test_both_sides_notice_a_peer_that_left(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:
         world = new_world(stack)
         net = await world.peer(keep_alive_s=0.25)
-        sub = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER))
+        sub = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER), **MIXED)
         left = sub.events("#leave")
         client = await theirs(world, keep_alive_ms=500)
         await both_met(net, sub, client)
@@ -196,7 +196,7 @@ async def test_a_subcluster_joined_later_is_heard_of_on_both_sides(
         await both_met(net, sub, client)
         if first == "theirs":
             await aside(client.join, "later")
-        later = await net.subcluster(Encryption.create_shared_key("later"))
+        later = await net.subcluster(Encryption.create_shared_key("later"), **MIXED)
         if first == "ours":
             await aside(client.join, "later")
         await eventually(lambda: client.peer_id in later.peers, "#join here")
@@ -218,3 +218,24 @@ async def test_sealed_by_the_one_opens_at_the_other(new_world: NewWorld) -> None
             )
             assert bytes.fromhex(answer["data"]) == data
         await aside(client.close)
+
+
+@asynchronous
+async def test_a_room_without_socket_peers_drops_their_events_and_says_so(
+    new_world: NewWorld,
+) -> None:
+    async with AsyncExitStack() as stack:
+        world = new_world(stack)
+        net = await world.peer()
+        room = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER))
+        heard, warnings = collect(room, "#message"), collect(room, "#warning")
+        client = await theirs(world)
+
+        for data in b"short", os.urandom(5000):
+            await aside(client.emit, SUBCLUSTER, EVENT, data)
+        await eventually(lambda: room.unopened >= 2 and warnings, "both refusals")
+
+        assert (heard, room.peers) == ([], {})
+        assert [(each.code, "socket_peers=True" in str(each)) for each in warnings] == [
+            ("socket_peer", True)
+        ]

@@ -96,7 +96,7 @@ room.emit('large', 'x'.repeat(SIZE))
 async def talk(entries, application):
     settings = {"cluster_id": Encryption.create_cluster_id("hello"), "timeout_s": DEADLINE_S}
     async with asyncio.timeout(DEADLINE_S), await network(**settings, peers=entries) as net:
-        room = await net.subcluster(Encryption.create_shared_key("lobby"))
+        room = await net.subcluster(Encryption.create_shared_key("lobby"), socket_peers=True)
         assert (await anext(room.events("said"))).decode() == "hello from JavaScript"
         await room.emit("said", "hello from Python")
         await eventually_async(lambda: "hello from Python" in application.output, "the reply")

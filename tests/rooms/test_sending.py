@@ -15,9 +15,9 @@ from srpnode import (
     StillQueuedError,
     create_secret,
 )
-from srpnode.core import logwire
+from srpnode.core import codec, logwire
 from srpnode.history.serving import connection
-from srpnode.peer.wire.packing import has_payload_signature
+from srpnode.peer.crypto import verify
 from srpnode.rooms import backlog
 from tests.rooms.virtual import (
     KEY,
@@ -63,7 +63,8 @@ async def test_a_sender_reads_nothing_and_signs_no_payload(world, monkeypatch):
 
     ops = [frame.header["op"] for frame in frames if frame.header["op"] != "ping"]
     assert ops == ["hello", "open", "append", "append", "close"]
-    assert not has_payload_signature(logwire.split_record(frames[2].body))
+    packet = codec.decode(logwire.split_record(frames[2].body)[0])
+    assert verify(b"", packet["sig"], packet["usr2"])
     assert delivered(world) == 0
 
 

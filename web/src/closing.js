@@ -27,7 +27,6 @@
 
 import { Replies } from './base/replies.js'
 import { sendLeave } from './core/membership.js'
-import { TERMS_MS } from './delivery/log/client.js'
 
 const COPIES_MS = 3000 // to gossip committed events when closing
 const SAVE_MS = 5000 // for the state to store its last notes
@@ -116,10 +115,6 @@ export class Closing {
     const isDrained = () => rooms.dismissDrained() && publisher.isDrained
     const endMs = clock.now() + timeoutMs
     const listening = this.jobs.drain(progress.until.bind(progress), timeoutMs)
-    if (timeoutMs <= TERMS_MS && log.awaitsTerms) {
-      log.termsDueMs = -Infinity
-      publisher.unblock()
-    }
     if (progress.replies.isOpen) await listening
     progress.replies.close()
     const isUploading = () => log.connection?.isUploading

@@ -19,7 +19,7 @@ export const TIMEOUT_MS = 60_000
 const OPEN_MS = 30_000
 const ROOM_OPTIONS = [
   ...['key', 'sharedKey', 'signingKeys', 'replay', 'latest', 'ordered', 'after'],
-  ...['presence', 'writer', 'sessionsOnly', 'public']
+  ...['presence', 'writer', 'socketPeers', 'clearSignatures', 'sessionsOnly', 'public']
 ]
 const SIGNALLING = ['signal', 'mesh', 'stream'].map(name => eventIdOf(`srpnode.js ${name}`))
 
@@ -82,11 +82,16 @@ export function readRoomOptions(options) {
  * @param {Record<string, any>} options
  * @returns {import('./wire/ownership.js').Rules | null}
  */
-export function readRules({ presence, sessionsOnly, writer }) {
+export function readRules({ presence, writer, socketPeers, clearSignatures, sessionsOnly }) {
   const hasWriter = writer !== undefined && writer !== null
   presence = Boolean(presence ?? !hasWriter)
-  if (presence && !sessionsOnly && !hasWriter) return null
-  return { presence, sessionsOnly: true, ...(hasWriter && { role: 'writer' }) }
+  const isOrdinary = presence && !hasWriter
+  if (socketPeers && !isOrdinary) {
+    throw new TypeError('socketPeers: needs a room with presence, and without `writer`')
+  }
+  if (clearSignatures && !socketPeers) throw new TypeError('clearSignatures: needs `socketPeers`')
+  if (socketPeers) return { socketPeers, clearSignatures, sessionsOnly }
+  return isOrdinary ? null : { presence, ...(hasWriter && { role: 'writer' }) }
 }
 
 /**
@@ -96,10 +101,13 @@ export function readRules({ presence, sessionsOnly, writer }) {
  */
 export function checkSameOptions(room, wanted) {
   /** @param {typeof wanted} each */
-  const describe = ({ ordered, packer: { rules } }) => {
-    const { presence = true, sessionsOnly = false } = rules
-    return { ordered, presence, sessionsOnly }
-  }
+  const describe = ({ ordered, packer: { isSessionsOnly, rules } }) => ({
+    ordered,
+    presence: rules.presence ?? true,
+    socketPeers: Boolean(rules.socketPeers),
+    clearSignatures: Boolean(rules.clearSignatures),
+    sessionsOnly: isSessionsOnly
+  })
   const has = describe(room)
   const wants = describe(wanted)
   const name = Object.keys(has).find(each => has[each] !== wants[each])

@@ -48,7 +48,7 @@ export class Actor {
     return (await streaming[action](to ? room.peers.get(to) : room, options)) ?? {}
   }
 
-  async create({ client, cluster, nodes, peerId, keepAlive, lookupUrl, ...options }) {
+  async create({ client, cluster, nodes, peerId, keepAlive, lookupUrl, roomOptions, ...options }) {
     for (const name of REFERENCE_OPTIONS) delete options[name]
     const net = await this.network({
       clusterId: await this.Encryption.createClusterId(cluster),
@@ -61,7 +61,7 @@ export class Actor {
       }),
       ...options
     })
-    this.clients.set(client, { net, subclusters: new Map(), series: [] })
+    this.clients.set(client, { net, roomOptions, subclusters: new Map(), series: [] })
     net.on('#ready', info => this.say({ event: 'ready', client, ...info }))
     net.on('#offline', error =>
       this.say({ event: 'offline', client, name: error.name, text: error.message })
@@ -70,9 +70,9 @@ export class Actor {
   }
 
   async join({ client, subcluster: name }) {
-    const { net, subclusters, series } = this.clients.get(client)
+    const { net, roomOptions, subclusters, series } = this.clients.get(client)
     const sharedKey = await this.Encryption.createSharedKey(name)
-    const subcluster = await net.subcluster({ sharedKey })
+    const subcluster = await net.subcluster({ sharedKey, ...roomOptions })
     if (!subclusters.has(name)) {
       const tell =
         event =>

@@ -124,7 +124,6 @@ test('unconfirmed gossip leaves the link to a stalled log', async () => {
   const [a] = await lab.gather({})
   const silent = () => Object.assign(new EventTarget(), { send() {}, close() {} })
   a.net.log.use(['ws://one'], silent)
-  a.net.log.wantedGossip = true // as the server said before it stalled
   a.net.publisher.confirm = () => {} // all receipts are lost
   a.room.emit('news', new Uint8Array(150_000))
   await lab.pass(20_000)

@@ -10,8 +10,8 @@ import { BEST_EFFORT } from '../src/core/membership.js'
 import { History } from '../src/delivery/reading/history.js'
 import { readRecord, writeOpen } from '../src/wire/logwire.js'
 import { INBOX_KEY } from '../src/wire/ownership.js'
-import { encode } from '../src/wire/packet.js'
-import { Packer } from '../src/wire/packing.js'
+import { decode, encode } from '../src/wire/packet.js'
+import { Packer, hashName } from '../src/wire/packing.js'
 import { Encryption } from '../src/wire/crypto.js'
 import { LogService } from './logservice.js'
 import { Lab } from './rooms.js'
@@ -108,7 +108,7 @@ test('a hosted application is refused every restriction', async t => {
 
   await assert.rejects(net.subcluster({ key, presence: false }), refusal)
   await assert.rejects(net.subcluster({ sharedKey: key, writer: owner.publicKey }), refusal)
-  await assert.rejects(net.subcluster({ key, sessionsOnly: true }), refusal)
+  await assert.rejects(net.subcluster({ key, socketPeers: true }), refusal)
   await assert.rejects(net.inbox(owner.publicKey), refusal)
 })
 
@@ -166,12 +166,12 @@ test('a room with a writer drops gossip, also with the proof of its owner', asyn
   assert.deepEqual(heard, [])
 })
 
-test('with sessionsOnly, a member that looks like an older peer gets and sends nothing', async () => {
+test('by default, a member that looks like a Socket peer gets and sends nothing', async () => {
   const lab = new Lab()
   const [a, b] = await lab.gather({}, {})
   const older = await a.net.subcluster({ key })
   Object.assign(older.courier.roster, { sendHello() {}, receive() {} })
-  const room = await b.net.subcluster({ key, sessionsOnly: true })
+  const room = await b.net.subcluster({ key })
   const heard = []
   room.on('note', message => heard.push(message))
   await lab.pass(5000)
@@ -182,7 +182,37 @@ test('with sessionsOnly, a member that looks like an older peer gets and sends n
   await lab.pass(30_000)
 
   assert.deepEqual([heard, room.peers.size, b.net.counters.drop_sessionless], [[], 0, 1])
-  await assert.rejects(b.net.subcluster({ key }), /sessionsOnly: true/)
+  await assert.rejects(b.net.subcluster({ key, socketPeers: true }), /socketPeers: false/)
+})
+
+for (const socketPeers of [false, true]) {
+  test(`a renamed event is delivered only with socketPeers: ${socketPeers}`, async () => {
+    const lab = new Lab()
+    const [a, b] = await lab.gather({}, {})
+    const sender = await a.net.subcluster({ key, socketPeers: true })
+    const room = await b.net.subcluster({ key, socketPeers })
+    const [heard, warnings] = [[], []]
+    room.on('unlock', ({ signed, verified }) => heard.push({ signed, verified }))
+    room.on('#warning', ({ message }) => warnings.push(message))
+
+    for (const size of [100, 3000]) {
+      for (const packet of sender.packer.pack('lock', new Uint8Array(size), { clock: 1 })) {
+        b.net.rooms.unpack(decode(encode({ ...packet, usr1: hashName('unlock') })), false)
+      }
+    }
+    await lab.pass(1000)
+
+    const unverified = { signed: true, verified: false }
+    assert.deepEqual(heard, socketPeers ? [unverified, unverified] : [])
+    assert.equal(warnings.filter(text => /socketPeers: true/.test(text)).length, +!socketPeers)
+  })
+}
+
+test('an option for Socket peers is refused where they cannot be', async () => {
+  const { net } = await new Lab().join()
+  for (const how of [{ clearSignatures: true }, { socketPeers: true, presence: false }]) {
+    await assert.rejects(net.subcluster({ key, ...how }), /TypeError.*socketPeers/)
+  }
 })
 
 test('an event waits only briefly for a silent log, and flush() waits for the event', async () => {

@@ -5,12 +5,12 @@ import { concat, randomBytes, toBytes, toHex, toUint } from '../src/base/bytes.j
 import { Clock } from '../src/base/clock.js'
 import { decode, encode } from '../src/wire/packet.js'
 import { Packer } from '../src/wire/packing.js'
-import { Encryption, Sealer, sign } from '../src/wire/crypto.js'
+import { Encryption, Sealer, sign, verify } from '../src/wire/crypto.js'
 
 const keys = await Encryption.createKeyPair('room')
 const clock = new Clock()
-const packer = async () =>
-  new Packer(randomBytes(32), keys, await Encryption.createKeyPair(), clock)
+const packer = async (rules = { socketPeers: true }) =>
+  new Packer(randomBytes(32), keys, await Encryption.createKeyPair(), clock, rules)
 
 // Sealer writes into libsodium's hash state, so an upgrade of libsodium must pass this test.
 for (const size of [0, 1, 126, 127, 254, 255, 1024]) {
@@ -79,4 +79,26 @@ test('invented fragments do not keep the true ones away', async () => {
   const later = clock.now() + 1000
   assert.deepEqual(unlucky.composer.missing(later, true), [toHex(second.packetId)])
   assert.equal(unlucky.unpack(second, true).verified, true)
+})
+
+for (const rules of [{}, { socketPeers: true }, { socketPeers: true, clearSignatures: true }]) {
+  test(`only a clear signature confirms a guess: ${JSON.stringify(rules)}`, async () => {
+    const [sender, reader] = [await packer(rules), await packer({})]
+    reader.clusterId = sender.clusterId
+    const value = randomBytes(100)
+
+    const [packet] = sender.packOwn('news', value, { clock: 1 }).packets
+
+    assert.equal(verify(value, packet.sig, packet.usr2), Boolean(rules.clearSignatures))
+    assert.deepEqual(reader.unpack(packet, false).author, sender.signingKeys.publicKey)
+  })
+}
+
+test('an event whose tag is days old still arrives, signed but not verified', async () => {
+  const [sender, reader] = [await packer({}), await packer({})]
+  reader.clusterId = sender.clusterId
+  sender.clock = { time: () => clock.time() - 3 * 86_400_000 }
+  const [packet] = sender.packOwn('news', randomBytes(100), { clock: 1 }).packets
+  const { signed, verified } = reader.unpack(packet, false)
+  assert.deepEqual({ signed, verified }, { signed: true, verified: false })
 })

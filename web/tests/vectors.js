@@ -88,6 +88,11 @@ async function checkSealed(vector) {
   const message = fromHex(vector.message)
   expect(toHex(sealer.open(fromHex(vector.sealed))), vector.message, 'opened')
   expect(verify(message, fromHex(vector.sig), fromHex(vector.user_public_key)), true, 'signature')
+  const theirs = fromHex(vector.sealed)
+  expect(toHex(sealer.mask(fromHex(vector.sig), theirs)), vector.masked_sig, 'masked')
+  for (const sig of [vector.sig, vector.masked_sig]) {
+    expect(toHex(sealer.unmask(fromHex(sig), theirs)), vector.sig, 'unmasked')
+  }
   const sealed = sealer.seal(message)
   expect(toHex(sealer.open(sealed)), vector.message, 'sealed by us')
   sealed[sealed.length - 1] ^= 1

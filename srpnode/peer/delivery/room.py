@@ -20,7 +20,7 @@ from srpnode.peer.errors import ClosedError, HistoryError
 from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.wire.history import History
 from srpnode.peer.wire.ownership import Rule
-from srpnode.peer.wire.packing import TAG_AGE_S_MAX, Packer
+from srpnode.peer.wire.packing import TAG_AGE_S_MAX, Packer, SocketPeers
 
 
 class Place(NamedTuple):
@@ -39,6 +39,7 @@ class Restrictions(NamedTuple):
     has_presence: bool = True
     is_sessions_only: bool = False
     has_publishes: bool = True
+    socket_peers: SocketPeers = SocketPeers.NONE
 
 
 ORDINARY = Restrictions()
@@ -93,13 +94,21 @@ class Room:
         restrictions: Restrictions = ORDINARY,
     ) -> None:
         """Raises KeyLengthError."""
-        self.rule, self.has_presence, is_sessions_only, self.has_publishes = restrictions
+        self.rule = restrictions.rule
+        self.has_presence = restrictions.has_presence
+        self.has_publishes = restrictions.has_publishes
+        self.socket_peers = restrictions.socket_peers
         self.is_log_only = self.rule is not None or not self.has_presence
-        self.is_sessions_only = is_sessions_only or self.is_log_only
+        self.is_sessions_only = (
+            restrictions.is_sessions_only or self.socket_peers is SocketPeers.NONE
+        )
         self.is_inbox = self.rule is not None and self.rule.is_inbox
         self.is_owner = self.rule is not None and self.rule.keys is not None
         self.signing_keys = self.rule.keys if self.rule and self.rule.keys else me.signing_keys
-        self.packer = Packer(me.cluster_id, shared_key, me.signing_keys, self.rule)
+        self.packer = Packer(
+            me.cluster_id, shared_key, me.signing_keys, self.rule, self.socket_peers
+        )
+        self.packer.is_sessions_only = self.is_sessions_only
         self.subcluster_id = self.packer.subcluster_id
         self.shared_key = bytes(shared_key)
         self.keys = Encryption.create_key_pair(self.shared_key)
@@ -123,7 +132,13 @@ class Room:
 
     @property
     def restrictions(self) -> Restrictions:
-        return Restrictions(self.rule, self.has_presence, self.is_sessions_only, self.has_publishes)
+        return Restrictions(
+            self.rule,
+            self.has_presence,
+            self.is_sessions_only,
+            self.has_publishes,
+            self.socket_peers,
+        )
 
     def check_owner(self, action: str) -> None:
         if not self.is_owner:

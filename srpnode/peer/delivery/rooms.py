@@ -1,6 +1,7 @@
 """Joins and leaves rooms, and finds the courier of each."""
 
 import asyncio
+from functools import cache, partial
 
 from srpnode.core import logwire
 from srpnode.peer.budget import Budget, Pool, Table
@@ -15,10 +16,15 @@ from srpnode.peer.delivery.room import Member, Room
 from srpnode.peer.delivery.sessions.courier import Courier
 from srpnode.peer.delivery.sessions.finder import tag_of
 from srpnode.peer.errors import HistoryError
+from srpnode.peer.wire.packing import SocketPeers
 
 ROOMS_MAX = logwire.ROOMS_MAX - 4  # the events of left rooms need to open some too
 # What an unset variable becomes as text.
 UNSET = {Encryption.create_shared_key(text): text for text in ("", "undefined", "null", "None")}
+SOCKET_PEER = (
+    "a message that only a room with Socket peers accepts was dropped. If this room has such "
+    "members, pass socket_peers=True to subcluster(), or --socket-peers to the command"
+)
 
 
 def check_secret(shared_key: bytes) -> None:
@@ -58,6 +64,9 @@ class Rooms:
             raise HistoryError(f"{ROOMS_MAX} rooms are joined: leave() one first", "quota")
         room.saves_reading = after is None
         room.counters = self._log.counters
+        if room.socket_peers is SocketPeers.NONE:
+            warn = partial(self._warn_soon, room, HistoryError(SOCKET_PEER, "socket_peer"))
+            room.packer.on_refusal = cache(warn)  # so it warns once
         if context.state and room.has_publishes:
             room.state = context.state.open_room(room.subcluster_id)
             room.history.clock = room.state.clock

@@ -3,7 +3,12 @@
 An event is signed, sealed and split as in the reference peer. This protects its payload. A relay
 could still change its name, sender and time. So the first packet has a tag in previousId, which
 reference peers ignore: 8 bytes of time (ms since 1970, big-endian), and a code of 24 bytes for time
-and fields, which only members of the subcluster can compute.
+and fields, which only members of the subcluster can compute. Socket peers make no tags, so only a
+room that has chosen to have such members accepts an event without one.
+
+The protocol's signature of the payload would let an observer test guesses. So `sig` signs a
+constant, and the author's proof (authorship.py) covers the event. Socket peers check `sig`, so
+their rooms sign the payload, and mask that signature under the room key.
 """
 
 from __future__ import annotations
@@ -11,8 +16,9 @@ from __future__ import annotations
 import json
 import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from enum import Enum, auto
 from functools import cached_property, lru_cache
 from hashlib import sha256
 from hmac import compare_digest
@@ -22,7 +28,6 @@ from typing import TYPE_CHECKING, Any
 from srpnode.core import codec, logwire
 from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.crypto import (
-    SIGNATURE_BYTES,
     Encryption,
     KeyPair,
     Sealer,
@@ -42,7 +47,6 @@ if TYPE_CHECKING:
     from srpnode.core.codec import Frame
 
 PACKET_BYTES = codec.FRAGMENT_BYTES  # of an event in one packet
-SEAL_BYTES = 160  # two sealed boxes and a signature
 MESSAGE_BYTES_MAX = 8_000_000  # half of a default cache, which must hold a whole message
 EVENT_AGE_S_MAX = 21_600.0  # peers keep a packet for six hours
 TAG_AGE_S_MAX = EVENT_AGE_S_MAX + 86_400  # clocks may be a day apart
@@ -55,16 +59,32 @@ TAGGED = itemgetter("cluster_id", "next_id", "usr1", "usr2", "sig", "message")
 Value = bytes | bytearray | memoryview | str | dict[str, Any] | list[Any]
 
 
+class SocketPeers(Enum):
+    """Whether a room has Socket peers, and how they get our signatures."""
+
+    NONE = auto()
+    MASKED = auto()
+    CLEAR = auto()
+
+
 class Packer:
     """Packs and unpacks the events of one subcluster."""
 
     def __init__(
-        self, cluster_id: bytes, shared_key: bytes, signing_keys: KeyPair, rule: Rule | None = None
+        self,
+        cluster_id: bytes,
+        shared_key: bytes,
+        signing_keys: KeyPair,
+        rule: Rule | None = None,
+        socket_peers: SocketPeers = SocketPeers.NONE,
     ) -> None:
         keys = Encryption.create_key_pair(check_length(shared_key, 32, "shared_key"))
         self.subcluster_id = rule.room_id(keys.public_key) if rule else keys.public_key
-        self.unopened = 0  # messages that the key did not open
+        self.unopened = 0  # messages that the key did not open, or that the room refuses
         self.publish_age_max_s = TAG_AGE_S_MAX  # of a valid tag
+        self.is_sessions_only = False  # it refuses direct messages under the room key
+        self.on_refusal: Callable[[], None] = lambda: None  # of a message that the key opens
+        self._socket_peers = socket_peers
         self._cluster_id = cluster_id
         self._signing_keys = rule.keys if rule and rule.keys else signing_keys
         self._rule = rule
@@ -92,16 +112,11 @@ class Packer:
         ttl_s: float | None = None,
         route: tuple[bytes, ...] = (),
         position: tuple[int, bytes] = (1, b""),
-        *,
-        signs_constant: bool = False,
-        is_provisional: bool = False,
     ) -> list[dict[str, Any]]:
         """The packets of an event, as arguments of codec.encode().
 
         route    the peerIds of receiver and sender, if the event is streamed and not published
         position the clock of a published event, and the packetId of its parent if it has one
-        signs_constant   `sig` does not depend on the payload, so it confirms no guess of it
-        is_provisional   sign_constant() may follow
         """
         event_id = hash_name(event)
         if ttl_s is not None and not 0 < ttl_s <= EVENT_AGE_S_MAX:
@@ -120,7 +135,7 @@ class Packer:
             "subcluster_id": self.subcluster_id,
             "usr1": event_id,
             "usr2": self._signing_keys.public_key,
-            "sig": self._constant_sig if signs_constant or self._rule else sign(plain, private_key),
+            "sig": self._sign(plain, sealed),
             "ttl": codec.TTL_MS if ttl_s is None else max(1, round(1000 * ttl_s)),
             **(
                 {"usr3": route[0], "usr4": route[1], "hops": 1} if route else {"clock": position[0]}
@@ -129,37 +144,23 @@ class Packer:
         proof = Proof(position[0], time_ms, position[1])
         if not route:
             proof = proof.sign(common, sha256(sealed).digest(), private_key)
-        return self._split(common, sealed, proof, route, is_provisional)
+        return self._split(common, sealed, proof, route)
 
-    def sign_constant(self, datagrams: list[bytes]) -> list[bytes]:
-        """One of our provisional publishes, with the constant as its `sig`.
-
-        emit() has returned its packet IDs, so an event whose head would have to change stays.
-        """
-        first = codec.decode(datagrams[0])
-        if first["usr2"] != self._signing_keys.public_key:
-            return datagrams
-        sig = self._constant_sig
-        changed = {**first, "sig": sig}
-        if first["index"] == 0 and _hash_fields(changed).hex().encode() not in first["message"]:
-            return datagrams
-        signed = [each.removesuffix(first["sig"]) + sig for each in datagrams]  # the last field
-        tag = self._tag(changed, _tag_time_ms(first), ())
-        signed[0] = signed[0].replace(first["previous_id"], tag, 1)
-        return signed
+    def _sign(self, plain: bytes, sealed: bytes) -> bytes:
+        if self._socket_peers is SocketPeers.NONE:
+            return self._constant_sig
+        signature = sign(plain, self._signing_keys.private_key)
+        if self._socket_peers is SocketPeers.CLEAR:
+            return signature
+        return self._sealer.mask(signature, sealed)
 
     def _split(
-        self,
-        common: dict[str, Any],
-        sealed: bytes,
-        proof: Proof,
-        route: tuple[bytes, ...],
-        is_provisional: bool,
+        self, common: dict[str, Any], sealed: bytes, proof: Proof, route: tuple[bytes, ...]
     ) -> list[dict[str, Any]]:
         """common: the fields that all packets of the event share."""
         time_ms = proof.sent_ms
         has_head = len(sealed) > PACKET_BYTES or bool(proof.parent)
-        meta = self._describe(common, sealed, proof, is_provisional) if has_head else ""
+        meta = self._describe(common, sealed, proof) if has_head else ""
         parts = codec.split(sealed, meta, ts=time_ms, with_head=has_head)
         packets = [{**common, **part} for part in parts]
         if len(packets) == 1 and not route:
@@ -167,13 +168,9 @@ class Packer:
         packets[0]["previous_id"] = self._tag(packets[0], time_ms, route)
         return packets
 
-    def _describe(
-        self, common: dict[str, Any], sealed: bytes, proof: Proof, is_provisional: bool
-    ) -> str:
+    def _describe(self, common: dict[str, Any], sealed: bytes, proof: Proof) -> str:
         """What the head of a fragmented event says about it."""
         meta = {"sha256": sha256(sealed).hexdigest(), "fields": _hash_fields(common).hex()}
-        if is_provisional:  # the head, and so each packet ID, then fits both signatures
-            meta["constant"] = _hash_fields({**common, "sig": self._constant_sig}).hex()
         if common["kind"] == codec.PUBLISH:
             meta["author"] = proof.for_head()
         return json.dumps(meta, separators=(",", ":"))
@@ -292,7 +289,19 @@ class Packer:
         tag_ms = self._read_tag(first)
         if (_exact_key(first, digest) if tag_ms else digest) in self.seen:
             return None
+        if self._is_refused(first, tag_ms):
+            self.unopened += 1
+            self._sealer.open(sealed)  # it raises for a stranger's garbage, which needs no report
+            self.on_refusal()
+            raise SealError("this room takes no message of this kind")
         return self._read(first, sealed, tag_ms)
+
+    def _is_refused(self, first: Frame, tag_ms: int) -> bool:
+        """An old tag still vouches for the name, and a cache can keep an event for days."""
+        if first["type"] == codec.STREAM and self.is_sessions_only:
+            return True
+        needs_tag = self._socket_peers is SocketPeers.NONE
+        return needs_tag and not tag_ms and not self._read_tag(first, math.inf)
 
     def _read(self, first: Frame, sealed: bytes, tag_ms: int) -> Message:
         """Opens an event and remembers it. tag_ms: 0 without a valid tag. Raises SealError."""
@@ -335,11 +344,18 @@ class Packer:
             _set_position(message, first, digest, tag_ms, is_own=own is not None)
         # The author's proof covers more than `sig` does.
         is_proved = own is not None or message.author is not None
-        message.signed = is_proved or verify(message, first["sig"], first["usr2"])
+        message.signed = is_proved or self._is_signed(message, first, sealed, digest)
         message.verified = message.signed and bool(tag_ms)
         message.id = sha256(digest + (message.author or b"")).digest()
         message.digests = (digest, _exact_key(first, digest)) if tag_ms else (digest,)
         return message
+
+    def _is_signed(self, plain: bytes, first: Frame, sealed: bytes, digest: bytes) -> bool:
+        """Checks the payload's signature, or else the proof of an event whose tag is too old."""
+        if verify(plain, self._sealer.unmask(first["sig"], sealed), first["usr2"]):
+            return True
+        proof = read_proof(first)
+        return proof is not None and proof.holds(first, digest)
 
     def _is_vouched(self, first: Frame, digest: bytes) -> bool:
         """Whether a member has published this first packet, for a payload with this digest."""
@@ -389,19 +405,6 @@ def hash_name(event: str) -> bytes:
 @lru_cache
 def _hash_text(text: str) -> bytes:
     return sha256(text.encode()).digest()
-
-
-def has_constant_signature(datagrams: list[bytes]) -> bool:
-    """Whether `sig` fails for a reader that checks it against the payload."""
-    first = codec.decode(datagrams[0])
-    is_long = len(datagrams) > 1 or len(first["message"]) > SEAL_BYTES + SIGNATURE_BYTES
-    return is_long and verify(b"", first["sig"], first["usr2"])
-
-
-def has_payload_signature(datagrams: list[bytes]) -> bool:
-    """Whether `sig` confirms a guess of the payload."""
-    first = codec.decode(datagrams[0])
-    return not verify(b"", first["sig"], first["usr2"])
 
 
 def has_old_tag(datagram: bytes) -> bool:

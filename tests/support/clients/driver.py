@@ -17,6 +17,8 @@ from typing import Any
 
 from srpnode import Encryption, Message, Network, Subcluster, network
 
+ROOM_OPTIONS = {"socketPeers": "socket_peers", "clearSignatures": "clear_signatures"}
+
 
 def say(**message: Any) -> None:
     print(json.dumps(message), flush=True)
@@ -27,6 +29,7 @@ class Host:
 
     def __init__(self) -> None:
         self.peers: dict[str, Network] = {}
+        self.room_options: dict[str, dict[str, Any]] = {}
         self.subclusters: dict[tuple[str, str], Subcluster] = {}
         self.series: dict[str, list[Message]] = {}
 
@@ -38,6 +41,9 @@ class Host:
             address=more["address"] if more["address"].startswith("127.") else "0.0.0.0",
         )
         self.peers[client] = net
+        self.room_options[client] = {
+            ROOM_OPTIONS[name]: value for name, value in more.get("roomOptions", {}).items()
+        }
         net.on("#ready", lambda _: say(event="ready", client=client))
         return {"port": 0, "probePort": 0}
 
@@ -48,7 +54,8 @@ class Host:
         return {"transport": net.transport, "peers": paths}
 
     async def join(self, client: str, subcluster: str) -> dict[str, str]:
-        joined = await self.peers[client].subcluster(Encryption.create_shared_key(subcluster))
+        key = Encryption.create_shared_key(subcluster)
+        joined = await self.peers[client].subcluster(key, **self.room_options[client])
         self.subclusters[client, subcluster] = joined
         joined.on("#join", lambda peer: say(event="join", client=client, peerId=peer.peer_id))
         joined.on("#leave", lambda peer: say(event="leave", client=client, peerId=peer.peer_id))

@@ -40,6 +40,7 @@ class AnyNetwork(Internet):
         self.kind = NatKind.PORT_RESTRICTED  # of the next home
         self.sites = {}  # by client
         self.ready_s = {}
+        self.more = {}  # options of the next client
 
     def extend_world(self):
         self.networks = Networks(self.world)
@@ -68,7 +69,8 @@ class AnyNetwork(Internet):
             driver.request("info", client="")
         began_s = time.monotonic()
         address = site.hosts[0].address if program == "reference" else "::"
-        client = settle(Client(driver, f"{program} {kind}", address, entries, cluster=CLUSTER))
+        options = {"cluster": CLUSTER, "more": self.more}
+        client = settle(Client(driver, f"{program} {kind}", address, entries, **options))
         self.sites[client], self.ready_s[client] = site, time.monotonic() - began_s
         if kind is NetworkKind.SMALL_MTU and program not in BROWSERS:
             await_transport(client, "tcp")

@@ -45,7 +45,8 @@ class Run:
         )
         tell(self.number, "up", peerId=self.net.peer_id)
         self.net.on("#ready", self._ready)
-        sub = await self.net.subcluster(Encryption.create_shared_key(command["subcluster"]))
+        key = Encryption.create_shared_key(command["subcluster"])
+        sub = await self.net.subcluster(key, socket_peers=True)
         sub.on("#join", self._joined)
         sub.on(EVENT, self._message)
 

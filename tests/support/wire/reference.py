@@ -32,6 +32,8 @@ UNRESTRICTED: Final = 31
 ADDR_RESTRICTED: Final = 15
 PORT_RESTRICTED: Final = 7
 ENDPOINT_RESTRICTED: Final = 5
+# For Client(more=…): a client of ours among reference peers, which cannot unmask a signature.
+WITH_REFERENCE = {"roomOptions": {"socketPeers": True, "clearSignatures": True}}
 
 
 @dataclass(frozen=True)

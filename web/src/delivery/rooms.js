@@ -15,6 +15,9 @@ const SEND_PER_SECOND = 2000 // best-effort packets: receive buffers hold few
 const SEND_BURST = 32
 const REFUSALS_PER_SECOND = 100
 const LEAVE_MS = 30_000
+const SOCKET_PEER =
+  'a message that only a room with Socket peers accepts was dropped. If this room has such ' +
+  'members, pass `socketPeers: true` to subcluster()'
 
 /** @typedef {import('../core/core.js').Received} Received */
 
@@ -56,6 +59,7 @@ export class Rooms {
     room.census = new Census(core.clock)
     if (packer.rules.presence !== false) room.census.start(this.isOnline)
     this.checkKeys(room, packer)
+    this.reportRefusals(room, packer)
     const reader = new RoomReader(room, packer, reading, parts)
     const courier = new Courier(room, packer, reader, { ...parts, pace })
     if (packer.rules.presence === false) return courier // no packet is routed to it
@@ -79,6 +83,19 @@ export class Rooms {
       'make the two keys from different secrets'
     // The application first adds its listeners.
     this.core.clock.after(0, () => room.noteWarning(new HistoryError(text, 'exposed_key')))
+  }
+
+  /**
+   * @param {import('./publishing/room_writer.js').Audience} room
+   * @param {import('../wire/packing.js').Packer} packer
+   */
+  reportRefusals(room, packer) {
+    let needsWarning = !packer.rules.socketPeers
+    packer.onRefusal = ({ type }) => {
+      this.core.count(type === STREAM ? 'drop_sessionless' : 'drop_untagged')
+      if (needsWarning) room.noteWarning(new HistoryError(SOCKET_PEER, 'socket_peer'))
+      needsWarning = false
+    }
   }
 
   /** @param {boolean} isOnline */

@@ -32,6 +32,7 @@ const STATEMENT_PREFIX_BYTES = 195
 const ESCAPE = toBytes('srpnode\0payload')
 const INSPECT = Symbol.for('nodejs.util.inspect.custom')
 const PERSON = toBytes('srpnode event'.padEnd(16, '\0'))
+const MASKED = 0x80 // in the last byte of a signature; Ed25519 never sets this bit
 const CODE_BYTES = 24
 const UNSET = ['', 'undefined', 'null', 'None'] // what an unset variable becomes as text
 const UNDEFINED_SECRET =
@@ -270,6 +271,27 @@ export class Sealer {
     } catch {
       return null
     }
+  }
+
+  /**
+   * Hides the signature of a sealed message from non-members, as socket-relay.js does.
+   * @param {Uint8Array} signature
+   * @param {Uint8Array} sealed
+   */
+  mask(signature, sealed) {
+    const pad = blake2b(sealed, { key: this.keys.privateKey, dkLen: SIGNATURE_BYTES })
+    pad[SIGNATURE_BYTES - 1] |= MASKED
+    return pad.map((byte, at) => byte ^ signature[at])
+  }
+
+  /**
+   * The reverse of mask(). A clear signature stays as it is.
+   * @param {Uint8Array} signature
+   * @param {Uint8Array} sealed
+   */
+  unmask(signature, sealed) {
+    const isMasked = signature.length === SIGNATURE_BYTES && signature.at(-1) & MASKED
+    return isMasked ? this.mask(signature, sealed) : signature
   }
 
   /**

@@ -13,7 +13,9 @@ export const INBOX_KEY = sha256(toBytes('srpnode\0inbox'))
  * The restrictions of a room. An ordinary room has none.
  * @typedef {object} Rules
  * @property {boolean} [presence]  false: no join, gossip or sessions
- * @property {boolean} [sessionsOnly]  no direct messages under the room key
+ * @property {boolean} [socketPeers]  it accepts untagged events, and signs payloads
+ * @property {boolean} [clearSignatures]  it does not mask those signatures
+ * @property {boolean} [sessionsOnly]  no direct messages under the room key, even with Socket peers
  * @property {boolean} [publishes]  false: a SessionRoom, which opens no log and saves no state
  * @property {'writer' | 'reader'} [role]  what only the owner may be
  * @property {Uint8Array} [owner]  a public key

@@ -4,7 +4,12 @@
  * An event is signed, sealed and split as every peer of the protocol does it. That protects its
  * payload, but a relay can change its name, sender and time. So its first packet carries a tag in
  * previousId, which reference peers ignore: 8 bytes of time (ms since 1970), and 24 bytes that only
- * members of the subcluster can make of the time and the other fields.
+ * members of the subcluster can make of the time and the other fields. Socket peers make no tags,
+ * so only a room that has chosen to have such members accepts an event without one.
+ *
+ * The protocol's signature of the payload would let an observer test guesses. So `sig` signs a
+ * constant, and the author's stamp (authorship.js) covers the event. Socket peers check `sig`, so
+ * their rooms sign the payload, and mask that signature under the room key.
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
@@ -45,9 +50,7 @@ const TAG_BYTES = 32
 export const AUTHOR_BYTES = 16
 const TIME_BYTES = 8
 const RENEW_TAG_MS = 3_600_000
-const CONSTANT = new Uint8Array() // signed in place of a payload, so that nobody can test a guess
-export const UNSIGNED_BYTES = 64 // `sig` never covers a payload of up to this size
-const SEAL_BYTES = 160
+const CONSTANT = new Uint8Array() // signed in place of a payload
 
 /**
  * The author cannot open a letter, so the first packet of ours keeps its `value`.
@@ -69,6 +72,8 @@ const SEAL_BYTES = 160
 /** Packs and unpacks the events of one subcluster. */
 export class Packer {
   hasLog = () => false // then a publish counts at any age, like its record
+  /** @type {(first: Packet) => void} */
+  onRefusal = () => {} // of a message that the key opens
 
   /**
    * @param {Uint8Array} clusterId
@@ -83,6 +88,7 @@ export class Packer {
     this.roomId = toHex(this.subclusterId)
     this.rules = rules
     this.isLogOnly = Boolean(rules.role) || rules.presence === false
+    this.isSessionsOnly = Boolean(rules.sessionsOnly) || !rules.socketPeers
     this.isOwner = Boolean(rules.role) && isEqual(rules.owner, signingKeys.publicKey)
     this.signingKeys = signingKeys
     this.clock = clock
@@ -106,15 +112,9 @@ export class Packer {
    * @param {number} [how.ttlMs]
    * @param {number} [how.clock]  logical; with it, the whole event is signed
    * @param {Uint8Array} [how.parent]  a packetId
-   * @param {boolean} [how.signsConstant]  then only the stamp proves the payload
-   * @param {boolean} [how.isProvisional]  signConstant() may follow
    * @returns {Partial<Packet>[]}
    */
-  pack(
-    event,
-    value,
-    { route = [], ttlMs = TTL_MS, clock, parent, signsConstant, isProvisional } = {}
-  ) {
+  pack(event, value, { route = [], ttlMs = TTL_MS, clock, parent } = {}) {
     const usr1 = hashName(event)
     if (!(ttlMs > 0 && ttlMs <= TTL_MS)) {
       throw new RangeError(
@@ -131,7 +131,7 @@ export class Packer {
       clock,
       usr1,
       usr2: this.signingKeys.publicKey,
-      sig: sign(signsConstant || this.isLogOnly ? CONSTANT : plain, this.signingKeys.privateKey),
+      sig: this.sign(plain, sealed),
       ttl: ttlMs,
       ...(usr3 && { usr3, usr4, hops: 1 })
     }
@@ -140,40 +140,29 @@ export class Packer {
     const { privateKey } = this.signingKeys
     const stamp = clock && signStamp({ clock, sentMs: time, parent }, common, digest, privateKey)
     const needsHead = Boolean(parent)
-    return this.split(common, sealed, digest, { stamp, time, needsHead, isProvisional })
+    return this.split(common, sealed, digest, { stamp, time, needsHead })
   }
 
   /**
-   * Gives one of our provisional publishes the constant as its `sig`, in place. emit() has returned
-   * its packet IDs, so an event whose head would have to change stays.
-   * @param {Packet[]} packets
+   * @param {Uint8Array} plain
+   * @param {Uint8Array} sealed
    */
-  signConstant(packets) {
-    const [first] = packets
-    if (!isEqual(first.usr2, this.signingKeys.publicKey)) return
-    const sig = sign(CONSTANT, this.signingKeys.privateKey)
-    const changed = { ...first, sig }
-    if (first.index === 0 && !toText(first.message).includes(hashFields(changed))) return
-    const previousId = this.tag(changed, readUint(first.previousId, 0, TIME_BYTES))
-    for (const [index, packet] of packets.entries()) {
-      packets[index] = decode(encode({ ...packet, sig, ...(index === 0 && { previousId }) }))
-    }
+  sign(plain, sealed) {
+    const { socketPeers, clearSignatures } = this.rules
+    const signature = sign(socketPeers ? plain : CONSTANT, this.signingKeys.privateKey)
+    return socketPeers && !clearSignatures ? this.sealer.mask(signature, sealed) : signature
   }
 
   /**
    * @param {Partial<Packet>} common  the fields that all packets of the event share
    * @param {Uint8Array} sealed
    * @param {Uint8Array} digest
-   * @param {{stamp?: Uint8Array, time: number, needsHead: boolean, isProvisional?: boolean}} how
+   * @param {{stamp?: Uint8Array, time: number, needsHead: boolean}} how
    * @returns {Partial<Packet>[]}
    */
-  split(common, sealed, digest, { stamp, time, needsHead, isProvisional }) {
+  split(common, sealed, digest, { stamp, time, needsHead }) {
     const author = stamp && toHex(stamp)
-    // With this hash, the head, and so each packet ID, fits both signatures.
-    const constant = isProvisional
-      ? hashFields({ ...common, sig: sign(CONSTANT, this.signingKeys.privateKey) })
-      : undefined
-    const meta = { sha256: toHex(digest), fields: hashFields(common), constant, author }
+    const meta = { sha256: toHex(digest), fields: hashFields(common), author }
     const parts = split(sealed, time, meta, needsHead)
     // In Node.js 20, two spreads make garbage that survives collections, and so grows the heap.
     const packets = parts.map(part => Object.assign({}, common, part))
@@ -196,8 +185,7 @@ export class Packer {
    * The packets of a publish, and the message that other members will see.
    * @param {string} event
    * @param {Value} value
-   * @param {{ttlMs?: number, clock: number, parent?: Uint8Array, signsConstant?: boolean,
-   *   isProvisional?: boolean}} how
+   * @param {{ttlMs?: number, clock: number, parent?: Uint8Array}} how
    */
   packOwn(event, value, how) {
     const plain = toPayload(value)
@@ -209,7 +197,7 @@ export class Packer {
     if (letter) first.value = Uint8Array.from(plain)
     const sentMs = readUint(first.previousId, 0, TIME_BYTES)
     const stamp = { clock: how.clock, sentMs, parent: how.parent ?? null }
-    return { packets, message: toMessage(plain, first, digestOf(packets), sentMs, stamp) }
+    return { packets, message: toMessage(plain, first, digestOf(packets), { sentMs, stamp }) }
   }
 
   /**
@@ -274,23 +262,6 @@ export class Packer {
   }
 
   /**
-   * Whether an event of ours has the constant signature where reference peers expect its payload's.
-   * @param {Packet[]} packets
-   */
-  hidesPayload(packets) {
-    const [{ sig, usr2 }] = packets
-    return sealedOf(packets).length > SEAL_BYTES + UNSIGNED_BYTES && verify(CONSTANT, sig, usr2)
-  }
-
-  /**
-   * Whether the `sig` of an event confirms a guess of its payload.
-   * @param {Packet[]} packets
-   */
-  signsPayload([{ sig, usr2 }]) {
-    return !verify(CONSTANT, sig, usr2)
-  }
-
-  /**
    * The event that a packet completes, unless it was heard before.
    * @param {Packet} packet
    * @param {boolean} isAsked  it answers a question of ours
@@ -323,17 +294,30 @@ export class Packer {
     if (isHeard) return null
     // To open a message takes 50 times as long as to read a tag.
     if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
+    const isStale = !sentMs && Boolean(stamp) && this.readTag(first, Infinity) > 0
     const message = this.decrypt(first, sealed, digest, { sentMs, claimed: stamp })
-    if (!message) {
+    if (!message || this.isRefused(first, sentMs > 0 || isStale)) {
       this.failures.take(this.clock.now())
+      if (message) this.onRefusal(first)
       return undefined
     }
-    // A stale tag proves nothing here, but the event must not repeat if a log brings it later.
-    const isStale = !sentMs && stamp?.length && this.readTag(first, Infinity)
-    if (isStale && verifyStamp(stamp, first, digest)) message.trace.id = message.trace.provedId
+    // A stale tag verifies nothing, but the event must not repeat if a log brings it later.
+    if (isStale && stamp.length && verifyStamp(stamp, first, digest)) {
+      message.signed = true
+      message.trace.id = message.trace.provedId
+    }
     message.keptMs &&= ttl
     this.remember(message.trace)
     return message
+  }
+
+  /**
+   * @param {Packet} first
+   * @param {boolean} hasTag  of any age: it vouches for the name, and a cache can keep it for days
+   */
+  isRefused({ type }, hasTag) {
+    if (type === STREAM && this.isSessionsOnly) return true
+    return !hasTag && !this.rules.socketPeers
   }
 
   /**
@@ -350,7 +334,8 @@ export class Packer {
     const stamp = isStamped ? verifyStamp(claimed, first, digest) : null
     const opened = this.sealer.open(sealed, isCovered || Boolean(stamp))
     const plain = opened && (this.rules.role ? stamp && this.applyRule(opened, first) : opened)
-    const message = plain && toMessage(plain, first, digest, sentMs, stamp)
+    const isSigned = () => verify(plain, this.sealer.unmask(first.sig, sealed), first.usr2)
+    const message = plain && toMessage(plain, first, digest, { sentMs, stamp, isSigned })
     if (opened) free(opened)
     return message
   }
@@ -454,10 +439,12 @@ function promiseOf(head) {
  * @param {Uint8Array} plain
  * @param {Packet} first
  * @param {Uint8Array} digest
- * @param {number} sentMs  from the tag; 0 without a valid one
- * @param {import('./authorship.js').Stamp | null} stamp  verified; it proves more than `sig` does
+ * @param {object} origin
+ * @param {number} origin.sentMs  from the tag; 0 without a valid one
+ * @param {import('./authorship.js').Stamp | null} origin.stamp  verified
+ * @param {() => boolean} [origin.isSigned]  checks `sig`, which proves less than a stamp does
  */
-function toMessage(plain, first, digest, sentMs, stamp) {
+function toMessage(plain, first, digest, { sentMs, stamp, isSigned }) {
   const message = new Message(plain)
   message.eventId = toHex(first.usr1)
   // Views would keep the whole datagram or record in memory for as long as history() has the event.
@@ -465,7 +452,7 @@ function toMessage(plain, first, digest, sentMs, stamp) {
   message.id = sha256(stamp ? concat(digest, first.usr2) : digest)
   message.publicKey = first.usr2.slice()
   message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
-  message.signed = Boolean(stamp) || verify(plain, first.sig, first.usr2)
+  message.signed = Boolean(stamp) || isSigned()
   message.verified = message.signed && sentMs > 0
   message.sentMs = sentMs
   message.keptMs = first.type === STREAM ? 0 : first.ttl

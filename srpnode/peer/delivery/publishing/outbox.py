@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
-from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from srpnode.core import codec
@@ -17,14 +16,6 @@ if TYPE_CHECKING:
 EVENTS_MAX = 4096
 PACKETS_MAX = 16_384  # of small events, and again of large ones
 SMALL_PACKETS_MAX = 8
-
-
-class Signature(Enum):
-    """What the protocol's signature covers; see gossip_policy.py."""
-
-    PAYLOAD = auto()
-    CONSTANT = auto()
-    PROVISIONAL = auto()
 
 
 @dataclass(eq=False)
@@ -42,7 +33,6 @@ class Entry:
     uploaded: int = 0  # bytes of a large record that the log has taken
     too_large_s: float = math.inf  # since when no path carries its packets
     room: Room | None = None  # also a left one; None after a restart, until it is joined
-    signature: Signature = Signature.PAYLOAD  # after a restart, only PROVISIONAL is recognized
     keeps_place: bool = False  # it is not passed by later events, even if it is large
     replaces: str | None = None  # the cursor of a snapshot, which only the log takes
     is_partial: bool = False

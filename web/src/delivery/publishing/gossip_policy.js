@@ -1,32 +1,11 @@
 /**
- * Decides whether an event needs gossip: how it is signed, when it is gossiped, and for whom.
+ * Decides whether an event needs gossip: when it is gossiped, and for whom.
  *
- * By default the server asks for gossip, and an event is gossiped at once. With `gossip = false`
- * there, a stall releases only the events that sign their payload. An event that was emitted before
- * the log failed normally has a constant signature, and goes on waiting for the log.
- *
- * An event starts in one of these states, and only moves down:
- *
- *     waiting     The log gets LOG_PATIENCE_MS to commit it. There is no wait if the server has no
- *                 history, asks for gossip, or is unreachable.
- *     withheld    It is overdue, but its signature must not be gossiped; see below. It moves on if
- *                 the server asks for gossip or gives history up.
- *     released    takeIfDue() has said so, and has set `wasGossiped`.
- *
- * Snapshots and the events of log-only rooms are never released.
- *
- * The protocol's signature lets a server test guesses of a payload. An event has one of three:
- *
- *     payload       Gossip is expected to carry the event: the server asks for that, has no
- *                   history, or has failed while members are connected. A slow link is no reason.
- *     constant      The server wants no gossip. The event is withheld, because a member without
- *                   history may refuse a constant.
- *     provisional   The server has never responded. The event signs its payload, and is withheld
- *                   unless the server fails while members are connected. If the server then wants
- *                   no gossip, the publisher replaces the signature before the event leaves.
+ * By default the server asks for gossip, and an event is gossiped at once. So it is if the server
+ * has no history or is unreachable. Otherwise the log gets LOG_PATIENCE_MS to commit the event, and
+ * only a stall releases it. Snapshots and the events of log-only rooms are never released.
  */
 
-import { UNSIGNED_BYTES } from '../../wire/packing.js'
 import { Need, PATIENCE_MS } from './census.js'
 
 export const LOG_PATIENCE_MS = 2000 // without a commit, after which members get events by gossip
@@ -34,7 +13,6 @@ const WARNING_PATIENCE_MS = 2000 // for a census that can lead only to a warning
 
 /** @typedef {import('./publisher.js').Entry} Entry */
 /** @typedef {import('./room_writer.js').Audience} Audience */
-/** @typedef {'payload' | 'constant' | 'provisional'} Signature */
 
 export class GossipPolicy {
   /**
@@ -44,40 +22,6 @@ export class GossipPolicy {
   constructor(history, appender) {
     this.history = history
     this.appender = appender
-  }
-
-  // --- how an event is signed ---
-
-  /**
-   * @param {Audience} room
-   * @param {number} size  of the payload
-   * @returns {Signature}
-   */
-  chooseSignature(room, size) {
-    const { hasHistory, wantedGossip } = this.history
-    if (room.packer.isLogOnly) return 'constant'
-    if (hasHistory === false || this.isCutOff(room)) return 'payload'
-    if (wantedGossip === undefined && size > UNSIGNED_BYTES) return 'provisional'
-    return wantedGossip === false ? 'constant' : 'payload'
-  }
-
-  /**
-   * Right after the start an event waits briefly for the server's terms, because replacing a
-   * signature changes the packet IDs of a fragmented event, which emit() has returned by then.
-   * @param {Pick<Entry, 'signature'>} entry
-   */
-  awaitsTerms({ signature }) {
-    return signature === 'provisional' && this.history.awaitsTerms
-  }
-
-  /**
-   * Whether the log has failed, and gossip could reach a member meanwhile.
-   * @param {Audience} [room]
-   */
-  isCutOff(room) {
-    const { link, mayBeSlow, problem } = this.history
-    const isUnreachable = (problem !== null && !mayBeSlow) || !link.urls.length
-    return (isUnreachable || this.appender.hasEngineFailed) && room?.peers.size > 0
   }
 
   // --- when it is gossiped ---
@@ -90,8 +34,6 @@ export class GossipPolicy {
   takeIfDue(entry, idleMs) {
     if (!this.isDue(entry, idleMs)) return false
     entry.wasGossiped = true
-    // The log must get what the members got.
-    if (entry.signature === 'provisional') entry.signature = 'payload'
     return true
   }
 
@@ -106,10 +48,7 @@ export class GossipPolicy {
     if (entry.wasGossiped || entry.mark) return false // a mark serves only readers of the log
     if (hasHistory && wantsGossip) return true
     const isStuck = problem || this.appender.paused.has(entry.packer.roomId)
-    if (!isStuck && idleMs < LOG_PATIENCE_MS) return false
-    if (entry.signature === 'provisional') return this.isCutOff(entry.room)
-    entry.hidesPayload ??= entry.packer.hidesPayload(entry.packets)
-    return !entry.hidesPayload
+    return Boolean(isStuck) || idleMs >= LOG_PATIENCE_MS
   }
 
   // --- for whom ---

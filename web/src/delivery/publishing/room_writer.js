@@ -3,7 +3,6 @@
 import { HistoryError } from '../../base/errors.js'
 import { checkFit, largestOf } from '../../core/mtu.js'
 import { PART_BYTES } from '../../wire/logwire.js'
-import { toPayload } from '../../wire/packing.js'
 
 /** @typedef {import('../../wire/packing.js').Packet} Packet */
 /**
@@ -37,16 +36,8 @@ export class RoomWriter {
     const { packer, room } = this
     this.reader.checkWrite(packer.isOwner || packer.rules.role !== 'writer')
     const clock = this.reader.queue.logical.tick(parent?.clock)
-    const plain = toPayload(value)
-    const signature = this.publisher.policy.chooseSignature(room, plain.length)
-    const how = {
-      ttlMs,
-      clock,
-      parent: parent?.packetId,
-      signsConstant: signature === 'constant',
-      isProvisional: signature === 'provisional'
-    }
-    const { packets, message } = packer.packOwn(event, plain, how)
+    const how = { ttlMs, clock, parent: parent?.packetId }
+    const { packets, message } = packer.packOwn(event, value, how)
     if (this.log.hasHistory === false && !packer.isLogOnly) {
       checkFit(this.core.mtu.checkNodes(), () => largestOf(packets))
     }
@@ -57,7 +48,6 @@ export class RoomWriter {
       packets,
       ttlMs,
       mark,
-      signature,
       mayBePassed: this.mayBePassed(message),
       committed: (/** @type {string} */ cursor) => this.reader.noteCommit(cursor, packets, message)
     }
@@ -79,9 +69,8 @@ export class RoomWriter {
     if (this.log.hasHistory === false && !packer.isLogOnly) {
       throw new HistoryError('a snapshot needs history: turn it on', 'no_history')
     }
-    const signsConstant = !this.log.connection || !this.log.wantsGossip // it is never gossiped
     const clock = this.reader.queue.logical.tick()
-    const { packets, message } = packer.packOwn(event, value, { clock, signsConstant })
+    const { packets, message } = packer.packOwn(event, value, { clock })
     return new Promise((resolve, rejected) => {
       /** @param {string} cursor */
       const committed = cursor => {

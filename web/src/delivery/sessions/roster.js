@@ -161,7 +161,7 @@ export class Roster {
     const { id, channel, place } = candidate
     const claim = this.claims.get(id)
     if (channel || claim === NOT_MEMBER || this.isLeaving) return
-    if (claim === BEST_EFFORT && !this.packer.rules.sessionsOnly) this.room.meet(id, place)
+    if (claim === BEST_EFFORT && !this.packer.isSessionsOnly) this.room.meet(id, place)
     else if (claim === HAS_SESSIONS || !this.room.peers.has(id)) this.offer(candidate, NO_ECHO)
   }
 
@@ -221,7 +221,7 @@ export class Roster {
     if (candidate.offer !== offer) return
     const { id, channel, hasLeft, place } = candidate
     const claim = this.claims.get(id)
-    const mayBeOlder = claim === UNKNOWN && !this.packer.rules.sessionsOnly
+    const mayBeOlder = claim === UNKNOWN && !this.packer.isSessionsOnly
     if (tries >= PATIENCE && mayBeOlder) this.room.meet(id, place)
     if (tries === RETRY_MS.length) {
       const isExpected = claim === HAS_SESSIONS && !channel && !hasLeft && !this.isLeaving
