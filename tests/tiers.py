@@ -10,6 +10,10 @@
 The tests of the main job that use `shared_net` run again in the rest of `make test-all`, this time
 on the lossy link.
 
+A second version adds only combinations, so the gates run it with the first case of each test, and
+leave its other cases to `make test-long`. That concerns Socket 0.6.0-rc.8, unless a case names it
+or does not also run with 0.5.4, and each parameter with the mark `second`.
+
 `make test-relay` selects by component. It runs what `make test` runs in the relay's folders, and
 also the `full` tests of RELAY_FOLDERS that need neither a prepared machine nor a running node.
 The mark `relay` adds single `full` tests: the cheapest that cover each file and each main duty of
@@ -23,11 +27,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.base.waiting import IS_LONG
+from tests.support.wire.reference import CANDIDATE, STABLE
 
 MARKS = [
     "full: needs privileges, further programs or much CPU time, so `make test` leaves it out",
     "main_job: runs real processes in `make test`, although its file is marked `full`",
     "relay: also runs in `make test-relay`, although it is marked `full`",
+    "second: a second version, which the gates run only with the first case of each test",
     "long: runs only with SRPNODE_LONG=1, as in `make test-long`",
 ]
 KINDS_BY_SELECTION = {
@@ -94,8 +100,23 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None
 
 
+def mark_further_combinations(items: list[pytest.Item]) -> None:
+    """Marks all cases of a second version `long`, except the first of each test."""
+    gated = {item.nodeid: item for item in items if kind_of(item).startswith("full")}
+    tests_with_second = set()
+    for name, item in gated.items():
+        test, _, case = name.partition("[")
+        twin = case.replace(CANDIDATE, STABLE)
+        has_twin = twin != case and "rc.8" not in twin and f"{test}[{twin}" in gated
+        if has_twin or item.get_closest_marker("second"):
+            if test in tests_with_second:
+                item.add_marker(pytest.mark.long)
+            tests_with_second.add(test)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    mark_further_combinations(items)
     wanted = KINDS_BY_SELECTION[config.getoption("tier")]
     if IS_LONG and "full" in wanted:
         wanted = wanted | {"long"}

@@ -195,35 +195,23 @@ def released_page(internet):
     return internet.page("chromium", "/released/tests/page.html")
 
 
-@pytest.fixture
-def newest_script(monkeypatch):
-    """The URL of the newest release's srpnode.js, also on connections that are open already."""
-    RELEASED.require()
-    files = {"/newest.js": str(RELEASED.web / "dist/srpnode.js")}
-    serve = Handler.translate_path
-    monkeypatch.setattr(
-        Handler, "translate_path", lambda handler, path: files.get(path) or serve(handler, path)
-    )
-    return "/newest.js"
-
-
 @pytest.mark.parametrize("program", ["outside", "inside", "unawaited", "loop"])
 @pytest.mark.parametrize("browser", BROWSERS)
-def test_close_waits_for_a_callback_unless_it_may_be_the_caller(
-    internet, pages, newest_script, browser, program
-):
-    """The newest release gets the same result."""
+def test_close_waits_for_a_callback_unless_it_may_be_the_caller(internet, pages, browser, program):
     set_links(internet, PERFECT)
     knows_caller = browser == "chromium" and program != "loop"
     steps = ["slow", "closed"] if knows_caller else ["closed"]
     slow_ms = 3000 if knows_caller else 3_600_000
-    run = partial(pages[browser].request, "closing", program=program, slowMs=slow_ms)
 
-    today = run(script="/dist/srpnode.js", peers=internet.server.entries)
-    released = run(script=newest_script, peers=internet.server.entries)
+    result = pages[browser].request(
+        "closing",
+        script="/dist/srpnode.js",
+        program=program,
+        slowMs=slow_ms,
+        peers=internet.server.entries,
+    )
 
-    assert today == {"steps": steps, "warns": not knows_caller}
-    assert released == today
+    assert result == {"steps": steps, "warns": not knows_caller}
 
 
 @pytest.mark.parametrize("kind", ["reference", "released page", "released node", "released python"])

@@ -7,15 +7,13 @@ import pytest
 from tests.compat.stored import stage
 from tests.support.clients.release import COMMITS
 
-RECORDED = sorted(path.parent.name for path in stage.HERE.glob("*/history"))
-
 
 def releases_with(entry, first="0.1.0"):
     """The gate opens the oldest and the newest recording, and the long tier those in between."""
     later = list(COMMITS.values())[list(COMMITS).index(first) :]
     commits = [commit for commit in later if (stage.HERE / commit / entry).exists()]
-    between = commits[1:-1]
-    return [pytest.param(each, marks=[pytest.mark.long] * (each in between)) for each in commits]
+    marks = {commits[-1]: [pytest.mark.second], commits[0]: []}
+    return [pytest.param(each, marks=marks.get(each, [pytest.mark.long])) for each in commits]
 
 
 @pytest.fixture(params=releases_with("history"))

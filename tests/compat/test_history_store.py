@@ -9,7 +9,7 @@ import pytest
 from srpnode.core.logwire import READER
 from srpnode.peer.crypto import Encryption
 from tests.compat.historians import APPLICATION, drivers, hear_all
-from tests.compat.recorded import RECORDED, stored
+from tests.compat.recorded import stored
 from tests.compat.stored import stage
 from tests.support.base.waiting import eventually
 from tests.support.clients.members import Room
@@ -37,15 +37,7 @@ async def open_inbox(session, site):
     return await client.open_owned(READER, OWNER.public_key, signer=OWNER)
 
 
-@pytest.mark.parametrize(
-    ("stored", "engine"),
-    [
-        pytest.param(commit, engine, marks=[pytest.mark.long] * ((row + column) % 2))
-        for row, commit in enumerate(RECORDED)
-        for column, engine in enumerate(["sqlite", "nats"])
-    ],
-    indirect=["stored"],
-)
+@pytest.mark.parametrize("engine", ["sqlite", "nats"])
 def test_a_released_store_gets_an_identity_and_continues_its_export(stored, engine):
     with ExitStack() as stack:
         nats = None

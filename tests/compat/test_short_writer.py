@@ -72,7 +72,7 @@ def site():
 
 
 @pytest.mark.parametrize("language", WRITERS)
-@pytest.mark.parametrize("ending", ["flush", "close"])
+@pytest.mark.parametrize("ending", ["flush", pytest.param("close", marks=pytest.mark.long)])
 def test_a_present_member_gets_every_confirmed_event(site, language, ending):
     RELEASED.require()
     key = os.urandom(32).hex()

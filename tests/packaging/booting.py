@@ -12,11 +12,6 @@ from tests.packaging.machine import Machine, MachineError
 MAIN, OTHER = "bookworm", "trixie"
 
 
-def on_both(test):
-    test.is_on_both = True
-    return test
-
-
 @contextlib.contextmanager
 def booted(debian, *options, memory_bytes=0):
     """A machine without srpnode."""

@@ -1,7 +1,7 @@
 """Booted machines. They need root, `make machines` and `make deb`; `make test-all` does both.
 
-Every test runs on Debian 12. On Debian 13, only those marked `on_both` run in `make test-all`, and
-the others in `make test-long`. Each test also runs alone.
+Every test runs on Debian 12. `make test-long` repeats them on Debian 13.
+Each test also runs alone.
 """
 
 import shutil
@@ -18,7 +18,7 @@ def pytest_generate_tests(metafunc):
     cases = []
     for debian in (MAIN, OTHER):
         marks = [pytest.mark.xdist_group(f"packaging {debian}")]
-        if debian == OTHER and not hasattr(metafunc.function, "is_on_both"):
+        if debian == OTHER:
             marks.append(pytest.mark.long)
         cases.append(pytest.param(debian, marks=marks))
     metafunc.parametrize("shared_machine", cases, indirect=True, scope="package")

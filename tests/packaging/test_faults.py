@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.packaging.booting import MAIN, OTHER, booted, on_both
+from tests.packaging.booting import MAIN, OTHER, booted
 from tests.packaging.machine import Machine
 from tests.packaging.server import (
     CONF,
@@ -74,7 +74,6 @@ def test_a_crash_loses_no_datagram_that_was_still_in_the_socket(machine: Machine
     assert "systemd restarted the node" in machine.run("srpnode", "status", "--json").stdout
 
 
-@on_both
 def test_a_crashed_node_waits_for_no_other_process(machine):
     override(machine, "srpnode-http", "KillSignal=SIGHUP", "TimeoutStopSec=infinity")
     node, web, http = process_ids(machine)

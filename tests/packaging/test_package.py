@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from srpnode.process import journal
-from tests.packaging.booting import on_both
 from tests.packaging.machine import ROOT, Machine
 from tests.packaging.server import (
     CONF,
@@ -57,7 +56,6 @@ def test_the_command_the_status_and_the_journal_name_the_version_of_the_package(
     assert f"{name} listens" in machine.run("journalctl", "-ocat", "-u", "srpnode").stdout
 
 
-@on_both
 def test_a_new_server_is_healthy_and_says_first_where_it_listens(machine):
     assert machine.run("srpnode", "check").stdout.strip() == f"fine: {CONF}"
     assert started_at_boot(machine) == set(UNITS)
@@ -117,7 +115,6 @@ def test_files_belong_to_whom_they_should(machine: Machine) -> None:
     assert "srpnode" in machine.run("cat", "/etc/ufw/applications.d/srpnode").stdout
 
 
-@on_both
 def test_each_service_is_confined(machine):
     assert max(exposure(machine, unit) for unit in UNITS) <= 1.3
 
@@ -155,7 +152,6 @@ def test_the_example_unit_exposes_a_port(machine: Machine) -> None:
     assert "exposed port 9: Connection refused" in machine.run("sh", "-ec", script).stdout
 
 
-@on_both
 def test_a_restart_loses_no_datagram(machine: Machine) -> None:
     configure(machine, UNLIMITED)
     machine.run("systemctl", "reload", "srpnode")
@@ -167,7 +163,6 @@ def test_a_restart_loses_no_datagram(machine: Machine) -> None:
     assert result["answered"] == result["sent"] >= 400, result
 
 
-@on_both
 def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> None:
     """The wheel and the newest packages that it allows, in an environment without anything else."""
     shutil.copytree(ROOT / "build/wheelhouse", machine.path("/root/wheels"))
@@ -259,7 +254,6 @@ asyncio.run(main())"""
     assert machine.run("ss", "-Htln", "sport = :3516").stdout.split()[3::5] == ["127.0.0.1:3516"]
 
 
-@on_both
 def test_the_http_service_serves_pages_and_tunnels_in_its_sandbox(machine):
     check_http_service(machine)
 

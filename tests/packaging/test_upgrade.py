@@ -53,7 +53,7 @@ def upgrade(machine):
     assert package().name.split("_")[1] in machine.run("dpkg", "-s", "srpnode-web").stdout
 
 
-@pytest.mark.parametrize("debian", [MAIN, OTHER])
+@pytest.mark.parametrize("debian", [MAIN, pytest.param(OTHER, marks=pytest.mark.long)])
 def test_an_upgrade_keeps_edited_files_and_all_state(debian, tmp_path):
     is_gateway_disabled = debian == MAIN
     with running(debian, tmp_path) as machine:

@@ -1,4 +1,4 @@
-/** Pages that close their network while listeners work, with the script of any version. */
+/** Pages that close their network while listeners work. */
 
 const TIMEOUT_MS = 3_600_000 // a listener that waits for itself fails the test
 
