@@ -20,7 +20,7 @@ from srpnode.rooms.event import Event, Names, to_event
 FRAGMENT_FIELDS = ("kind", "cluster_id", "subcluster_id", "index", "packet_id", "message")
 UNPROVED = (
     "skipping a stored event without a valid signature of its author, and counting further ones as "
-    "drop_history_unproved. If an old client sends them, upgrade it"
+    "drop_history_unproved"
 )
 
 
@@ -54,7 +54,7 @@ class Records:
             text = f"an event has at most {MESSAGE_BYTES_MAX} bytes: send larger data with upload()"
             raise NotAcceptedError(text, "too_large")
         position = room.history.tick(wall_s(), None), b""
-        packets = room.packer.pack(name, payload, position=position, signs_constant=True)
+        packets = room.packer.pack(name, payload, position=position)
         entry = Entry(name, room.shared_key, [codec.encode(**packet) for packet in packets])
         return entry, room.packer.read_own(entry.datagrams, payload)
 

@@ -206,11 +206,9 @@ def test_each_line_is_an_event_up_to_the_first_mistake(room):
     assert [event.data for event in room.latest("n", 9)] == [1, "two"]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("chunk_bytes", [1, 1000])
-def test_a_file_of_windows_gives_the_events_of_utf_8(run, give_input, encoding, chunk_bytes):
-    bom = "\ufeff" * encoding.endswith("be")
-    content = f'{bom}"größe \u0a0a😀"\r\n\r\n2\r\n'.encode(encoding)
+def test_a_file_of_windows_may_have_a_bom_and_carriage_returns(run, give_input, chunk_bytes):
+    content = '"größe \u0a0a😀"\r\n\r\n2\r\n'.encode("utf-8-sig")
 
     give_input(content, chunk_bytes)
     assert data_of(run("send", "n")) == ["größe \u0a0a😀", 2]
@@ -221,12 +219,12 @@ def test_a_file_of_windows_gives_the_events_of_utf_8(run, give_input, encoding, 
 @pytest.mark.parametrize(
     ("content", "option", "data"),
     [
-        ("für".encode("utf-16"), "--text", "für"),
+        ("für".encode("utf-8-sig"), "--text", "für"),
         (b"a\0b\0", "--text", "a\0b\0"),
         (b"\xff\xfea", "--bytes", b"\xff\xfea"),
     ],
 )
-def test_only_text_with_a_bom_is_converted(run, give_input, room, content, option, data):
+def test_only_text_loses_its_bom(run, give_input, room, content, option, data):
     give_input(content)
 
     run("set", "v", option)
@@ -239,10 +237,10 @@ def test_only_text_with_a_bom_is_converted(run, give_input, room, content, optio
     [
         (b"NaN\n2", "JSON lacks", "no line is stored; send the input again from line 1"),
         (b'1\n"\xe4"', "not UTF-8", "line 1 is stored; send the input again from line 2"),
-        ("1\n2\n3".encode("utf-16")[:-1], "damaged UTF-16", "lines 1 to 2 are stored"),
+        ("1\n2".encode("utf-16"), "convert it with iconv", "no line is stored"),
         (b"1\n\n" + bytes(9_000_000), "more than", "lines 1 to 2 are stored"),
     ],
-    ids=["nan", "latin-1", "truncated", "large"],
+    ids=["nan", "latin-1", "utf-16", "large"],
 )
 def test_a_failure_says_which_lines_are_stored(fail, give_input, content, cause, outcome):
     give_input(content, 1 << 20)
@@ -284,7 +282,7 @@ def test_an_outage_says_which_lines_are_stored_and_promises_no_queue(site):
     assert outcome == "line 1 is stored, and line 2 may be stored; later lines were not sent"
 
 
-def test_follow_repeats_no_old_event_when_its_search_gives_up(run, room, monkeypatch):
+def test_follow_misses_no_event_after_a_search_that_finds_none(run, room, monkeypatch):
     """The new event is sent from within the command, so that it comes right after the search."""
     search = lookback.latest
 
@@ -293,10 +291,8 @@ def test_follow_repeats_no_old_event_when_its_search_gives_up(run, room, monkeyp
         await asyncio.to_thread(room.send, "command", "new")
         return events
 
-    monkeypatch.setattr(lookback, "OTHERS_MAX", 3)
     monkeypatch.setattr(lookback, "latest", search_then_send)
-    for name in ["command"] * 2 + ["reading"] * 8:
-        room.send(name, "old")
+    room.send("reading", "old")
 
     assert data_of(run("follow", "command", "--latest=1", "-n1")) == ["new"]
 
@@ -391,6 +387,14 @@ def test_the_id_purges_the_room_and_a_reader_learns_of_the_gap(site, room, run, 
 
     assert run("read", "n") == []
     assert "may lack events" in fail("read", "n", "--after", first.cursor)
+
+
+def test_a_purged_value_counts_as_missing(site, room, run):
+    room.set_value("limit", 5)
+    shell("srpnode history purge --application hello", site.node)
+
+    assert data_of(run("get", "limit", "--default=0")) == [0]
+    assert data_of(run("set", "limit", "1", "--if-missing")) == [1]
 
 
 def test_a_file_overrides_the_secret_of_the_environment(run, room, secret, tmp_path, monkeypatch):
