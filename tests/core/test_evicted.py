@@ -1,6 +1,7 @@
 """A comparison of summaries brings a full node nothing that it has evicted."""
 
 import json
+import random
 from pathlib import Path
 
 import pytest
@@ -128,3 +129,60 @@ def test_equal_servers_repair_a_quiet_room_for_as_long_as_they_hold_it():
     net.run(600)
 
     assert second.missing(quiet) == [0, 0]
+
+
+def aged_week():
+    """Both servers have had the same three days, of which the small one keeps a part."""
+    net = Network()
+    small = net.add_server(cache_max_bytes=SMALL_BYTES)
+    large = net.add_server(cache_max_bytes=16 * SMALL_BYTES)
+    net.link_all()
+    for _ in range(9):
+        net.run(30)
+        net.fill([small, large], 200, size=554)
+        net.skip(8 * 3600)
+    return net, small, large
+
+
+def test_servers_of_different_sizes_are_calm_while_both_hold_six_hours():
+    net, small, large = aged_week()
+    ids = net.publish(large.endpoints[:1], 20, size=554)
+    net.run(300)
+    before = small.count("sync_summaries"), small.count("cache_inserted")
+
+    net.run(1500)
+
+    assert small.missing(ids) == [0, 0]
+    assert (small.count("sync_summaries"), small.count("cache_inserted")) == before
+
+
+def test_a_small_server_that_restarts_fetches_none_of_the_older_days():
+    net, small, large = aged_week()
+    held, before = small.identities[0].held(), large.count("sync_packets")
+
+    small.restart()
+    net.run(2)
+    small.wait_until_ready()
+
+    assert small.identities[0].held() == held
+    assert large.count("sync_packets") - before <= 4 * 200
+
+
+def test_servers_that_evict_in_different_orders_forget_the_same_ids():
+    """Each charges the rooms that the other has relayed to one account, so each evicts others."""
+    net = Network(loss=0)
+    servers = [net.add_server(cache_max_bytes=SMALL_BYTES, ports=[3511]) for _ in range(2)]
+    net.link_all()
+    net.run(30)
+    draws = random.Random(1)
+
+    for _ in range(2500):
+        user = int(40 * draws.random() ** 2)
+        room = named(str(user))
+        net.publish(servers[user % 2].endpoints, size=554, sender=user, subcluster_id=room)
+        net.run(0.2)
+    net.run(10)
+
+    first, second = (server.identities[0] for server in servers)
+    assert set(first.held()) != set(second.held())
+    assert first.node.gauges()["summary"] == second.node.gauges()["summary"]

@@ -1,0 +1,84 @@
+"""However large the cache is, a Socket peer is offered no more packets than it can remember."""
+
+import pytest
+
+from srpnode.config.schema import Application
+from srpnode.core import codec
+from tests.core.syncing import below, got
+from tests.support.core import inside
+from tests.support.core.applications import Host
+from tests.support.core.world import CLUSTER, MAIN, SUB, Peer, named, number
+
+pytestmark = pytest.mark.full
+
+PLAIN_PACKETS, MODULE_IDS, LIVE_PACKETS = 6604, 32_768, 1024
+OTHER = named("another room")
+UNLIMITED = {"sync_per_minute": 0, "sync_summaries_per_minute": 0, "cache_max_bytes": 16_000_000}
+
+
+class Member(Peer):
+    """It tells the size of its cache only once, so it gets one round of questions."""
+
+    def pong(self, ping):
+        message = codec.decode(super().pong(ping, **self.size))["message"]
+        self.size = {}
+        return codec.encode(codec.PONG, usr2=self.mark_of_outbox, message=message)
+
+
+def fill(host, rooms):
+    """Publishes a packet in each of these rooms. Returns the IDs."""
+    writer = host.prove(host.publisher)
+    ids = [named(str(host.published + n)) for n in range(len(rooms))]
+    host.published += len(ids)
+    batch = [
+        (writer.publish(b"x", packet_id=each, cluster_id=CLUSTER, subcluster_id=room), *source)
+        for each, room in zip(ids, rooms, strict=True)
+        for source in [(number(writer.address), writer.port, MAIN)]
+    ]
+    for first in range(0, len(batch), 500):
+        inside.receive_batch(host.node, batch[first : first + 500], host.mono_us, host.wall_ms)
+    return ids
+
+
+def join(host, rooms, packets=0, has_outbox=False):
+    member = Member("198.51.100.1")
+    member.size, member.mark_of_outbox = {"cacheSize": packets}, b"\1" if has_outbox else None
+    host.prove(member)
+    for member.subcluster in rooms:
+        host.send(member, member.join())
+    return member
+
+
+def test_a_plain_peer_gets_the_newest_packets_of_all_its_rooms_together():
+    host = Host(**UNLIMITED)
+    rooms = [OTHER] * 10 + [SUB, named("foreign"), SUB, OTHER] * 2500
+    ids = fill(host, rooms)
+    own = [each for each, room in zip(ids, rooms, strict=True) if room in (SUB, OTHER)]
+
+    member = join(host, [OTHER, SUB])
+    host.advance(25)
+
+    assert sorted(got(member)) == sorted(own[-PLAIN_PACKETS:])
+
+
+def test_a_module_without_pages_is_asked_about_no_more_than_it_remembers():
+    host = Host(**UNLIMITED)
+    ids = fill(host, [SUB] * (MODULE_IDS + 100))
+
+    member = join(host, [SUB], packets=6000, has_outbox=True)
+    host.advance(0.1)
+
+    assert below(member.received)[0] == ids[-MODULE_IDS].hex()[:8]
+
+
+def test_retained_packets_leave_a_plain_peer_room_for_new_events():
+    host = Host(Application("cluster", cache_retention="7d"), **UNLIMITED)
+    ids = fill(host, [SUB] * 7000)
+    host.pass_time(86_400)
+    host.advance(200)
+    current = fill(host, [SUB] * 100)
+
+    member = join(host, [SUB])
+    host.advance(25)
+
+    assert got(member) == current + ids[100 + LIVE_PACKETS - PLAIN_PACKETS :]
