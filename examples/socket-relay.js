@@ -1,6 +1,5 @@
 // @ts-nocheck
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
-// @ts-nocheck
 /*! From srpnode 0.19.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
 // It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
@@ -14,7 +13,8 @@
 // _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
 //   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
-// config                 saved.js        A saved state lacks the outbox and the evicted IDs.
+// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// Encryption.createId    readers.js      Nothing tells whether a peer ID outlasts the program.
 // getMetrics             index.js        rc.8 has this method only with its worker.
 // the limit of listeners index.js        Ours, or one for each room, cause a warning about a leak.
 //
@@ -38,9 +38,11 @@
 //   _onPublish
 // _onPublish             outbox.js       A partner's event from an outage never reaches a server.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
+// cache.delete           eviction.js     rc.8 expires the first fragments of an unfinished event.
+// cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
-// _onSync, mcast         catchup.js      The peer never asks for the events that it has missed.
+// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onConnection          pool.js         A partner that returns to a punch socket gets another one.
 //                        servers.js      A server's ping from a new address keeps its old one.
@@ -73,7 +75,7 @@
 import { Buffer } from 'socket:buffer'
 import { randomBytes } from 'socket:crypto'
 import { lookup } from 'socket:dns/promises'
-import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
+import { Cache, Encryption, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 const FURTHER_LISTENERS = 16 // of one event
@@ -180,16 +182,22 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply, hasState: boolean) => void} */
+/**
+ * @param {Bus} peer
+ * @param {Core} core
+ * @param {Entry[]} entries
+ * @param {TokenSupply} credential
+ * @param {boolean} hasState whether the options are a saved state
+ */
 function attachParts(peer, core, entries, credential, hasState) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, credential)
   outboxes.set(peer, outbox)
   const confirmations = new Confirmations(core, entries, outbox, probe)
-  const visits = new Visits(core, hasState)
+  const visits = new Visits(core, credential, hasState)
   const eviction = new Eviction(core, visits, hasState)
-  const catchUp = new CatchUp(core, entries, eviction, visits)
+  const catchUp = new CatchUp(core, eviction, visits)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -266,6 +274,7 @@ function readPacket(peer, parts, packet, from) {
       confirmations.readPong(entry, packet)
       moves.readPong(entry, packet)
     }
+    parts.catchUp.readPong(packet, from)
     acceptReflection(core, packet)
   } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
     partners.readMessage(packet, from)
@@ -493,189 +502,133 @@ async function reportError(core, text, fields) {
 }
 
 // --- catchup.js ---
-// @ts-nocheck
-// Fetches the events that the program lacks. core/cache/pages.pxd has the format.
+// Fetches the events that the program lacks.
 //
-// Each join of a room begins a walk. The peer joins at each heartbeat, and we do after a mishap.
-//
-// 1. We request the page after our cursor, and the server lists the IDs of its packets.
-// 2. We request the same page again, with the packets that we lack, until we have them all.
-// 3. The cursor moves on, and we continue while more follows.
-//
-// So we have had each packet before a cursor. A server that does not know a cursor begins with its
-// oldest packet since a time (visits.js). That costs only listings, so we save no cursors.
+// An event that a server holds reaches the program, however long that was away. Only the device
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
+// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
+// mishap. This file has what the walks of all rooms share.
 
-const PAGE_REQUEST = 8 // labels, in `usr1`
-const PAGE_LISTING = 2
-const FIRST_CURSOR = '00'.repeat(8)
 const WINDOW_PACKETS = 32 // on their way, for all rooms together
-const TIMEOUTS_MS = [400, 600, 900, 1400, 2000, 3000] // after them, the next join tries again
-const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
 
 class CatchUp {
   #core
-  #entries
   #eviction
   #visits
-  /** @type {Map<string, Walk>} by cluster and subcluster */
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {Map<string, Walk>} by room */
   #walks = new Map()
+  #noticedMs = -Infinity
 
   /**
    * @param {Core} core
-   * @param {Entry[]} entries
    * @param {Eviction} eviction
    * @param {Visits} visits
    */
-  constructor(core, entries, eviction, visits) {
-    this.#visits = visits
+  constructor(core, eviction, visits) {
     this.#core = core
-    this.#entries = entries
     this.#eviction = eviction
+    this.#visits = visits
   }
 
   /** @param {Decoded} join our own */
   begin({ clusterId, subclusterId }) {
-    const key = Buffer.concat([clusterId, subclusterId].map(id => Buffer.from(id))).toString('hex')
-    const room = { clusterId, subclusterId }
-    const walk = this.#walks.get(key) ?? { key, room, places: new Map(), copies: new Map(), wanted: [] }
-    walk.visitS ??= this.#visits.read(key)
-    this.#walks.set(key, walk)
-    if (!walk.token) this.#turnToNextEntry(walk)
-    walk.timeouts = 0
-    if (walk.wanted.length === 0) this.#request(walk, [])
+    const hasOtherUser = this.#visits.followUser()
+    if (hasOtherUser) this.#walks.clear()
+    const key = nameRoom({ clusterId, subclusterId })
+    if (!this.#walks.has(key)) {
+      const room = { clusterId, subclusterId }
+      this.#walks.set(key, new Walk(this.#core, this, this.#visits, room, key))
+    }
+    this.#walks.get(key).begin()
   }
 
   /**
-   * Each identity has a cache of its own, so they take turns.
-   * @param {Walk} walk
+   * A server that serves no pages looks for our missed events itself.
+   * @type {(pong: Decoded, from: Endpoint) => void}
    */
-  #turnToNextEntry(walk) {
-    const live = this.#entries.filter(entry => !isLost(this.#core, entry))
-    walk.entry = live[(live.indexOf(walk.entry) + 1) % live.length]
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) return void this.#sources.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, { server })
+    this.#sources.get(server).cookie = pong.clock
   }
 
-  /** @type {(walk: Walk, wanted: Listed[]) => Promise<void>} */
-  async #request(walk, wanted) {
-    const { entry, room } = walk
-    const core = this.#core
-    this.#rest(walk)
-    if (!entry || !isOnline() || core.closing || walk.timeouts === TIMEOUTS_MS.length) return
-    walk.wanted = wanted
-    walk.token = Buffer.from(randomBytes(8)).toString('hex')
-    walk.timer = core._setTimeout(() => this.#repeat(walk), TIMEOUTS_MS[walk.timeouts])
-    const bits = wanted.reduce((sum, { place }) => sum | (1n << BigInt(place)), 0n)
-    if (!walk.places.has(entry)) walk.places.set(entry, { cursor: FIRST_CURSOR })
-    const { cursor, sinceS: lastS = walk.visitS } = walk.places.get(entry)
-    const sinceS = this.#visits.chooseSince(walk.key, lastS)
-    const text = walk.token + cursor + toHex(bits, 8) + toHex(entry.cookie ?? 0, 4)
-    const message = Buffer.from(text + toHex(sinceS, 4), 'hex')
-    const request = new Packet({ type: SYNC, ...room, usr1: [PAGE_REQUEST], message })
-    core.send(await Packet.encode(request), entry.port, entry.address)
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
+    if (!walk) return
+    // The peer may take only 512 packets a minute from a sender, but we have asked for these.
+    for (const kind of 'RC') this.#core.rates.delete(`${kind}:${endpointOf(from)}`)
+    walk.readListing(listing)
   }
 
-  /** @param {Walk} walk */
-  #rest(walk) {
-    if (walk.timer) this.#core._clearTimeout(walk.timer)
-    Object.assign(walk, { token: undefined, timer: undefined, wanted: [] })
+  /** @returns {Source[]} those that respond, and admit us */
+  listSources() {
+    const live = this.#core.peers.filter(each => this.#sources.has(each))
+    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
   }
 
-  /**
-   * It asks only for the listing, because the packets may still be on a slow line.
-   * @param {Walk} walk
-   */
-  #repeat(walk) {
-    walk.timeouts += 1
-    if (walk.timeouts % 2 === 0) this.#turnToNextEntry(walk)
-    this.#request(walk, [])
+  /** @returns {number} how many packets one walk may request at once */
+  shareWindow() {
+    const walking = [...this.#walks.values()].filter(each => each.isUnderWay)
+    return Math.ceil(WINDOW_PACKETS / walking.length)
   }
 
-  /** @type {(packet: Decoded, from: Endpoint) => void} */
-  readListing({ message }, from) {
-    const [token, next, more, sent, ids, mark] = splitListing(message)
-    const walk = [...this.#walks.values()].find(each => each.token === token)
-    if (!walk || !findAt([walk.entry], from)) return
-    const { copies, wanted } = walk
-    walk.timeouts = 0
-    for (const { id } of wanted.slice(0, sent)) copies.set(id, (copies.get(id) ?? 0) + 1)
-    const unknown = this.#listUnknown(ids)
-    const lacking = unknown.filter(({ id }) => !(copies.get(id) >= COPIES_MAX))
-    if (lacking.length > 0) {
-      if (sent < wanted.length) return // the server is at a limit, so we wait for the timeout
-      const walking = [...this.#walks.values()].filter(each => each.token).length
-      this.#request(walk, lacking.slice(0, Math.ceil(WINDOW_PACKETS / walking)))
-      return
-    }
-    const hasSkipped = unknown.length > 0 && !this.#core.firewall
-    if (hasSkipped) warnOnce('some events of a server never arrive, and are skipped.')
-    walk.hasSkipped ||= hasSkipped // so the next start tries again
-    copies.clear()
-    this.#advance(walk, next, mark, more)
-  }
-
-  /** @type {(walk: Walk, cursor: string, mark: Mark, more: number) => void} */
-  #advance(walk, cursor, mark, more) {
-    const place = walk.places.get(walk.entry)
-    place.isUnsure ||= mark.timeS === 0 // the server is still fetching from another one
-    place.cursor = place.isUnsure && !more ? FIRST_CURSOR : cursor
-    if (!place.isUnsure && !walk.hasSkipped) {
-      if (!more) place.sinceS = mark.sinceS
-      if (!more || !(mark.timeS < walk.timeS)) this.#visits.write(walk.key, mark)
-      walk.timeS = Math.max(mark.timeS, walk.timeS ?? 0)
-    }
-    if (!more) place.isUnsure = false
-    const unread = this.#entries.find(each => !walk.places.has(each) && !isLost(this.#core, each))
-    if (!more && !unread) return this.#rest(walk)
-    if (!more) walk.entry = unread
-    this.#request(walk, [])
-  }
-
-  /** @type {(ids: string[]) => Listed[]} */
-  #listUnknown(ids) {
-    const unknown = new Map(ids.map((id, place) => [id, { id, place }]))
-    for (const id of ids.length > 0 ? this.#core.cache.data.keys() : []) {
+  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
+  listUnknown(ids) {
+    const unknown = new Set(ids.filter(id => !this.#eviction.hasDropped(id)))
+    for (const id of this.#core.cache.data.keys()) {
+      if (unknown.size === 0) break
       unknown.delete(id.slice(0, SHORT_ID_DIGITS))
     }
-    return [...unknown.values()].filter(({ id }) => !this.#eviction.hasDropped(id))
+    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
+  }
+
+  reportGap() {
+    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
+    this.#noticedMs = steadyMs()
+    const text = 'the server does not reach back to the last visit, so events may be missing.'
+    reportError(this.#core, text, { code: 'events_missed' })
   }
 }
 
-/** @type {(value: number | bigint, bytes: number) => string} */
-function toHex(value, bytes) {
-  return value.toString(16).padStart(2 * bytes, '0')
-}
-
-/** @type {(message: Uint8Array) => [string, string, number, number, string[], Mark]} */
-function splitListing(message) {
-  const text = Buffer.from(message).toString('hex')
-  const ids = (text.slice(36, -16).match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
-  const [timeS, sinceS] = [text.slice(-16, -8), text.slice(-8)].map(each => parseInt(each, 16))
-  return [text.slice(0, 16), text.slice(16, 32), message[16], message[17], ids, { timeS, sinceS }]
+/** @type {(room: RoomIds) => string} */
+function nameRoom({ clusterId, subclusterId }) {
+  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
+  return `${shorten(clusterId)} ${shorten(subclusterId)}`
 }
 
 /** @type {(catchUp: CatchUp) => Wrapper} */
 function takeListings(catchUp) {
   return async (onSync, packet, port, address) => {
-    if (packet.usr1[0] === PAGE_LISTING) catchUp.readListing(packet, { address, port })
-    else await onSync(packet, port, address)
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    if (listing) catchUp.readListing(listing, { address, port })
   }
 }
 
 // --- comparisons.js ---
-// @ts-nocheck
 // Limits a comparison of caches with a member to the rooms that the two have in common.
 //
 // rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
 
-const RETAINED_TTL_MS = 60_000 // core/cache/retention.pxd
+const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
 
 /**
  * The peer offers a packet for six hours after it has got it, also one that is a week old.
  * @type {(core: Core) => Wrapper}
  */
 function withholdRetained(core) {
-  const isOld = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
-  const restrict = isCurrent => packet => isCurrent(packet) && !isOld(packet)
-  return (predicate, value) => (core.dgram ? restrict(predicate(value)) : restrict(predicate)(value))
+  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
+  const restrict = isCurrent => packet => isCurrent(packet) && !isRetained(packet)
+  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
+  return (isCurrent, packet) => restrict(isCurrent)(packet)
 }
 
 /** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
@@ -1190,7 +1143,6 @@ class Entry {
   #resolvedAddress
   #challenge = makeChallenge()
   #verdict = new Verdict()
-  #cookie
 
   /** @param {any} node */
   constructor(node) {
@@ -1219,11 +1171,6 @@ class Entry {
 
   get verdict() {
     return this.#verdict
-  }
-
-  /** @returns {number | undefined} it shows the server that a request comes from our endpoint */
-  get cookie() {
-    return this.#cookie
   }
 
   /** @returns {string | undefined} */
@@ -1292,7 +1239,6 @@ class Entry {
   /** @param {Decoded} pong */
   readPong(pong) {
     const isEchoed = this.isEchoedIn(pong)
-    this.#cookie = pong.clock
     // A server that is installed again has new IDs. The peer would not use it as a relay.
     if (isEchoed) this.peerId = pong.message.responderPeerId
     if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
@@ -1306,13 +1252,14 @@ class Entry {
 //
 // A full peer evicts its newest packet and sends it to the members, who take it for new and do the
 // same, for ever. We drop the oldest packets instead, and send nothing. We do so before the cache
-// is full, because a server looks for missed events only in a cache that can still grow.
+// is full, because a server of 0.18.0 looks for missed events only in a cache that can still grow.
 //
 // A server or a member may send a dropped packet again, so we remember its ID. The saved state has
-// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS.
+// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
+// IDs, we no longer ask the servers for packets of that time (visits.js).
 
 const EVICTED_SHARE = 1 / 8
-const REMEMBERED_IDS = 32_768 // more than a server's default cache holds; 0.5 MB in a saved state
+const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
 
 class Eviction {
   #cache
@@ -1385,7 +1332,7 @@ async function skipExpired(mcast, packet, ...rest) {
 }
 
 /**
- * The other fragments of its event may come in a later visit.
+ * rc.8 would expire a fragment, although the rest of its event may come only in a later visit.
  * @type {(core: Core) => Wrapper}
  */
 function keepFragments({ cache }) {
@@ -1395,7 +1342,7 @@ function keepFragments({ cache }) {
 /** @type {(eviction: Eviction) => Wrapper} */
 function rememberExpired(eviction) {
   return (onDelete, packet) => {
-    if (packet.index >= 0) return
+    if (packet.index >= 0) return // keepFragments() has kept it
     eviction.remember(packet)
     onDelete?.(packet) // from the program's options
   }
@@ -2256,6 +2203,51 @@ function noteOwnPackets(gossip, confirmations, catchUp) {
   }
 }
 
+// --- pages.js ---
+// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+
+const FIRST_CURSOR = '00'.repeat(8)
+const TOKEN_BYTES = 8
+const SERVES_PAGES = 0x80 // among the traits in a pong
+const REQUEST_LABEL = 8 // in `usr1`
+const LISTING_LABEL = 2
+const LISTING =
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
+
+/** @type {(pong: Decoded) => boolean} */
+function servesPages(pong) {
+  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(packet: Decoded) => boolean} of a sync packet */
+function isListing({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === LISTING_LABEL
+}
+
+/** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
+function encodeRequest(room, { token, cursor, wanted, cookie, sinceS }) {
+  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
+  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
+  const message = Buffer.from(text, 'hex')
+  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(packet: Decoded) => Listing | undefined} */
+function decodeListing({ message }) {
+  const fields = LISTING.exec(message?.toString('hex'))?.groups
+  if (!fields) return undefined
+  const { token, cursor, more, sent, tags, times } = fields
+  const ids = (tags.match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
+  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
+  const hasMore = more !== '00'
+  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+}
+
 // --- partners.js ---
 // Keeps a working path to each member, and accepts its direct messages.
 
@@ -2618,6 +2610,78 @@ function queuePunchesApart(core) {
     // A punch that fails is no error, because the two members then use a relay.
     if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
   }
+}
+
+// --- readers.js ---
+// Keeps the visits of a program without a saved state in localStorage.
+//
+// All windows and users share that storage, but each must get the whole week. So each reader has a
+// key of its own, with the user of its token if it has one:
+//
+//   srpVisits PEER_ID USER        {rooms, lastS, owner}: the times of visits.js, the newest of
+//                                 them, and this key
+//   srpVisits window INDEX USER   a copy, if the program has drawn its peer ID in this start
+//
+// Socket's sample draws a new peer ID at each start, so only its window tells who has returned.
+// If a drawn ID comes back, the program stores its IDs, and the copy must not serve another user.
+
+const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
+const READER_KEY = 'srpVisits '
+const READERS_MAX = 32
+const DRAWN_IDS_MAX = 1024
+
+/** @type {Map<string, boolean>} */
+const drawnIds = new Map()
+
+wrap(Encryption, 'createId', async (createId, seed) => {
+  const id = await createId(seed)
+  if (!seed) setNewest(drawnIds, id, true, DRAWN_IDS_MAX)
+  return id
+})
+
+/**
+ * Returns the reader's keys. The first that has a value tells where to continue.
+ * @type {(peerId: string, user: string | undefined) => string[]}
+ */
+function nameReader(peerId, user = '') {
+  const index = globalThis.__args?.index
+  const names = drawnIds.has(peerId) && index >= 0 ? [peerId, `window ${index}`] : [peerId]
+  return names.map(name => `${READER_KEY}${name} ${user}`.trim())
+}
+
+/**
+ * Also deletes the other readers that have not come for a long time, or are too many.
+ * @type {(keys: string[]) => Record<string, Times> | undefined}
+ */
+function loadReader(keys) {
+  const storage = globalThis.localStorage
+  const all = Array.from({ length: storage?.length ?? 0 }, (_, at) => storage.key(at))
+  const readers = all.filter(key => key?.startsWith(READER_KEY)).map(parseReader)
+  readers.sort((one, other) => other.lastS - one.lastS)
+  for (const [rank, { key, lastS, owner }] of readers.entries()) {
+    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
+    const isOurCopy = owner === keys[0]
+    if ((isStale || isOurCopy) && !keys.includes(key)) storage.removeItem(key)
+  }
+  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+}
+
+/** @type {(key: string) => {key: string, lastS: number, owner?: string, rooms?: any}} */
+function parseReader(key) {
+  try {
+    const { lastS, owner, rooms } = JSON.parse(globalThis.localStorage.getItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, rooms }
+  } catch {
+    return { key, lastS: 0 } // a damaged value makes a first visit
+  }
+}
+
+/** @type {(keys: string[], reader: {lastS: number, rooms: Record<string, Times>}) => void} */
+function storeReader(keys, reader) {
+  const text = JSON.stringify({ ...reader, owner: keys[0] })
+  try {
+    for (const key of keys) globalThis.localStorage?.setItem(key, text)
+  } catch {} // The storage is full, so the next start gets more events again.
 }
 
 // --- relays.js ---
@@ -3102,9 +3166,10 @@ const DENIAL_CODES = {
   6: 'subject_full',
   7: 'node_full'
 }
-// The packet ID of a server's pong has the label, and a mark with these bits.
+// The packet ID of a server's pong has the label, its traits, and a mark with these bits.
 const LABEL = 'srp1'
 const LABEL_AT = 20
+const TRAITS_AT = 24
 const MARK_AT = 25
 const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
@@ -3194,56 +3259,300 @@ function showsQuota(pong) {
   return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
 }
 
+/** @type {(pong: Decoded) => {traits: number, mark: number}} */
+function readTrailer({ packetId }) {
+  const hasLabel = packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length) === LABEL
+  return hasLabel
+    ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
+    : { traits: 0, mark: 0 }
+}
+
 /** @type {(pong: Decoded) => string | undefined} */
 function readRefusal(pong) {
   if (showsQuota(pong)) return 'quota'
-  const label = pong.packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length)
-  const mark = label === LABEL ? pong.packetId[MARK_AT] : 0
+  const { mark } = readTrailer(pong)
   if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
   if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
   if (mark & MARK_APPLICATION_FULL) return 'application_full'
 }
 
 // --- visits.js ---
-// Remembers up to when the program has had all packets of each room, by the servers' clock.
+// Remembers how far the program has read each room, so that its next start continues there.
 //
-// Each listing also tells where the next start shall begin: at the first packet that we have not
-// read, but at least six hours back.
-// The times are in the saved state as `config.srpVisits`, or without one in localStorage.
+// All times are seconds of the servers' wall clock. Each room has three:
+//
+//   completeS  We have had all packets that arrived before it.
+//   sinceS     The next start begins there: at the first unread packet, but at least six hours
+//              back. 0 makes a first visit.
+//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
+//
+// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
+
+const ROOMS_MAX = 256
+const TIME_MAX = 2 ** 32 - 1
 
 class Visits {
-  /** @type {Record<string, { sinceS: number, timeS?: number, floorS?: number }>} by room */
-  #rooms
-  #storage
+  #core
+  #credential
+  #hasState
+  /** @type {string[]} the reader's keys in localStorage */
+  #keys = []
+  /** @type {Record<string, Times>} */
+  #rooms = {}
+  #timer
 
-  /** @type {(core: Core, hasState: boolean) => void} */
-  constructor(core, hasState) {
-    this.#rooms = (hasState && core.config.srpVisits) || {}
-    this.#storage = hasState ? undefined : globalThis.localStorage
-    addToSavedState(core, 'srpVisits', () => structuredClone(this.#rooms))
+  /**
+   * @param {Core} core
+   * @param {TokenSupply} credential
+   * @param {boolean} hasState
+   */
+  constructor(core, credential, hasState) {
+    this.#core = core
+    this.#credential = credential
+    this.#hasState = hasState
+    if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
+    addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
   }
 
-  /** @type {(room: string) => number} 0 before the first visit */
-  read(room) {
-    this.#rooms[room] ??= { sinceS: Number(this.#storage?.getItem(`srpVisit ${room}`)) || 0 }
-    return this.#rooms[room].sinceS
+  /** Loads the times of the current user. Returns whether that is another one than before. */
+  followUser() {
+    const keys = nameReader(this.#core.peerId, this.#credential.token?.user)
+    if (this.#hasState || keys[0] === this.#keys[0]) return false
+    this.#keys = keys
+    this.#rooms = selectRecent(loadReader(keys))
+    // This start has forgotten no IDs.
+    for (const times of Object.values(this.#rooms)) times.floorS = 0
+    return true
   }
 
-  /** @type {(room: string, mark: Mark) => void} */
-  write(room, mark) {
-    Object.assign(this.#rooms[room], mark)
-    try {
-      this.#storage?.setItem(`srpVisit ${room}`, String(mark.sinceS))
-    } catch {} // the next start then gets more events again
+  /** @type {(room: string) => Times} it follows the later changes */
+  open(room) {
+    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
   }
 
-  /** @type {(room: string, sinceS: number) => number} */
-  chooseSince(room, sinceS) {
-    return Math.max(sinceS, this.#rooms[room].floorS ?? 0)
+  /**
+   * Only the last page may turn the times back, which follows a clock that was set back.
+   * @type {(times: Times, listing: Listing) => void} for a page that we have finished
+   */
+  advance(times, { hasMore, completeS, sinceS }) {
+    if (hasMore && completeS < times.completeS) return
+    Object.assign(times, { completeS, sinceS, floorS: Math.min(times.floorS, completeS) })
+    // One write serves all rooms of a heartbeat.
+    if (!this.#hasState) this.#timer ??= this.#core._setTimeout(() => this.#store(), TICK_MS)
+  }
+
+  #store() {
+    this.#timer = undefined
+    const rooms = selectRecent(this.#rooms)
+    const [newest] = Object.values(rooms)
+    if (newest) storeReader(this.#keys, { lastS: newest.completeS, rooms })
   }
 
   /** We have forgotten IDs, so we would take earlier packets for new. */
   closePast() {
-    for (const each of Object.values(this.#rooms)) each.floorS = each.timeS
+    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
   }
+}
+
+/**
+ * Returns a copy of the rooms that are worth keeping, newest first.
+ * @type {(rooms: Record<string, Times> | undefined) => Record<string, Times>}
+ */
+function selectRecent(rooms) {
+  const isTime = value => Number.isInteger(value) && value >= 0 && value <= TIME_MAX
+  const isSound = times => [times?.sinceS, times?.completeS, times?.floorS].every(isTime)
+  const read = Object.entries(rooms ?? {}).filter(([, times]) => isSound(times) && times.completeS)
+  read.sort(([, one], [, other]) => other.completeS - one.completeS)
+  const recent = read.filter(([, times]) => times.completeS > read[0][1].completeS - KEPT_S)
+  return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
+}
+
+// --- walk.js ---
+// Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
+//
+// 1. We request the page, and the server lists the IDs of its packets.
+// 2. We request the same page again, with the packets that we lack, until we have them all.
+// 3. The cursor moves on, and we continue while more follows.
+//
+// So we have had each packet before a cursor, and at most one request is under way.
+// Each identity of a server has a cache of its own, and we have a place in each. The first walk
+// reads them all, and later walks take one in turn.
+//
+// A server that does not know a cursor begins at a time that we name (visits.js). That costs only
+// listings, so we save no cursors.
+
+const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
+const LEAST_TIMEOUT_MS = 400
+const TIMEOUT_GROWTH = 1.5
+const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
+const TIMEOUTS_PER_SOURCE = 2
+const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ABSENCE_MS = 180_000 // without a listing
+
+class Walk {
+  #core
+  #catchUp
+  #room
+  #visits
+  #times
+  #firstSinceS
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {Source | undefined} */
+  #source
+  /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
+  #request
+  #timeouts = 0
+  /** @type {Map<string, number>} how often a server has sent each packet of the page */
+  #copies = new Map()
+  #hasSkipped = false
+  #listedMs = -Infinity
+
+  /**
+   * @param {Core} core
+   * @param {CatchUp} catchUp
+   * @param {Visits} visits
+   * @param {RoomIds} room
+   * @param {string} key of the room
+   */
+  constructor(core, catchUp, visits, room, key) {
+    this.#core = core
+    this.#catchUp = catchUp
+    this.#room = room
+    this.#visits = visits
+    this.#times = visits.open(key)
+    this.#firstSinceS = this.#times.sinceS
+  }
+
+  get isUnderWay() {
+    return Boolean(this.#request)
+  }
+
+  begin() {
+    if (this.isUnderWay && this.#timeouts === 0) return
+    if (!this.isUnderWay) this.#turnToNextSource()
+    this.#timeouts = 0
+    this.#requestPage()
+  }
+
+  #turnToNextSource() {
+    const sources = this.#catchUp.listSources()
+    this.#source = sources[(sources.indexOf(this.#source) + 1) % sources.length]
+  }
+
+  /** @param {Listed[]} wanted */
+  async #requestPage(wanted = []) {
+    const source = this.#source
+    this.#rest()
+    if (!source || !isOnline() || this.#core.closing) return
+    const token = randomBytes(TOKEN_BYTES).toString('hex')
+    const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
+    const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
+    this.#request = { token, wanted, sentMs: steadyMs(), timer }
+
+    const { server, cookie } = source
+    const place = this.#findPlace()
+    const sinceS = Math.max(place.sinceS, this.#times.floorS)
+    const request = { token, cursor: place.cursor, wanted, cookie, sinceS }
+    this.#core.send(await encodeRequest(this.#room, request), server.port, server.address)
+  }
+
+  /** @returns {Place} ours at the current source */
+  #findPlace() {
+    const first = { cursor: FIRST_CURSOR, sinceS: this.#firstSinceS, movedMs: steadyMs() }
+    const place = this.#places.get(this.#source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(this.#source, place)
+    return place
+  }
+
+  #rest() {
+    if (this.#request) this.#core._clearTimeout(this.#request.timer)
+    this.#request = undefined
+  }
+
+  /** It asks only for the listing, because the packets may still be on a slow line. */
+  #repeat() {
+    this.#timeouts += 1
+    if (this.#timeouts === TIMEOUTS_MAX) return this.#rest()
+    if (this.#timeouts % TIMEOUTS_PER_SOURCE === 0) this.#turnToNextSource()
+    this.#requestPage()
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => boolean} */
+  isAnsweredBy({ token }, from) {
+    return token === this.#request?.token && Boolean(findAt([this.#source.server], from))
+  }
+
+  /** @param {Listing} listing it follows the packets that the server has sent */
+  readListing(listing) {
+    const { wanted, sentMs } = this.#request
+    this.#request.token = undefined
+    this.#timeouts = 0
+    noteRoundTrip(this.#source, steadyMs() - sentMs)
+    this.#noticeGap(listing)
+
+    const countCopies = id => this.#copies.get(id) ?? 0
+    for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
+    const unknown = this.#catchUp.listUnknown(listing.ids)
+    const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
+    const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
+    if (lacking.length === 0) this.#finishPage(listing, unknown.length > 0)
+    else if (!isServerAtLimit) this.#requestPage(lacking.slice(0, this.#catchUp.shareWindow()))
+  }
+
+  /** @param {Listing} listing */
+  #noticeGap({ completeS, reachS }) {
+    if (completeS === 0) return
+    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
+    this.#listedMs = steadyMs()
+    const leftS = this.#times.completeS // 0 in a first visit
+    if (wasAway && leftS !== 0 && leftS < reachS) this.#catchUp.reportGap()
+  }
+
+  /** @type {(listing: Listing, isIncomplete: boolean) => void} */
+  #finishPage(listing, isIncomplete) {
+    if (isIncomplete && !this.#core.firewall) {
+      this.#hasSkipped = true
+      warnOnce('some events of a server never arrive. The next start tries again.')
+    }
+    this.#copies.clear()
+    this.#movePlace(listing)
+    if (!listing.hasMore) {
+      const unread = this.#catchUp.listSources().find(each => !this.#places.has(each))
+      if (!unread) return this.#rest()
+      this.#source = unread
+    }
+    this.#requestPage()
+  }
+
+  /** @param {Listing} listing of a page that we have finished */
+  #movePlace(listing) {
+    const place = this.#places.get(this.#source)
+    const { cursor, hasMore, completeS, sinceS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    // A server that awaits the cache of another one names no time. Older packets may yet come.
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+    } else if (!this.#hasSkipped) {
+      if (!hasMore) place.sinceS = sinceS
+      this.#visits.advance(this.#times, listing)
+    }
+  }
+}
+
+/** @type {(source: Source) => number} */
+function chooseTimeoutMs({ roundTripMs }) {
+  return roundTripMs === undefined ? FIRST_TIMEOUT_MS : Math.max(2 * roundTripMs, LEAST_TIMEOUT_MS)
+}
+
+/**
+ * The samples include the time that the packets need on the line. One across a sleep is cut short.
+ * @type {(source: Source, sampleMs: number) => void}
+ */
+function noteRoundTrip(source, sampleMs) {
+  const cutMs = Math.min(sampleMs, chooseTimeoutMs(source) * TIMEOUT_GROWTH ** TIMEOUTS_MAX)
+  source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
 }

@@ -12,9 +12,10 @@ const DENIAL_CODES = {
   6: 'subject_full',
   7: 'node_full'
 }
-// The packet ID of a server's pong has the label, and a mark with these bits.
+// The packet ID of a server's pong has the label, its traits, and a mark with these bits.
 const LABEL = 'srp1'
 const LABEL_AT = 20
+const TRAITS_AT = 24
 const MARK_AT = 25
 const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
@@ -104,11 +105,18 @@ export function showsQuota(pong) {
   return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
 }
 
+/** @type {(pong: Decoded) => {traits: number, mark: number}} */
+export function readTrailer({ packetId }) {
+  const hasLabel = packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length) === LABEL
+  return hasLabel
+    ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
+    : { traits: 0, mark: 0 }
+}
+
 /** @type {(pong: Decoded) => string | undefined} */
 function readRefusal(pong) {
   if (showsQuota(pong)) return 'quota'
-  const label = pong.packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length)
-  const mark = label === LABEL ? pong.packetId[MARK_AT] : 0
+  const { mark } = readTrailer(pong)
   if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
   if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
   if (mark & MARK_APPLICATION_FULL) return 'application_full'
