@@ -1,9 +1,9 @@
 """Measures what Socket users in three rooms each cost a node: python -m bench.socket_users
 
 Scripted users (tests/support/core/socket_users.py) arrive, talk, and outlast a restart and a reboot
-of the node, in virtual time. The node has its default limits, and `separate_rooms` unless the users
-have the module. The CPU share is that of both cores, without system calls. The bytes include IP and
-UDP headers, and those of a device are only its traffic with the node.
+of the node, in virtual time. The node has its default limits. The CPU share is that of both cores,
+without system calls. The bytes include IP and UDP headers, and those of a device are only its
+traffic with the node.
 """
 
 import argparse
@@ -28,6 +28,7 @@ HEADS = (
     "of the mean",
     "events not relayed",
     "comparisons and invitations",
+    "pages",
     "uploaded packets",
     "limits",
 )
@@ -62,6 +63,7 @@ def measure(users: Users, phase: str, seconds: int) -> None:
         round(mean(devices_mb)),
         f"{users.count_lost(emitted)} of {sum(len(members) for _, members in emitted)}",
         counters["syncs_started"],
+        counters["sync_pages"],
         users.totals["uploads"],
         ", ".join(limits),
     )
@@ -103,6 +105,7 @@ def main() -> None:
         help="the caches begin with the events of so many hours; 12 without a number",
     )
     parser.add_argument("--module", action="store_true", help="the users have socket-relay.js")
+    parser.add_argument("--cache", type=int, default=16, metavar="MB", help="cache.max_bytes")
     parser.add_argument("--mishaps", nargs="*", choices=MISHAPS, default=MISHAPS)
     parser.add_argument("--minutes", type=int, default=4, help="measured after each mishap")
     options = parser.parse_args()
@@ -110,7 +113,7 @@ def main() -> None:
         options.users,
         aged_hours=options.aged,
         module=options.module,
-        separate_rooms=not options.module,
+        cache_max_bytes=options.cache * 1_000_000,
     )
 
     print_row(*HEADS)

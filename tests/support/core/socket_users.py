@@ -3,7 +3,8 @@
 Only the traffic with the node is scripted. A user pings both identities and joins three rooms at
 each keep-alive. Once a minute it emits an event, and sends the members of one room a direct
 message, which the node relays if their NATs need that. It caches events, passes them on to the
-node, and responds to summaries as the reference peer does.
+node, and responds to summaries as the reference peer does. With the module, it also walks the pages
+of each room that it joins.
 
 Aged users begin with the events of earlier hours. Like the reference peer, they count all of them
 in their pongs, but summarize and upload only those of the last six hours.
@@ -15,6 +16,7 @@ import random
 import time
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
+from functools import partial
 from hashlib import sha1
 from typing import Any
 
@@ -26,6 +28,7 @@ from srpnode.daemon.state.known_peers import LEAST_PER_SECOND, SPAN_MAX_S
 from srpnode.net.stepper import Stepper
 from tests.support.core.disk import write_cache
 from tests.support.core.old_packets import TTL_S, fill_caches
+from tests.support.core.walks import LISTING_LABEL, Walk
 from tests.support.core.world import (
     CLUSTER,
     MAIN,
@@ -49,7 +52,8 @@ ROOMS = 3
 PORTS = 3511, 3512
 ADDRESS, PORT, SYMMETRIC = 15, 7, 5
 MIXED_NATS = PORT, SYMMETRIC, PORT, SYMMETRIC, ADDRESS, PORT
-KEEPS_TO_ROOMS = b"\x02"  # in `usr4` of the module's pongs
+MODULE_MARKS = {"usr2": b"\x01", "usr4": b"\x02", "next_id": b"\x01"}  # of web/socket/proof.js
+TIMEOUT_STEPS = 40, 60, 90, 135, 200, 300  # of the requests for a page
 OTHER_HASH = "0" * 40  # a user's true summary would differ from the node's in any case
 FULL_PACKETS = 6604
 DROPPED_PACKETS = FULL_PACKETS // 8  # by the module, before the cache is full
@@ -69,6 +73,9 @@ class User:
         self.joins: list[bytes] = []
         self.cache: list[str] = []  # sorted packet IDs
         self.older_packets = 0  # further ones in its cache, which are in no summary
+        self.walks: list[Walk] = []
+        self.cookies = [0] * len(PORTS)
+        self.heartbeats = index  # its walks take the identities in turn
         self.is_present = False
         self.bytes = 0  # to and from the node
 
@@ -103,7 +110,7 @@ class Users:
     """`totals` counts the node's datagrams and their bytes, and `cpu_s` is the cores' time.
 
     aged_hours   the users have talked for so long before, and the node has served them
-    module       their pongs have the mark of socket-relay.js
+    module       they walk pages, and their pongs have the marks of socket-relay.js
     """
 
     def __init__(
@@ -125,7 +132,8 @@ class Users:
         self.cpu_s = 0.0
         self._loss = loss
         self._limits = limits
-        self._mark = KEEPS_TO_ROOMS if module else None
+        self._marks = MODULE_MARKS if module else {}
+        self._is_aged = aged_hours > 0
         self._step = 0
         self._by_address = {user.peer.address: user for user in self.users}
         self._actions: defaultdict[int, list[Any]] = defaultdict(list)
@@ -311,6 +319,12 @@ class Users:
         self._plan(KEEP_ALIVE_STEPS, self._keep_alive, user)
         self._plan(self.random.randint(STEPS_PER_S, MINUTE_STEPS), self._talk, user)
         user.is_present = True
+        if self._marks:
+            since_s = self._wall_ms() // 1000 - TTL_S if self._is_aged else 0
+            identities = range(len(PORTS))
+            user.walks = [Walk(room, each, since_s) for room in user.rooms for each in identities]
+        for walk in user.walks:
+            self._request_page(walk, user)
 
     def _send_to_both(self, user: User, packets: list[bytes]) -> None:
         for data in packets:
@@ -320,6 +334,23 @@ class Users:
     def _keep_alive(self, user: User) -> None:
         self._send_to_both(user, [user.make_heartbeat(), *user.joins])
         self._plan(KEEP_ALIVE_STEPS, self._keep_alive, user)
+        user.heartbeats += 1
+        for walk in user.walks:
+            if walk.identity == user.heartbeats % len(PORTS) and not walk.token:
+                self._request_page(walk, user)
+
+    def _request_page(self, walk: Walk, user: User) -> None:
+        token = self.random.randbytes(8)
+        self._send(user, walk.identity, walk.make_request(token, user.cookies[walk.identity]))
+        self._plan(TIMEOUT_STEPS[walk.timeouts], partial(self._repeat_request, walk, token), user)
+
+    def _repeat_request(self, walk: Walk, token: bytes, user: User) -> None:
+        if walk.token != token:
+            return
+        walk.token = b""
+        walk.timeouts = (walk.timeouts + 1) % len(TIMEOUT_STEPS)
+        if walk.timeouts:
+            self._request_page(walk, user)
 
     def _talk(self, user: User) -> None:
         user.peer.subcluster = room = self.random.choice(user.rooms)
@@ -351,8 +382,20 @@ class Users:
             self._respond_to_ping(user, identity, dict(codec.read_message(data)))
         elif kind == codec.PUBLISH:
             self._cache_event(user, identity, data)
+        elif kind == codec.PONG:
+            user.cookies[identity] = codec.decode(data)["clock"] or user.cookies[identity]
         elif kind == codec.SYNC:
-            self._respond_to_summary(user, identity, codec.decode(data)["message"])
+            frame = codec.decode(data)
+            if frame["usr1"] == LISTING_LABEL:
+                self._read_listing(user, frame["message"])
+            else:
+                self._respond_to_summary(user, identity, frame["message"])
+
+    def _read_listing(self, user: User, message: bytes) -> None:
+        for walk in user.walks:
+            is_answered = walk.token and message.startswith(walk.token)
+            if is_answered and walk.read_listing(message, user.list_cached):
+                self._request_page(walk, user)
 
     def _respond_to_ping(self, user: User, identity: int, ping: dict[str, Any]) -> None:
         pong = {
@@ -366,7 +409,7 @@ class Users:
             "cacheSummaryHash": OTHER_HASH,
         }
         message = codec.write_message(pong)
-        self._send(user, identity, codec.encode(codec.PONG, usr4=self._mark, message=message))
+        self._send(user, identity, codec.encode(codec.PONG, **self._marks, message=message))
 
     def _cache_event(self, user: User, identity: int, data: bytes) -> None:
         frame = codec.decode(data)
