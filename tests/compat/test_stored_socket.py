@@ -15,10 +15,18 @@ OPEN = """
 const peer = await connect({ ...STATE, signingKeys: options.signingKeys }, entries)
 device.isReopened = true
 return peer"""
+OPEN_STORAGE = """
+for (const item of Object.entries(STORAGE)) localStorage.setItem(...item)
+return connect({ ...options, peerId: STATE.config.peerId }, entries)"""
+NOTE_SINCE = """
+peer.on('#send', ({ type, usr1, message }) => {
+  if (type === 7 && usr1[0] === 8) note(message.readUInt32BE(28))
+})"""
 # The program ignores short summaries, so only the outbox can bring its events to the server.
 HABIT = """
-if (device.isReopened) core.firewall = ({ type, message }) => type !== 7 || message[0] >= 8
-else setTimeout(() => {
+if (device.isReopened) {
+  core.firewall = ({ type, usr1, message }) => type !== 7 || usr1[0] || message[0] >= 8
+} else setTimeout(() => {
   const [{ port, address }] = core.peers
   for (const text of RECEIVED) core.send(Buffer.from(text, 'base64'), port, address)
 }, 5000)
@@ -41,3 +49,19 @@ def test_a_saved_state_sends_its_waiting_events_and_knows_the_old_ones(path):
     waiting = ["offline"] if release == "0.17.0" else ["dead line", "offline"]
     assert sorted(other) == [*waiting, *(f"old {number}" for number in range(6))]
     assert (own, run.errors) == ([], [])
+
+
+@pytest.mark.parametrize("source", ["state", "storage"])
+@pytest.mark.parametrize("path", sorted(FOLDER.glob("0.19.0_*")), ids=lambda path: path.stem)
+def test_a_program_continues_to_read_where_its_last_visit_has_ended(path, source):
+    recording = json.loads(path.read_text())
+    (times,) = recording["state"]["config"]["srpVisits"].values()
+    start = OPEN if source == "state" else OPEN_STORAGE
+    for name in "state", "storage":
+        start = start.replace(name.upper(), json.dumps(recording[name]))
+    population = Population([Member(SYMMETRIC, start=start)], arrival_s=1, is_idle=True, length_s=5)
+
+    with Model(path.stem.split("_")[1]) as model:
+        run = model.run(population, seed=2, module=True, habit=NOTE_SINCE)
+
+    assert run.journals[0].notes[0][1] == times["sinceS"] > 0

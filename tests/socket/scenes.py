@@ -19,6 +19,7 @@ PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
 ANN = "return mint('ann', 3600)"
 BOB = "return mint('bob', 3600)"
 RESTART, NEW_KEYS = "restart", "new keys"
+DRAW_ID = "options.peerId = await Encryption.createId()\n"  # as Socket's sample does at each start
 # The `start` of a member that saves its state when it is closed.
 FROM_SAVED_STATE = """
 if (!earlier) return connect(options, entries)

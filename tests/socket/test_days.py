@@ -1,6 +1,6 @@
-"""Programs get through days of random mishaps, in virtual time.
+"""Programs get through days and weeks of random mishaps, in virtual time.
 
-This runs a hundred new days of each kind, young and aged, with each version of the peer:
+This runs a hundred new ones of each kind (young, aged, week) with each version of the peer:
 
     SRPNODE_LONG=1 SRPNODE_SEED=$RANDOM SRPNODE_DAYS=100 pytest tests/socket/test_days.py -k new
 """
@@ -10,21 +10,24 @@ import os
 import pytest
 
 from tests.socket.days import draw_aged_day, draw_day, list_faults
+from tests.socket.weeks import draw_week, list_broken_promises
 from tests.support.base.replay import SEED
 
 pytestmark = pytest.mark.full
 
-DRAW = {"young": draw_day, "aged": draw_aged_day}
+DRAW = {"young": draw_day, "aged": draw_aged_day, "week": draw_week}
 NEW_DAYS = int(os.environ.get("SRPNODE_DAYS") or 10)
 FIXED_DAYS = [2, 15, 100, 132, 133, 138, 508]
 LONG_AGED_DAYS = [3, 1059, 1092, 2046, 5053]
 FIXED_AGED_DAYS = [2, *(pytest.param(n, marks=pytest.mark.long) for n in LONG_AGED_DAYS)]
+FIXED_WEEKS = [1, 2]
 
 
 def assert_good_day(model, kind, seed):
     day = DRAW[kind](seed)
 
-    faults = list(list_faults(day, day.play(model)))
+    judge = list_broken_promises if kind == "week" else list_faults
+    faults = list(judge(day, day.play(model)))
 
     settings = f"SRPNODE_LONG=1 SRPNODE_SEED={seed} SRPNODE_DAYS=1"
     again = f"{settings} pytest tests/socket/test_days.py -k 'new and {kind}'"
@@ -39,6 +42,11 @@ def test_programs_get_through_a_known_day(model, seed):
 @pytest.mark.parametrize("seed", FIXED_AGED_DAYS)
 def test_programs_get_through_a_known_aged_day(model, seed):
     assert_good_day(model, "aged", seed)
+
+
+@pytest.mark.parametrize("seed", FIXED_WEEKS)
+def test_the_promise_holds_in_a_known_week(model, seed):
+    assert_good_day(model, "week", seed)
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Records the saved state of a Socket program, for test_stored_socket.py:
+"""Records the saved state and localStorage of a Socket program, for test_stored_socket.py:
 
 python -m tests.compat.stored.record_socket [RELEASE]
 
@@ -30,12 +30,16 @@ if (device.address === '198.18.100.100') {
   at(35, async () => {
     const { peers, ...state } = await (peer.getState ?? peer.state)()
     const config = { ...state.config, signingKeys: undefined, sharedKey: undefined }
-    note(JSON.stringify({ state: { ...state, config }, received: [...received.values()] }))
+    const keys = Array.from({ length: localStorage.length }, (_, at) => localStorage.key(at))
+    const storage = Object.fromEntries(keys.map(key => [key, localStorage.getItem(key)]))
+    note(JSON.stringify({ state: { ...state, config }, storage, received: [...received.values()] }))
   })
 } else for (let number = 0; number < 6; number++) at(3, () => room.emit('said', `old ${number}`))
 """
 OUTAGES = [Disruption("cut", 0, 10, 10, 60), Disruption("disconnect", 0, 20, 20, 60)]
-PAIR = Population([Member(SYMMETRIC)] * 2, OUTAGES, arrival_s=1, is_idle=True, length_s=40)
+PAIR = Population(
+    [Member(SYMMETRIC)] * 2, OUTAGES, arrival_s=1, is_idle=True, length_s=40, uptime_s=60
+)
 
 
 def main(release: str = "") -> None:

@@ -7,6 +7,7 @@ const isBefore = (a, b) => a.ms < b.ms || (a.ms === b.ms && a.serial < b.serial)
 export class Clock {
   #heap = []
   #serial = 0
+  #endMs = 0 // of pass()
 
   constructor(ms) {
     this.ms = ms
@@ -31,14 +32,21 @@ export class Clock {
   }
 
   async pass(ms) {
-    const endMs = this.ms + ms
+    this.#endMs = this.ms + ms
     await settle()
-    while (this.#heap[0]?.ms <= endMs) {
+    while (this.#heap[0]?.ms <= this.#endMs) {
       const entry = this.#takeFirst()
       this.ms = entry.ms
       if (entry.action()) await settle()
     }
-    this.ms = endMs
+    this.ms = this.#endMs
+  }
+
+  /** Jumps ahead, and postpones all actions by as much. */
+  leap(ms) {
+    this.ms += ms
+    this.#endMs += ms
+    for (const entry of this.#heap) entry.ms += ms
   }
 
   #takeFirst() {

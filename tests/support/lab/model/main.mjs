@@ -9,7 +9,6 @@ import { ask } from './pipe.mjs'
 import * as servers from './servers.mjs'
 import { seed, uniform } from './standins.mjs'
 
-const SERVER_START_MS = 3000
 const ARRIVAL_MIN_MS = 500
 const JOINING_MS = 40_000
 const LAST_MESSAGE_MS = 10_000
@@ -71,6 +70,15 @@ function planMoves({ clock, dns }, moves, hosts, entries) {
     clock.at(clock.ms + 1000 * at_s, () => {
       servers.moveNode(hosts[server], entries, address)
       dns.records[name] = address
+    })
+  }
+}
+
+function planLeaps(clock, leaps) {
+  for (const { at_s, length_s } of leaps) {
+    clock.at(clock.ms + 1000 * at_s, () => {
+      ask('leap', Math.ceil(clock.ms * 1000), clock.wallMs, length_s)
+      clock.leap(1000 * length_s)
     })
   }
 }
@@ -140,7 +148,7 @@ async function run({ population, server, habit, module, seed: number }) {
   const turns = planTurns(population)
 
   const { hosts, entries } = await servers[server](world, population.servers)
-  await clock.pass(SERVER_START_MS)
+  await clock.pass(1000 * population.uptime_s)
   const countsFromMs = planOutages(clock, population, hosts)
   planMoves(world, population.moves, hosts, entries)
   const settings = { entries: structuredClone(entries), cluster: population.cluster, habit, module }
@@ -151,6 +159,7 @@ async function run({ population, server, habit, module, seed: number }) {
   }
   const startMs = clock.ms
   planDisruptions(clock, population.disruptions, members)
+  planLeaps(clock, population.leaps)
   for (const { host } of members) host.sentDatagrams = 0
   const allHosts = [...new Set([...hosts, ...members.map(member => member.host)])]
   planMeter(clock, population, allHosts)

@@ -7,12 +7,17 @@ import { randomId } from './standins.mjs'
 
 // This import needs the hooks that load.mjs has registered.
 const { network } = await import('socket:network')
+const { createId } = Encryption
+const idMakers = new WeakMap() // by module, which replaces createId() in its own page only
 let instances = 0
 
 /** Returns a new instance of socket-relay.js, because each page has its own. */
-export function importModule(release) {
+export async function importModule(release) {
   const folder = typeof release === 'string' ? `reference/${release}` : '../examples'
-  return import(`../../../${folder}/socket-relay.js?${++instances}`)
+  Encryption.createId = createId
+  const module = await import(`../../../${folder}/socket-relay.js?${++instances}`)
+  idMakers.set(module, Encryption.createId)
+  return module
 }
 
 const EVENT = 'said'
@@ -27,6 +32,7 @@ export class Member {
   #modules
   #module
   #program
+  #window
   #peer
   #rooms = new Map()
 
@@ -37,6 +43,7 @@ export class Member {
     this.#settings = settings
     this.#mistakes = mistakes
     this.#modules = modules
+    this.#window = host.windows++
     // outcome.py describes the journal.
     this.journal = {
       peer_id: randomId(),
@@ -66,7 +73,9 @@ export class Member {
     }
     const isFirstStart = !this.#program
     this.#module = this.#modules.pop()
+    Encryption.createId = idMakers.get(this.#module)
     this.#program = new Program(this.host, Boolean(this.#settings.module))
+    this.#program.window = this.#window
     this.#program.enter()
     const peer = await this.#open(options, entries.slice(0, entryCount))
     this.#peer = peer

@@ -29,11 +29,13 @@ const drawPort = range => Math.floor(uniform(...range))
 let running = null
 Object.defineProperty(navigator, 'onLine', { get: () => running.host.seemsOnline })
 Object.defineProperty(globalThis, 'localStorage', { get: () => running?.host.storage })
+Object.defineProperty(globalThis, '__args', { get: () => running && { index: running.window } })
 Date.now = () => running?.host.wallMs ?? 0
 
 export class Host {
   sockets = new Map() // listeners by port
   storage = new Storage() // undefined on a device without `localStorage`
+  windows = 0 // the members that run on it
   sentBytes = 0
   sentDatagrams = 0
   receivedBytes = 0
@@ -259,6 +261,7 @@ class Socket extends EventEmitter {
 export class Program {
   #page
   isAlive = true
+  window = 0 // its index in the application
   peer = null
   openSockets = new Set() // those that have a port
   runningTimers = new Set()

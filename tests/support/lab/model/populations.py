@@ -72,6 +72,17 @@ class Move:
 
 
 @dataclass(frozen=True)
+class Leap:
+    """Hours or days pass, in which only the nodes run. All devices sleep, or stay closed.
+
+    The time counts from the last arrival. Like all times of a population, it omits earlier leaps.
+    """
+
+    at_s: float
+    length_s: int
+
+
+@dataclass(frozen=True)
 class Population:
     """The members arrive one after the other, and then talk for `length_s`.
 
@@ -97,8 +108,10 @@ class Population:
     rest_s: float = 0  # they are idle for so long at the end; only its second half counts datagrams
     offline_s: float = 0  # each member's network comes up this long after its start
     servers: int = 1  # they are linked, and the members have the entries of all
+    uptime_s: float = 3  # of the servers, at the first arrival
     outages: Sequence[Outage] = ()
     moves: Sequence[Move] = ()
+    leaps: Sequence[Leap] = ()
     records: dict[str, str] = field(default_factory=dict)  # the address of each name in the DNS
     recovery_s: float = 0  # direct messages count from this long after the last outage began
 

@@ -23,6 +23,7 @@ SERVERS = "srpnode", "reference"
 RELEASE = "0.18.0"  # tests/reference has its socket-relay.js
 NODE_OPTIONS = "--min-semi-space-size=16", "--single-threaded-gc"  # less CPU time for garbage
 ISSUER = Issuer("node", bytes(range(32)))  # of the members' tokens
+LEAP_STEP_S = 20  # within a keep-alive, so that the nodes stay linked
 MAIN = Path(__file__).with_name("main.mjs")
 
 
@@ -34,9 +35,11 @@ class Cores:
         self.stays: dict[str, Stay] = {}  # watched.py fills these two for the run
         self.old_events: list[tuple[float, str]] = []
         self._steppers: list[Stepper] = []
+        self._entries: list[dict[str, Any]] = []
         self._settings = settings
 
     def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
+        self._entries = entries
         self.nodes.clear()
         self._steppers.clear()
         identities = [(at["address"], at["port"], bytes.fromhex(at["peerId"])) for at in entries]
@@ -74,6 +77,21 @@ class Cores:
             stepper.tick()
         output = [(*target, data.hex()) for *target, data in stepper.take_output()]
         return stepper.due_us(), output
+
+    def leap(self, mono_us: int, wall_ms: int, length_s: int) -> None:
+        """Lets the identities run among themselves, with few ticks."""
+        identities = {(at["address"], at["port"]): n for n, at in enumerate(self._entries)}
+        for passed_s in range(LEAP_STEP_S, length_s + 1, LEAP_STEP_S):
+            now = mono_us + 1_000_000 * passed_s, wall_ms + 1000 * passed_s
+            inputs: list[tuple[int, list[Any]]] = [(each, []) for each in identities.values()]
+            for identity, datagram in inputs:
+                _, output = self.step(identity, *now, datagram)
+                source = self._entries[identity]["address"], self._entries[identity]["port"]
+                inputs += [
+                    (identities[address, port], [data, *source, 0, address])
+                    for _, address, port, data in output
+                    if (address, port) in identities
+                ]
 
 
 class Model:
@@ -135,6 +153,9 @@ class Model:
                     self._write(None)
                 case ["age", *values]:
                     cores.age(*values)
+                    self._write(None)
+                case ["leap", *values]:
+                    cores.leap(*values)
                     self._write(None)
                 case ["mint", subject, expires_s]:
                     claims = f"{ISSUER.name}:{expires_s}:{subject}"

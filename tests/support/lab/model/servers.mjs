@@ -22,7 +22,7 @@ function makeEntry({ address }, port) {
 /** Connects an identity's main and probe socket to its core, which runs in runner.py. */
 function connectCore(host, identity, ports) {
   const { clock } = host
-  let tickMs = Infinity
+  let next = { tickMs: Infinity }
 
   function step(...datagram) {
     const nowUs = Math.ceil(clock.ms * 1000)
@@ -31,15 +31,15 @@ function connectCore(host, identity, ports) {
       host.send(Buffer.from(hex, 'hex'), ports[socket], port, address)
     }
     const dueMs = Math.max(dueUs / 1000, clock.ms + TICK_MIN_MS)
-    if (dueMs < tickMs) {
-      tickMs = dueMs
-      clock.at(dueMs, tick)
+    if (dueMs < next.tickMs) {
+      next = { tickMs: dueMs }
+      clock.at(dueMs, tick.bind(null, next))
     }
   }
 
-  function tick() {
-    if (clock.ms !== tickMs) return
-    tickMs = Infinity
+  function tick(planned) {
+    if (planned !== next) return
+    next = { tickMs: Infinity }
     step()
   }
 

@@ -14,6 +14,7 @@ TEXT = re.compile(rb"[0-9a-f]{8} \d+")  # of member.mjs; the model's ciphers hid
 TYPE_DIGITS = slice(8, 10)  # of a datagram in hex
 OLD_MS = 180_000  # the node refuses a copy for so long, whatever its cache knows
 IDLE_SAVE_MS = 60_000  # a disk that no publish has reached steps less often, to save CPU time
+LEAP_LOOK_MS = 3_600_000
 SAVED_MS = 90_000  # a restart greets the peers that were heard within this time
 
 
@@ -92,6 +93,11 @@ class Watched(Cores):
         if self._count_inserted(identity) > inserted:
             self._note_insertion(identity, found[0].decode(), datagram[1], now_ms)
         return result
+
+    def leap(self, mono_us: int, wall_ms: int, length_s: int) -> None:
+        usual_ms, self.look_every_ms = self.look_every_ms, LEAP_LOOK_MS
+        super().leap(mono_us, wall_ms, length_s)
+        self.look_every_ms, self._next_look_ms = usual_ms, 0
 
     def _count_inserted(self, identity: int) -> int:
         return self.nodes[identity].counters()["cache_inserted"]
