@@ -38,6 +38,7 @@ def entry(
         "peerId": peer_id.hex(),
         "natType": nat_type,
         "indexed": True,
+        "clusters": {},
     }
     if not own_names.is_name(host):
         del found["host"]
@@ -54,7 +55,7 @@ def remote_entry(remote: RemoteStatus, resolved: Iterable[str] = ()) -> dict[str
     where = {key: remote[key] for key in ("address", "host", "port", "peerId")}
     if {at for at in resolved if ":" not in at} != {remote["address"]}:
         del where["host"]
-    return {**where, "natType": NAT_UNRESTRICTED, "indexed": True}
+    return {**where, "natType": NAT_UNRESTRICTED, "indexed": True, "clusters": {}}
 
 
 def state_of(peer: dict[str, Any]) -> str:
