@@ -22,12 +22,15 @@ export type Token = string | (() => string | Promise<string>) | null | undefined
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token}} [access] for a private server
+ * @param {{token?: Token, clearSignatures?: boolean}} [settings] `token` is for a private server.
+ *   `clearSignatures` lets members without this module verify our packets, and anybody test guesses
+ *   of their payload.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
-export declare function connect(options: object, nodes: string | readonly (string | object)[], access?: {
+export declare function connect(options: object, nodes: string | readonly (string | object)[], settings?: {
     token?: Token;
+    clearSignatures?: boolean;
 }): Promise<Peer>;
 /**
  * Presents another token to the servers at once, for example after a login.
@@ -45,13 +48,10 @@ export declare function setToken(peer: Peer, token: Token): void;
  */
 export declare function sent(peer: Peer): Promise<void>;
 /**
- * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
- * event once more for each member there, and keeps that member's first path for ever.
- * That disables `member.on()`, and rc.8's `room.stream()`.
- * It also lets members of 0.5.4 meet here if they have first met in another room.
+ * Call this right after `subcluster()`.
  *
  * @param {Room} room
- * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. That is no roster: it
- *   keeps those who have left, and can include peers of other rooms and applications.
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. Unlike `room.peers`,
+ *   it keeps those who have left.
  */
 export declare function watchMembers(room: Room): Map<string, Member>;

@@ -27,11 +27,20 @@
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // join                   rooms.js        Events of a room in another cluster come only by gossip.
+//                        members.js      A server introduces a member long after it has vanished.
 // stream                 partners.js     rc.8 cannot send to a member that it has removed.
 // _message2packets       outbox.js       An event that no server has got ends with the program.
 //                        moves.js        Only the next heartbeat shows a new endpoint.
 //                        fragments.js    Large messages of one size and millisecond share an ID.
+//                        signatures.js   A clear signature confirms guesses of the payload.
+//                        hellos.js       The peer cannot tell that a member has met it or restarted.
+//                        members.js      A greeting may come before the member can receive it.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
+//   _onStream            members.js      member's events, and the messages that precede `#join`.
+// query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
+// subcluster             members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
+//                                        event once more for each member.
 // streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
@@ -66,10 +75,9 @@
 // a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
 // rates, connections,    leftovers.js    These tables only grow.
 //   syncs, streamBuffer
-// room.peers             index.js        0.5.4 encrypts an event once more for each member there.
 
 import { Buffer } from 'socket:buffer'
-import { randomBytes } from 'socket:crypto'
+import { randomBytes, sodium } from 'socket:crypto'
 import { lookup } from 'socket:dns/promises'
 import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
 
@@ -95,20 +103,24 @@ const outboxes = new WeakMap() // by peer
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token}} [access] for a private server
+ * @param {{token?: Token, clearSignatures?: boolean}} [settings] `token` is for a private server.
+ *   `clearSignatures` lets members without this module verify our packets, and anybody test guesses
+ *   of their payload.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
-export async function connect(options, nodes, access) {
+export async function connect(options, nodes, settings) {
   const entries = readEntries(nodes)
-  const credential = new TokenSupply(access?.token)
+  const credential = new TokenSupply(settings?.token)
   const onCore = core => credentials.set(core, credential)
   const { peer, core } = await startPeer(options, entries, onCore)
   if (!core && credentials.has(peer.peer)) {
-    reuseFirstPeer(peer, options, access?.token)
+    reuseFirstPeer(peer, options, settings?.token)
   } else if (CORE_METHODS.every(name => core?.[name])) {
     credentials.set(peer, credential)
-    attachParts(peer, core, entries, credential)
+    const { publicKey } = /** @type {any} */ (options).signingKeys
+    const signing = { key: publicKey, isClear: settings?.clearSignatures }
+    attachParts(peer, core, entries, signing, credential)
   } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
   }
@@ -144,22 +156,15 @@ export async function sent(peer) {
 }
 
 /**
- * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
- * event once more for each member there, and keeps that member's first path for ever.
- * That disables `member.on()`, and rc.8's `room.stream()`.
- * It also lets members of 0.5.4 meet here if they have first met in another room.
+ * Call this right after `subcluster()`.
  *
  * @param {Room} room
- * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. That is no roster: it
- *   keeps those who have left, and can include peers of other rooms and applications.
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. Unlike `room.peers`,
+ *   it keeps those who have left.
  */
 export function watchMembers(room) {
   const members = new Map()
-  watchedRooms.set(room, members)
-  room.on('#join', member => {
-    members.set(member.peerId, member)
-    room.peers.clear()
-  })
+  room.on('#join', member => members.set(member.peerId, member))
   return members
 }
 
@@ -178,8 +183,8 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
-function attachParts(peer, core, entries, credential) {
+/** @type {(peer: Bus, core: Core, entries: Entry[], signing: Signing, credential: TokenSupply) => void} */
+function attachParts(peer, core, entries, signing, credential) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, credential)
@@ -202,10 +207,12 @@ function attachParts(peer, core, entries, credential) {
     prover,
     gossip,
     partners,
+    members: new Members(peer, { core, entries, partners }, signing.key),
     moves
   }
 
   wrapMethods(parts)
+  wrapMessages(peer, parts, signing)
   peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
   peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
   peer.on('#join', (_packet, partner) => partners.add(partner))
@@ -217,15 +224,12 @@ function attachParts(peer, core, entries, credential) {
  * @param {Parts} parts
  */
 function wrapMethods(parts) {
-  const { core, entries, outbox, confirmations, eviction, prover, gossip, partners, moves } = parts
+  const { core, entries, outbox, confirmations, eviction, prover, gossip, partners } = parts
   wrap(core, 'send', queuePunchesApart(core), skipOtherUsers(outbox), proveAndRoute(core, prover))
   wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, confirmations))
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
-  wrap(core, 'join', joinInOwnCluster(core))
   wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core, '_message2packets', keepOwnEvents(outbox), moves.noteSent, makeHeadsUnique)
-  wrap(core, 'onPacket', composeOwnEvents(core))
   wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
   wrap(core.cache, 'insert', evictFirst(eviction))
   wrap(core, '_onPublish', skipEvicted(eviction), carryFreshEvents(outbox, core, gossip))
@@ -236,6 +240,30 @@ function wrapMethods(parts) {
   wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
   wrap(core, 'onInterval', sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
+}
+
+/**
+ * The same for the methods between a room's calls and its packets.
+ * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
+ */
+function wrapMessages(peer, { core, outbox, members, moves }, signing) {
+  const encoders = [makeHeadsUnique, disguiseHello, maskSignature(core, signing)]
+  const decoders = [unmaskSignature(core), unescapeMeta]
+  wrap(peer, 'subcluster', members.repairRoom)
+  wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
+  wrap(
+    core,
+    '_message2packets',
+    keepOwnEvents(outbox),
+    moves.noteSent,
+    members.keepGreetings,
+    ...encoders
+  )
+  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  wrap(core, '_onStream', members.takeHellos)
+  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'query', (query, question) => query(escapeJson(question)))
+  wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
 
 /**
@@ -267,11 +295,12 @@ function readPacket(peer, parts, packet, from) {
     partners.expireDeadPath(packet)
   }
   partners.noteHeard(from)
+  parts.members.read(packet, entry)
   if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
 }
 
 /** @param {Parts} parts */
-function startChecks({ core, entries, credential, outbox, confirmations, moves }) {
+function startChecks({ core, entries, credential, outbox, confirmations, members, moves }) {
   followNames(core, entries)
   runEachTick(core, [
     () => correctFutureTimes(core),
@@ -279,6 +308,7 @@ function startChecks({ core, entries, credential, outbox, confirmations, moves }
     fetchAfterOutages(core, entries),
     () => outbox.check(),
     () => confirmations.check(),
+    () => members.check(),
     () => moves.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
@@ -383,12 +413,103 @@ function reportRefusals(core, entries, credential) {
   }
 }
 
+// --- arrival.js ---
+// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+//
+// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
+// 2. `#join` fires at that echo, or before the member's first message. Other software sends no
+//    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
+// 3. The first direct messages go out again at the two ticks after the echo. A member that echoes
+//    drops such copies.
+
+const ECHO_TICKS = 3
+const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
+const GREETING_COPIES = 2
+const GREETING_PACKETS = 64
+
+class Arrival {
+  /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
+  introductions = new Map()
+  #member
+  #fire
+  #isHeard
+  #ticks = 0
+  #isEchoed = false
+  #hasFired = false
+  #copiesLeft = GREETING_COPIES
+  #greeting = []
+  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
+  #listening = Promise.resolve()
+
+  /**
+   * @param {Bus} member
+   * @param {(event: string) => void} fire calls the room's listeners
+   * @param {() => boolean} isHeard whether the room has a listener for `#join`
+   */
+  constructor(member, fire, isHeard) {
+    this.#member = member
+    this.#fire = fire
+    this.#isHeard = isHeard
+    wrap(this.#member, 'on', (on, ...values) => {
+      const added = on(...values)
+      this.#listening = Promise.allSettled([this.#listening, added])
+      return added
+    })
+  }
+
+  get needsHello() {
+    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+  }
+
+  /** @returns {Decoded[]} the packets to send again */
+  tick() {
+    this.#ticks += 1
+    if (this.#isEchoed || this.#ticks >= ECHO_TICKS) this.#announce()
+    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
+    if (this.#copiesLeft === 0) this.#greeting = []
+    if (!this.#isEchoed || this.#copiesLeft === 0) return []
+    this.#copiesLeft -= 1
+    return this.#greeting
+  }
+
+  noteEcho() {
+    this.#isEchoed = true
+    this.#announce()
+  }
+
+  /** @param {Decoded[]} packets of a direct message to the member */
+  noteSent(packets) {
+    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
+    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
+  }
+
+  /** @param {() => unknown} callHandlers of a message from the member */
+  async deliver(callHandlers) {
+    this.#announce()
+    await this.#listening
+    callHandlers()
+  }
+
+  end() {
+    this.#announce()
+    this.#fire('#leave')
+  }
+
+  /** A program may add its listener long after subcluster(), and no repeat would tell it. */
+  #announce() {
+    if (this.#hasFired || !this.#isHeard()) return
+    this.#hasFired = true
+    this.#fire('#join')
+  }
+}
+
 // --- base.js ---
 // What all parts share.
 
 const TICK_MS = 1000
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 const TYPE_AT = 4 // in a datagram
+const PING = 1
 const PONG = 2
 const INTRO = 3
 const JOIN = 4
@@ -1204,14 +1325,38 @@ function makeHeadsUnique(split, type, message, fields) {
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
-/** @type {(meta: any) => object} */
+/**
+ * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
+ * @type {(meta: any) => object}
+ */
 function addNonce(meta) {
-  const content = meta?.toJSON?.() ?? meta
-  const unique = { ...content, srpNonce: makeChallenge() }
-  const text = JSON.stringify(unique)
-  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
-  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
-  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
+  const content = escapeJson(meta?.toJSON?.() ?? meta)
+  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
+  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/**
+ * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
+ * short. That happens also when it passes a packet on.
+ * @type {(value: any) => any}
+ */
+function escapeJson(value) {
+  const text = JSON.stringify(value) ?? ''
+  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
+}
+
+/** @type {(value: any) => any} */
+function unescapeJson(value) {
+  if (typeof value?.srpJson !== 'string') return value
+  const { srpJson, ...added } = value
+  const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+  return Array.isArray(content) ? content : { ...added, ...content }
+}
+
+/** @type {Wrapper} */
+function unescapeMeta(deliver, packet, ...rest) {
+  packet.meta = unescapeJson(packet.meta)
+  return deliver(packet, ...rest)
 }
 
 /**
@@ -1397,6 +1542,54 @@ function skipStrangers(core, gossip) {
   }
 }
 
+// --- hellos.js ---
+// The hello, by which two members with this module agree that they have met in a room.
+//
+// It is a sealed direct message that poses as a fragment without a head, so no application sees it.
+// Its text has these words:
+//
+// sender  the start of the sender's peer ID, so that nobody can replay it under another name
+// id      random, and new whenever the sender begins to list the receiver; empty while it does not
+// echo    the last `id` that the sender has got from the receiver, or empty
+// asks    "1" if the receiver should respond. A response never asks.
+
+const HELLO_LABEL = 'srp/hello' // in `usr1`
+const HELLO_INDEX = 1
+const SENDER_DIGITS = 8
+
+/** @type {(packet: Decoded) => boolean} */
+function isHello({ usr1 }) {
+  return usr1?.length === HELLO_LABEL.length && String(usr1) === HELLO_LABEL
+}
+
+/**
+ * Returns the fields for a partner's write().
+ * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ */
+function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+  const text = [core.peerId.slice(0, SENDER_DIGITS), id, echo, Number(asks)].join(' ')
+  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+}
+
+/** @type {Wrapper} */
+async function disguiseHello(split, ...message) {
+  const packets = await split(...message)
+  if (isHello(packets[0])) packets[0].index = HELLO_INDEX
+  return packets
+}
+
+/** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
+function readHello(core, { message, subclusterId, usr4 }) {
+  try {
+    const text = core.encryption.open(message, subclusterId.toString('base64')).toString()
+    const [sender, id, echo, asks] = text.split(' ')
+    const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
+    return isOwnName ? { id, echo, asks: asks === '1' } : undefined
+  } catch {
+    return undefined
+  }
+}
+
 // --- leftovers.js ---
 // Deletes what the peer would keep for ever.
 
@@ -1419,6 +1612,303 @@ function dropLeftovers({ connections, peers, rates, streamBuffer, syncs }) {
   for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
     if (isOld(comparedMs)) delete syncs[endpoint]
   }
+}
+
+// --- members.js ---
+// Keeps `room.peers` to those who are there, and fires `#join` and `#leave` in turn for each.
+//
+// The peer creates a member object, and fires `#join` again and again. We take the first of these
+// as an arrival (arrival.js). A member leaves all its rooms:
+//
+// * when its hello has a new ID, because it has restarted or has given us up;
+// * when it has been silent, and then responds to no hello while our server responds;
+// * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
+//
+// A server goes on introducing a member for minutes after it has vanished. So a member that has
+// not responded returns only with a sign of life.
+
+const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
+const QUESTION_EVERY_TICKS = 4 // after that silence
+const RESPONSE_TICKS = 35 // some NATs let nothing in until the member's next heartbeat
+const UNASKED_TICKS = 165 // the silence of a member that sends no hellos
+// A server introduces only some members of a large room at each join, so the limits grow with it.
+const ABSENT_TICKS_PER_MEMBER = 5
+const UNASKED_TICKS_PER_MEMBER = 30
+const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
+const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
+const ECHO_HOPS = 16 // of a join that a server writes about a member
+const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+
+class Members {
+  #peer
+  #core
+  #entries
+  #partners
+  #signingKey
+  /** @type {Map<string, Presence>} by peer ID */
+  #present = new Map()
+  #vanished = new Map() // its keys are peer IDs
+  #repaired = new WeakSet()
+  #joinedMs = 0
+
+  /**
+   * @param {Bus} peer
+   * @param {{core: Core, entries: Entry[], partners: Partners}} parts
+   * @param {Uint8Array} signingKey our public one
+   */
+  constructor(peer, { core, entries, partners }, signingKey) {
+    this.#peer = peer
+    this.#core = core
+    this.#entries = entries
+    this.#partners = partners
+    this.#signingKey = signingKey
+  }
+
+  /** @type {Wrapper} */
+  repairRoom = async (subcluster, options) => {
+    const room = await subcluster(options)
+    if (this.#repaired.has(room)) return room
+    this.#repaired.add(room)
+    this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
+    wrap(room, 'emit', (emit, name, value, more) =>
+      emit(name, value, { ...more, [IS_EVENT]: true })
+    )
+    wrap(room, '_emit', (fire, event, ...values) => {
+      if (event === '#join') this.#list(room, values[0], later => fire(later, ...values))
+      else if (event !== '#leave') fire(event, ...values)
+    })
+    return room
+  }
+
+  /** @type {(room: Bus, member: Bus, fire: (event: string) => void) => void} */
+  #list(room, member, fire) {
+    const { peerId } = member
+    const presence = this.#present.get(peerId) ?? this.#admit(member)
+    if (presence?.arrivals.has(room)) return
+    // A listener that throws must not disturb the other members.
+    const fireSafely = async event => fire(event)
+    const isHeard = () => room.listenerCount('#join') > 0
+    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
+    else room.peers.delete(peerId)
+    if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
+  }
+
+  /** @type {(member: Bus) => Presence | undefined} */
+  #admit({ peerId, _peer: partner }) {
+    if (!partner.write || this.#vanished.has(peerId)) return undefined
+    if (this.#present.size === REMEMBERED_MEMBERS) {
+      warnOnce(`the rooms list only ${REMEMBERED_MEMBERS} members. All others still get events.`)
+      return undefined
+    }
+    const presence = { peerId, id: makeChallenge(), silentTicks: 0, arrivals: new Map() }
+    this.#present.set(peerId, presence)
+    return presence
+  }
+
+  /** @param {Presence} presence */
+  #endArrivals({ peerId, arrivals }) {
+    const ended = [...arrivals.values()]
+    for (const room of arrivals.keys()) room.peers.delete(peerId)
+    arrivals.clear()
+    for (const arrival of ended) arrival.end()
+  }
+
+  /** @param {Presence} presence */
+  #remove(presence) {
+    this.#present.delete(presence.peerId)
+    if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
+    this.#endArrivals(presence)
+  }
+
+  /** @type {(room: Bus, peerId: string, hello: {asks: boolean}) => Promise<void>} */
+  async #sayHello(room, peerId, { asks }) {
+    await Promise.resolve() // partners.js and the reader of a hello finish first
+    const { id, itsId: echo } = this.#present.get(peerId) ?? {}
+    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    await this.#partners.find(peerId)?.write(room.sharedKey, fields)
+  }
+
+  /** @type {Wrapper} */
+  takeHellos = async (onStream, packet, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (isForUs && isHello(packet)) return this.#takeHello(packet)
+    await onStream(packet, ...rest)
+    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
+  }
+
+  /** @param {Decoded} packet */
+  #takeHello(packet) {
+    const peerId = packet.usr4.toString('hex')
+    const room = this.#findRoom(packet)
+    const partner = this.#core.getPeer(peerId)
+    const hello = room && partner && readHello(this.#core, packet)
+    if (!hello) return
+    const earlier = this.#present.get(peerId)
+    if (hello.id && earlier?.itsId && hello.id !== earlier.itsId) this.#meetAgain(earlier, room)
+    const wasListed = earlier?.arrivals.has(room)
+    const arrival = this.#listSender(packet, partner)
+    if (!arrival) return
+    const presence = this.#present.get(peerId)
+    if (hello.id) presence.itsId = hello.id
+    if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
+    if (hello.echo === presence.id) arrival.noteEcho()
+  }
+
+  /**
+   * Our own ID stays, or the two would renew each other for ever. The member returns to its other
+   * rooms if it responds there.
+   * @type {(presence: Presence, room: Bus) => void}
+   */
+  #meetAgain(presence, room) {
+    const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    this.#endArrivals(presence)
+    for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
+  }
+
+  /**
+   * Often only one of two members has learnt of the other in a room, above all on linked servers.
+   * @type {(packet: Decoded, partner: Partner) => Arrival | undefined}
+   */
+  #listSender(packet, partner) {
+    const room = this.#findRoom(packet)
+    const isListed = room?.peers.get(partner.peerId)?._peer === partner
+    if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) presence.signingKey = packet.usr2
+    return presence?.arrivals.get(room)
+  }
+
+  /** @type {(packet: Decoded) => Bus | undefined} */
+  #findRoom(packet) {
+    return this.#peer.subclusters.get(packet.subclusterId.toString('base64'))
+  }
+
+  /** @type {Wrapper} */
+  deliverMessage = (deliver, packet, partner, ...rest) => {
+    const callHandlers = () => deliver(packet, partner, ...rest)
+    const arrival = this.#listSender(packet, partner)
+    return arrival ? arrival.deliver(callHandlers) : callHandlers()
+  }
+
+  /**
+   * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
+   * @type {Wrapper}
+   */
+  deliverEvent = (deliver, packet, port, address, isOwn) => {
+    const callHandlers = () => deliver(packet, port, address, isOwn)
+    const room = this.#findRoom(packet)
+    const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
+    const sender = !isOwn && [...this.#present.values()].find(isSender)
+    if (!sender) return callHandlers()
+    packet.streamFrom = sender.peerId
+    return sender.arrivals.get(room).deliver(callHandlers)
+  }
+
+  /** @type {Wrapper} */
+  keepGreetings = async (split, ...message) => {
+    const packets = await split(...message)
+    const [first] = packets
+    if (first.type !== STREAM || isHello(first)) return packets
+    const receiver = this.#present.get(first.usr3.toString('hex'))
+    receiver?.arrivals.get(this.#findRoom(first))?.noteSent(packets)
+    return packets
+  }
+
+  /** @type {Wrapper} */
+  noteJoin = (join, ...room) => {
+    this.#joinedMs = steadyMs()
+    return join(...room)
+  }
+
+  /** @type {(packet: Decoded, entry: Entry | undefined) => void} */
+  read(packet, entry) {
+    if (packet.type === INTRO && entry) this.#readIntroduction(packet, entry)
+    const author = findAuthor(packet)
+    this.#vanished.delete(author)
+    const presence = this.#present.get(author)
+    if (!presence) return
+    presence.silentTicks = 0
+    presence.isDirect = packet.type === PING || packet.type === PONG
+  }
+
+  /**
+   * An introduction follows the join of either end, and only the member's join shows that it lives.
+   * A symmetric NAT shows each entry another endpoint.
+   * @type {(packet: Decoded, entry: Entry) => void}
+   */
+  #readIntroduction(packet, entry) {
+    const presence = this.#present.get(packet.message?.requesterPeerId)
+    const arrival = presence?.arrivals.get(this.#findRoom(packet))
+    if (!arrival) return
+    const { address, port } = packet.message
+    const earlier = arrival.introductions.get(entry)
+    arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
+    const gapMs = steadyMs() - earlier?.atMs
+    const mayBeOurs = steadyMs() < this.#joinedMs + OWN_JOIN_MS
+    if (!presence.itsId && earlier && !findAt([earlier], { address, port })) {
+      this.#remove(presence)
+    } else if (!presence.itsId || !mayBeOurs) {
+      presence.silentTicks = 0
+    } else if (gapMs < REPEATED_JOIN_MS) {
+      presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
+    }
+  }
+
+  /** Runs once a tick. Without a server, a member's silence means nothing. */
+  check() {
+    const server = findLive(this.#core, this.#entries)
+    for (const presence of this.#present.values()) {
+      for (const [room, arrival] of presence.arrivals) {
+        for (const packet of arrival.tick()) this.#sendAgain(presence.peerId, packet)
+        if (arrival.needsHello) this.#sayHello(room, presence.peerId, { asks: true })
+      }
+      presence.silentTicks = server ? presence.silentTicks + 1 : 0
+      this.#checkSilence(presence, server)
+    }
+  }
+
+  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
+  async #sendAgain(peerId, packet) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
+  }
+
+  /** @type {(presence: Presence, server: Entry) => void} */
+  #checkSilence(presence, server) {
+    const { peerId, itsId, silentTicks, arrivals } = presence
+    const [room] = arrivals.keys()
+    const overdueTicks = silentTicks - allowedTicks(presence)
+    const isDue = overdueTicks >= 0 && overdueTicks % QUESTION_EVERY_TICKS === 0
+    if (itsId && room && isDue) {
+      const partner = this.#partners.find(peerId)
+      if (partner) this.#partners.updatePath(partner, { isBroken: true })
+      this.#sayHello(room, peerId, { asks: true })
+    }
+    if (overdueTicks < RESPONSE_TICKS) return
+    const isOurFault = Date.now() - server.lastUpdate > RESPONSE_TICKS * TICK_MS
+    if (isOurFault) presence.silentTicks = 0
+    else this.#remove(presence)
+  }
+}
+
+/** @type {(presence: Presence) => number} for how long the member may be silent */
+function allowedTicks({ itsId, isDirect, arrivals }) {
+  const sizes = [...arrivals.keys()].map(room => room.peers.size)
+  const members = isDirect && itsId ? 0 : Math.min(REMEMBERED_MEMBERS, ...sizes)
+  if (itsId) return Math.max(ABSENT_TICKS, members * ABSENT_TICKS_PER_MEMBER)
+  return Math.max(UNASKED_TICKS, members * UNASKED_TICKS_PER_MEMBER)
+}
+
+/**
+ * A server also writes connection pongs and joins in a member's name, which prove nothing.
+ * @type {(packet: Decoded) => string | undefined} the ID of the peer that has just sent it
+ */
+function findAuthor({ type, message, hops, usr4 }) {
+  if (type === STREAM) return usr4.toString('hex')
+  if (type === PONG && !message.isConnection) return message.responderPeerId
+  const isRealJoin = type === JOIN && (hops < ECHO_HOPS || message?.rendezvousPort)
+  return type === PING || isRealJoin ? message?.requesterPeerId : undefined
 }
 
 // --- moves.js ---
@@ -1473,9 +1963,9 @@ class Moves {
   }
 
   /** @type {Wrapper} */
-  noteSent = (split, ...message) => {
-    this.#conversation.noteSent()
-    return split(...message)
+  noteSent = (split, type, message, fields) => {
+    if (!isHello(fields)) this.#conversation.noteSent()
+    return split(type, message, fields)
   }
 
   /** An event of one of our rooms has arrived. */
@@ -1485,6 +1975,7 @@ class Moves {
 
   /** @param {Decoded} message a direct one */
   readMessage(message) {
+    if (isHello(message)) return
     const sender = this.#core.getPeer(message.usr4.toString('hex'))
     if (sender) this.#lastMessages.set(sender, message)
     this.#conversation.noteReceived()
@@ -2065,6 +2556,10 @@ function noteOwnPackets(gossip, confirmations) {
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the event
+// once more for each.
+const IS_EVENT = Symbol('event')
+
 class Partners {
   #core
   /** @type {Entry[]} */
@@ -2091,9 +2586,16 @@ class Partners {
   /** @param {Partner} partner one that has fired `#join` */
   add(partner) {
     if (!partner?.write) return
-    const value = (...message) => this.#write(partner, message)
+    // In 0.5.4, a member object keeps the partner of its first `#join`.
+    const value = (sharedKey, fields) =>
+      fields[IS_EVENT] ? [] : this.#write(this.find(partner.peerId) ?? partner, [sharedKey, fields])
     if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
     setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} the one of its last `#join` */
+  find(peerId) {
+    return this.#known.get(peerId)
   }
 
   /**
@@ -2549,8 +3051,6 @@ function pauseFailingPunches(core, entries) {
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
 const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
 
-const watchedRooms = new WeakMap() // with their members
-
 /**
  * Members of two linked servers may be introduced in only one of their rooms. Then only their own
  * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
@@ -2572,9 +3072,7 @@ async function meetInEveryRoom(peer, core, packet) {
   const namesMember =
     type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
   if (!namesMember) return
-  const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
-  // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-  const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
+  const members = peer.subclusters.get(packet.subclusterId.toString('base64'))?.peers
   if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
   const peerId = packet.message?.requesterPeerId
   for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
@@ -2704,6 +3202,46 @@ function creditEntriesByAddress(core, entries) {
     const named = core.getPeer(peerId)
     const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
     if (!isElsewhere) await accept(...values)
+  }
+}
+
+// --- signatures.js ---
+// Hides the signature of a payload under the room's key.
+//
+// The peer signs a payload from its 65th byte on, and sends the signature in the clear, so anybody
+// can test guesses of those bytes. We XOR it with a keyed hash of the sealed payload. The last bit
+// of an Ed25519 signature is never set, so that bit marks a masked one.
+
+const SIGNATURE_BYTES = 64
+const MASKED_BIT = 0x80
+
+/** @type {(core: Core, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
+function toggleMask(core, { sig, subclusterId }, sealed) {
+  const keys = core.encryption.keys[Buffer.from(subclusterId).toString('base64')]
+  if (!keys) return sig
+  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, sealed, keys.privateKey)
+  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
+  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
+}
+
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function maskSignature(core, { isClear }) {
+  return (split, type, sealed, fields) => {
+    if (isClear || !fields.sig) return split(type, sealed, fields)
+    return split(type, sealed, { ...fields, sig: toggleMask(core, fields, sealed) })
+  }
+}
+
+/**
+ * The handlers get a copy, because the cache may hold the packet.
+ * @type {(core: Core) => Wrapper}
+ */
+function unmaskSignature(core) {
+  return (deliver, packet, ...rest) => {
+    const copy = packet.copy()
+    const isMasked = packet.sig[SIGNATURE_BYTES - 1] & MASKED_BIT
+    if (isMasked) copy.sig = toggleMask(core, packet, packet.message)
+    return deliver(copy, ...rest)
   }
 }
 

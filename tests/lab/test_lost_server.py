@@ -63,12 +63,11 @@ async def bring_back(scene, server):
 
 
 class Applications:
-    """Runs the manual's first program, each time behind a new NAT."""
+    """Runs a program, each time behind a new NAT."""
 
     def __init__(self, scene, entries):
         self._scene = scene
-        # Failover must not need this call.
-        self._sample = fill_in_sample(entries).replace("watchMembers(room)", "null")
+        self._sample = fill_in_sample(entries)
 
     def start(self, version, room, more=TICKS):
         return Device(self._scene).run(version, self._sample.replace("lobby", room) + more)

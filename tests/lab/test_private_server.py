@@ -35,7 +35,7 @@ pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 (CONNECT,) = blocks(PAGE, "js", "A private server")
 TALK = """
 const second = await peer.subcluster({ sharedKey: await Encryption.createSharedKey('second') })
-const partners = watchMembers(second)
+const partners = second.peers
 second.on('said', value => console.log(value.toString()))
 setInterval(() => partners.forEach(member => member.emit('said', 'message of NAME')), 500)
 """
@@ -57,7 +57,7 @@ REPLIES = "add rule ip nat track ip daddr {} ct status dnat counter"
 
 
 async def start_sample(scene, server, version, user, fetch=None, more=""):
-    """Runs the manual's first program with a token function, or without one if `user` is empty."""
+    """Runs a program with a token function, or without one if `user` is empty."""
     if not fetch:
         fetch = f"async () => {await mint(scene, server, user)}" if user else "undefined"
     if user == "eve":  # the command mints no token for a blocked user

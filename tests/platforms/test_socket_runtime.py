@@ -1,4 +1,4 @@
-"""The manual's first program and socket-relay.js in the real Socket runtime, behind a NAT.
+"""socket-relay.js in the real Socket runtime, behind a NAT.
 
 Ann runs a minified bundle there. Her partner Bob runs in Node.js.
 """
@@ -28,7 +28,6 @@ from tests.support.clients.devices import (
 )
 from tests.support.clients.internet import Internet
 from tests.support.clients.socket_runtime import (
-    WHOLE_FIRST_PROGRAM,
     fill_in_sample,
     needs_runtime,
     running,
@@ -102,11 +101,11 @@ async def talk(entries, application):
         await eventually_async(lambda: "hello from Python" in application.output, "the reply")
 
 
-def test_the_sample_of_the_manual_talks_with_a_python_client(laboratory, tmp_path):
+def test_a_program_talks_with_a_python_client(laboratory, tmp_path):
     with Internet(link=None) as internet:  # the runtime does not retransmit
         entries = internet.server.entries
         home = internet.home("runtime").namespace
-        source = fill_in_sample(entries[0]["address"], WHOLE_FIRST_PROGRAM)
+        source = fill_in_sample(entries[0]["address"])
 
         with running(home, tmp_path, source) as application:
             internet.home("python").namespace.call(asyncio.run, talk(entries, application))

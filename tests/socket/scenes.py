@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import count, describe, list_copies
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import ISSUER, Cores
@@ -82,8 +82,8 @@ class Servers(Cores):
 
 
 def play(model, habit="", *, cores=None, seed=1, module=MODULE, **changes):
-    """Runs PAIR with these changes. The members use connect() and watchMembers()."""
-    habit = f"{{{habit}\n}}{WATCH_MEMBERS}"
+    """Runs PAIR with these changes. The members use connect()."""
+    habit = f"{{{habit}\n}}{AS_ADVISED}"
     return model.run(replace(PAIR, **changes), seed, module=module, habit=habit, cores=cores)
 
 

@@ -4,15 +4,13 @@ import dataclasses
 
 import pytest
 
-from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count, describe
-from tests.support.lab.model.populations import POPULATIONS, PORT, Member, Population
+from tests.support.lab.model.populations import POPULATIONS
 from tests.support.lab.model.runner import Model
 
 pytestmark = pytest.mark.full
 
 WITHOUT_SAMPLE = "return { publish: (event, value) => room.emit(event, value) }"
-MODULE = {"habit": WATCH_MEMBERS, "module": True}
 # The peer asks its `firewall` about each packet. The NAT discovery needs two of these pongs.
 LOSE_ONE_PONG = """
 let pongs = 0
@@ -34,8 +32,8 @@ def run(name, seeds, **program):
         pytest.param("forgetful", [1, 2, 3], marks=pytest.mark.long),
     ],
 )
-def test_the_sample_saves_the_events_and_nearly_all_direct_messages(name, seeds):
-    plain, advised = run(name, seeds, habit=WITHOUT_SAMPLE), run(name, seeds, **MODULE)
+def test_the_module_saves_the_events_and_nearly_all_direct_messages(name, seeds):
+    plain, advised = run(name, seeds, habit=WITHOUT_SAMPLE), run(name, seeds, module=True)
 
     before, after = count(plain), count(advised)
 
@@ -48,24 +46,15 @@ def test_the_sample_saves_the_events_and_nearly_all_direct_messages(name, seeds)
     ("name", "servers"),
     [("lobby", 2), ("rooms", 1), pytest.param("rooms", 2, marks=pytest.mark.long)],
 )
-def test_members_meet_in_each_watched_room(name, servers):
+def test_members_meet_in_each_room(name, servers):
     population = dataclasses.replace(POPULATIONS[name], length_s=120, servers=servers)
 
     with Model("0.5.4") as model:
-        result = model.run(population, seed=1, **MODULE)
+        result = model.run(population, seed=1, module=True)
 
     outcome = count([result])
     assert (outcome.lost_publishes, result.errors) == (0, [])
     assert outcome.lost_percent < 2, "\n".join(describe(result))
-
-
-def test_a_room_without_the_function_gets_no_further_members():
-    members = [Member(PORT, ["lobby", "private"])] * 2
-
-    with Model("0.5.4") as model:
-        result = model.run(Population(members, length_s=70), seed=1, module=True)
-
-    assert [{room for _, room, _ in each.joins} for each in result.journals] == [{"lobby"}] * 2
 
 
 @pytest.mark.parametrize(

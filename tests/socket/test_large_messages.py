@@ -49,7 +49,7 @@ def emit_with_meta(model, meta):
     return play(model, habit, is_idle=True, length_s=10)
 
 
-@pytest.mark.parametrize("size", [902, 903, 940])
+@pytest.mark.parametrize("size", [883, 884, 940])
 def test_a_meta_that_nearly_fills_the_first_fragment_arrives(model, size):
     run = emit_with_meta(model, json.dumps({"title": "x" * size}))
 
@@ -72,10 +72,18 @@ def test_a_meta_that_is_no_plain_object_keeps_its_content(model, meta, expected)
     assert [list_notes(each) for each in run.journals] == [[expected] * 2] * 2
 
 
-def test_a_meta_that_the_peer_cuts_short_causes_a_warning(model):
-    run = emit_with_meta(model, "{ title: 'café' }")
+@pytest.mark.parametrize("receiver", ["room", "member"])
+def test_a_meta_that_is_not_ascii_arrives(model, receiver):
+    habit = f"""
+    await room.on('large', (_value, {{ meta }}) => note(meta.title))
+    const emit = to => to.emit('large', 'x'.repeat(3000), {{ meta: {{ title: 'café 猫' }} }})
+    room.on('#join', member => emit({receiver}))"""
 
-    assert ["ASCII" in warning for warning in run.warnings] == [True] * 2
+    run = play(model, habit, is_idle=True, length_s=10)
+
+    copies = 2 if receiver == "room" else 1
+    assert [list_notes(each) for each in run.journals] == [["café 猫"] * copies] * 2
+    assert run.errors == []
 
 
 def test_a_direct_message_that_stays_incomplete_leaves_the_buffer_of_rc_8():

@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import SYMMETRIC, Member, Population
 from tests.support.lab.model.runner import Model
@@ -14,7 +13,7 @@ def test_a_relayed_pair_exchanges_events_and_direct_messages(version):
     population = Population([Member(SYMMETRIC)] * 2, arrival_s=1, length_s=40)
 
     with Model(version) as model:
-        run = model.run(population, seed=1, module=True, habit=WATCH_MEMBERS)
+        run = model.run(population, seed=1, module=True)
 
     outcome = count([run])
     assert min(outcome.messages, outcome.publishes) > 0

@@ -52,6 +52,16 @@ def test_queries_reach_the_members_of_linked_servers(model, members):
     assert_only_roommates_exchange(model, members=members, servers=2)
 
 
+def test_a_query_that_is_not_ascii_arrives(model):
+    habit = """
+    peer.on('#query', query => note(query.name))
+    room.on('#join', () => peer.query({ name: 'Zoë', from: core.peerId }))"""
+
+    run = play(model, habit, is_idle=True, length_s=5)
+
+    assert [list_notes(each) for each in run.journals] == [["Zoë"]] * 2
+
+
 def test_queries_reach_plain_peers_in_separate_rooms(model):
     assert_only_roommates_exchange(model, module=False, cores=Cores({"separate_rooms": True}))
 

@@ -9,7 +9,7 @@ from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.applications import pack_settings
 from tests.socket.scenes import MODULE
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import ISSUER, Cores, Model
@@ -72,7 +72,7 @@ def model(request):
 
 def talk(model, cores, token="", module=MODULE, habit="", **settings):
     population = Population([Member(SYMMETRIC, token=token)] * 2, arrival_s=1, **settings)
-    return model.run(population, 1, module=module, habit=habit + WATCH_MEMBERS, cores=cores)
+    return model.run(population, 1, module=module, habit=habit + AS_ADVISED, cores=cores)
 
 
 def list_codes(run):

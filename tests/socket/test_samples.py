@@ -14,7 +14,6 @@ from tests.support.clients.manual import blocks, shell, substitute, talking
 from tests.support.clients.socket_runtime import (
     FIRST_PROGRAM,
     PAGE,
-    WHOLE_FIRST_PROGRAM,
     fill_in_sample,
     make_command,
 )
@@ -27,10 +26,10 @@ MOVE = blocks(PAGE, "js", "Move an existing program")[0].replace("'relay.example
 # Once it knows both other members, it publishes an event and sends each a direct message.
 GREET_BOTH = """
 room.on('#join', function greet() {
-  if (members.size < 2) return
+  if (room.peers.size < 2) return
   room.removeListener('#join', greet)
   room.emit('said', 'event of NAME')
-  for (const peerId of members.keys()) members.get(peerId).emit('said', 'message of NAME')
+  for (const member of room.peers.values()) member.emit('said', 'message of NAME')
 })
 """
 # JSON does not keep the types of the keys.
@@ -50,21 +49,27 @@ peer.on('#ready', async () => {
 })
 """
 MOVED = OPTIONS + MOVE + PRINT_STATE.replace("PREPARE", "delete state.peers")
-WITHOUT_MODULE = """
-options.peers = NODES.map(node => ({ ...node, clusters: {} }))
-const peer = await network(options)
-"""
+(WITHOUT_MODULE,) = blocks(PAGE, "js", "Without the module")
 PLAIN = OPTIONS + WITHOUT_MODULE + PRINT_STATE.replace("PREPARE", "delete state.config.peers")
 
 
 @pytest.mark.parametrize("blank", ["NODES", "SECRET"])
 def test_a_placeholder_that_is_left_fails_at_once(version, blank):
     other = {"NODES": "SECRET", "SECRET": "NODES"}[blank]
-    command = make_command(version, FIRST_PROGRAM.replace(other, "[]"))
+    command = make_command(version, FIRST_PROGRAM.replace(other, "'text'"))
 
     done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
 
     assert f"ReferenceError: {blank} is not defined" in done.stderr
+
+
+def test_two_copies_of_the_first_program_greet_each_other(version, node):
+    command = make_command(version, fill_in_sample(node.ask("info"), FIRST_PROGRAM))
+
+    with talking(command) as one, talking(command) as other:
+        for program in one, other:
+            program.wait_for('the room heard {"food":true}')
+            program.wait_for("a member said hello")
 
 
 def test_three_members_get_each_others_events_and_direct_messages(version, node):
@@ -80,12 +85,12 @@ def test_three_members_get_each_others_events_and_direct_messages(version, node)
                 member.wait_for(f"message of {other}")
 
 
-def test_the_first_program_and_the_commands_hear_each_other(version, node):
+def test_a_program_and_the_commands_hear_each_other(version, node):
     entries = node.ask("info")
     places = ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
-    room = "--cluster=hello", "--subcluster=lobby", "--public", f"--via={places}"
+    room = "--cluster=hello", "--subcluster=lobby", "--public", f"--via={places}", "--socket-peers"
 
-    with talking(make_command(version, fill_in_sample(entries, WHOLE_FIRST_PROGRAM))) as program:
+    with talking(make_command(version, fill_in_sample(entries))) as program:
         program.wait_for("hello from JavaScript")
         assert "hello from JavaScript" in srpnode("listen", "said", "-n1", *room).stdout
         srpnode("publish", "said", "hello from Python", *room, check=True)
@@ -95,7 +100,7 @@ def test_the_first_program_and_the_commands_hear_each_other(version, node):
 async def answer_the_program(entries, program):
     cluster_id = Encryption.create_cluster_id("hello")
     async with await network(cluster_id=cluster_id, peers=entries) as net:
-        room = await net.subcluster(Encryption.create_shared_key("lobby"))
+        room = await net.subcluster(Encryption.create_shared_key("lobby"), socket_peers=True)
         heard = []
         room.on("asked", lambda value, *_: heard.append(value))
         await eventually_async(lambda: heard and room.peers, "the question")
@@ -104,7 +109,7 @@ async def answer_the_program(entries, program):
         await asyncio.to_thread(program.wait_for, "the answer")
 
 
-def test_the_first_program_and_a_python_client_exchange_direct_messages(version, node):
+def test_a_program_and_a_python_client_exchange_direct_messages(version, node):
     entries = node.ask("info")
     ask = "\nroom.on('#join', member => member.emit('asked', 'who is there?'))"
 

@@ -6,8 +6,6 @@ import pytest
 
 from tests.socket.scenes import (
     FROM_SAVED_STATE,
-    MODULE,
-    PAIR,
     PHONE,
     assert_no_loss,
     disrupt,
@@ -60,17 +58,12 @@ def test_a_program_that_reopens_at_its_old_endpoint_meets_its_partner_in_each_ro
     assert run.errors == []
 
 
-@pytest.mark.parametrize(("version", "does_meet"), [("0.5.4", False), ("0.6.0-rc.8", True)])
-def test_without_watch_members_only_rc_8_gets_a_join_after_it_reopens(version, does_meet):
-    """In 0.5.4, that `#join` would turn the program's events into noise."""
+def test_a_program_that_reopens_with_its_ports_is_a_new_arrival_for_both(model):
     members = [replace(HOME, start=REOPENED), HOME]
-    population = replace(PAIR, members=members, disruptions=[disrupt("restart", 15)], is_idle=True)
 
-    with Model(version) as model:
-        reopened, _ = model.run(population, seed=1, module=MODULE).journals
+    run = play(model, members=members, disruptions=[disrupt("restart", 15)], is_idle=True)
 
-    ((closed_ms, _),) = reopened.absences
-    assert any(at_ms > closed_ms for at_ms, *_ in reopened.joins) == does_meet
+    assert [(len(each.joins), len(each.leaves)) for each in run.journals] == [(2, 0), (2, 1)]
 
 
 def test_events_that_a_saved_state_has_not_published_arrive_after_the_next_start(model):

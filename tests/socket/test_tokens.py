@@ -19,7 +19,7 @@ from tests.socket.scenes import (
     list_codes,
 )
 from tests.support.base.needs import ROOT
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import SYMMETRIC, Member, Outage, Population
 
@@ -35,7 +35,7 @@ HANGS = "await sleep(1e6)"
 def talk(model, tokens, cores=None, habit="", seed=1, **settings):
     members = [Member(SYMMETRIC, token=token) for token in tokens]
     population = Population(members, **{"arrival_s": 1, "length_s": 40} | settings)
-    habit += WATCH_MEMBERS
+    habit += AS_ADVISED
     return model.run(population, seed, module=True, habit=habit, cores=cores or Servers())
 
 

@@ -10,14 +10,14 @@ import pytest
 from srpnode import __version__
 from tests.support.base.needs import ROOT
 from tests.support.base.waiting import DEADLINE_S
-from tests.support.clients.socket_runtime import WHOLE_FIRST_PROGRAM, fill_in_sample
+from tests.support.clients.socket_runtime import FIRST_PROGRAM, fill_in_sample
 from tests.support.wire.reference import VERSIONS
 from tools.node import node, reference_dir, web_dir
 from tools.socket_module import MODULE, SOURCE, make_files
 
 TYPES = MODULE.with_suffix(".d.ts")
 VITE = ROOT / "build/socket/node_modules/vite/bin/vite.js"
-SAMPLE = fill_in_sample("relay.example.org", WHOLE_FIRST_PROGRAM)
+SAMPLE = fill_in_sample("relay.example.org", FIRST_PROGRAM)
 # Each expected error shows that the compiler knows the types.
 PROGRAM = """
 import { connect, setToken, watchMembers } from 'MODULE'

@@ -6,7 +6,7 @@ from statistics import median
 import pytest
 
 from tests.socket.scenes import MODULE, PAIR, PHONE, assert_no_loss, disrupt, list_notes, play
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member, Outage
 from tests.support.lab.model.runner import RELEASE, Model
@@ -20,7 +20,7 @@ setInterval(() => note(countPartners()), 20_000)"""
 
 
 def serve(model, population, habit="", **settings):
-    habit = f"{{{habit}\n}}{WATCH_MEMBERS}"
+    habit = f"{{{habit}\n}}{AS_ADVISED}"
     return model.run(population, 1, module=MODULE, habit=habit, **settings)
 
 

@@ -3,6 +3,7 @@
 export const TICK_MS = 1000
 export const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 export const TYPE_AT = 4 // in a datagram
+export const PING = 1
 export const PONG = 2
 export const INTRO = 3
 export const JOIN = 4

@@ -1,6 +1,6 @@
 // Repairs the handling of large messages, which travel in fragments.
 
-import { warnOnce } from './base.js'
+import { Buffer } from 'socket:buffer'
 import { makeChallenge } from './entry.js'
 
 const FRAGMENT_BYTES = 1024
@@ -17,14 +17,38 @@ export function makeHeadsUnique(split, type, message, fields) {
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
-/** @type {(meta: any) => object} */
+/**
+ * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
+ * @type {(meta: any) => object}
+ */
 function addNonce(meta) {
-  const content = meta?.toJSON?.() ?? meta
-  const unique = { ...content, srpNonce: makeChallenge() }
-  const text = JSON.stringify(unique)
-  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
-  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
-  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
+  const content = escapeJson(meta?.toJSON?.() ?? meta)
+  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
+  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/**
+ * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
+ * short. That happens also when it passes a packet on.
+ * @type {(value: any) => any}
+ */
+export function escapeJson(value) {
+  const text = JSON.stringify(value) ?? ''
+  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
+}
+
+/** @type {(value: any) => any} */
+export function unescapeJson(value) {
+  if (typeof value?.srpJson !== 'string') return value
+  const { srpJson, ...added } = value
+  const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+  return Array.isArray(content) ? content : { ...added, ...content }
+}
+
+/** @type {Wrapper} */
+export function unescapeMeta(deliver, packet, ...rest) {
+  packet.meta = unescapeJson(packet.meta)
+  return deliver(packet, ...rest)
 }
 
 /**

@@ -5,6 +5,10 @@ import { findLive, isLost, isMemberOfRoom } from './servers.js'
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the event
+// once more for each.
+export const IS_EVENT = Symbol('event')
+
 export class Partners {
   #core
   /** @type {Entry[]} */
@@ -31,9 +35,16 @@ export class Partners {
   /** @param {Partner} partner one that has fired `#join` */
   add(partner) {
     if (!partner?.write) return
-    const value = (...message) => this.#write(partner, message)
+    // In 0.5.4, a member object keeps the partner of its first `#join`.
+    const value = (sharedKey, fields) =>
+      fields[IS_EVENT] ? [] : this.#write(this.find(partner.peerId) ?? partner, [sharedKey, fields])
     if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
     setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} the one of its last `#join` */
+  find(peerId) {
+    return this.#known.get(peerId)
   }
 
   /**

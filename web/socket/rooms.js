@@ -6,8 +6,6 @@ import { INTRO, JOIN, findAt, waitOneTick } from './base.js'
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
 const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
 
-export const watchedRooms = new WeakMap() // with their members
-
 /**
  * Members of two linked servers may be introduced in only one of their rooms. Then only their own
  * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
@@ -29,9 +27,7 @@ export async function meetInEveryRoom(peer, core, packet) {
   const namesMember =
     type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
   if (!namesMember) return
-  const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
-  // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-  const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
+  const members = peer.subclusters.get(packet.subclusterId.toString('base64'))?.peers
   if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
   const peerId = packet.message?.requesterPeerId
   for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)

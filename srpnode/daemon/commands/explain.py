@@ -30,7 +30,7 @@ PATHS = {
 LOBBY = (
     "Both have Socket 0.5, and they share several rooms. That version sees a partner only in the "
     "room in which they first meet, so most direct messages in the other rooms are lost. "
-    "Use connect() and watchMembers() of socket-relay.js."
+    "Use connect() of the current socket-relay.js."
 )
 
 

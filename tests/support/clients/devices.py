@@ -45,7 +45,7 @@ async function main() {
   peer.on('#error', error => console.log(`${error.name} ${error.code}`))
 
   const room = await peer.subcluster({ sharedKey: await Encryption.createSharedKey('lobby') })
-  const members = relay.watchMembers(room)
+  const members = room.peers
   room.on('said', value => console.log(`got ${value}`))
   const firstMessage = new Promise(resolve => {
     room.on('said', value => String(value).startsWith('message') && resolve())

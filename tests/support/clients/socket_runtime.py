@@ -19,9 +19,23 @@ from tests.support.clients.manual import blocks, substitute
 from tools.node import WEB, node, reference_dir
 
 PAGE = "docs/guide/socket-runtime.md"
-(WHOLE_FIRST_PROGRAM,) = blocks(PAGE, "js", "A first program")
-# Without its function main(), so that the lines that a test appends see its variables.
-FIRST_PROGRAM = substitute(WHOLE_FIRST_PROGRAM, {"async function main() {": "", "}\n\nmain()": ""})
+(FIRST_PROGRAM,) = blocks(PAGE, "js", "A first program")
+# It can share a room with our own clients, and the lines that a test appends see its variables.
+HELLO = """
+import { Encryption, sha256 } from 'socket:network'
+import { connect } from './socket-relay.js'
+
+const nodes = NODES
+const peer = await connect({
+  peerId: await Encryption.createId(),
+  clusterId: await sha256('hello', { bytes: true }),
+  signingKeys: await Encryption.createKeyPair()
+}, nodes)
+
+const room = await peer.subcluster({ sharedKey: await Encryption.createSharedKey(SECRET) })
+room.on('said', value => console.log(value.toString()))
+peer.on('#ready', () => room.emit('said', 'hello from JavaScript'))
+"""
 MODULE = ROOT / "examples/socket-relay.js"
 PACKAGES = ROOT / "build/socket/node_modules/@socketsupply"
 IDENTIFIER = f"org.example.hello{secrets.token_hex(4)}"
@@ -41,7 +55,7 @@ needs_runtime = pytest.mark.skipif(
 )
 
 
-def fill_in_sample(entries, sample=FIRST_PROGRAM):
+def fill_in_sample(entries, sample=HELLO):
     return substitute(sample, {"NODES": json.dumps(entries), "SECRET": "'lobby'"})
 
 

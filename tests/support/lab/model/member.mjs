@@ -49,6 +49,7 @@ export class Member {
       received_ms: [],
       notes: [],
       joins: [],
+      leaves: [],
       forgotten: [],
       errors: [],
       token_calls_ms: []
@@ -106,6 +107,7 @@ export class Member {
       sha256,
       ...this.#module,
       ...timers,
+      module: this.#settings.module,
       device: host,
       dns: host.world.dns,
       sleep: s => new Promise(resolve => timers.setTimeout(resolve, 1000 * s)),
@@ -123,6 +125,7 @@ export class Member {
     const room = await peer.subcluster({ sharedKey })
     this.roomIds.set(name, { clusterId: options.clusterId, subclusterId: room.subclusterId })
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
+    room.on('#leave', other => journal.leaves.push([clock.ms, name, other.peerId]))
     await room.on(EVENT, value => {
       journal.received.push(String(value))
       journal.received_ms.push(clock.ms)
@@ -133,8 +136,9 @@ export class Member {
       async send(event, value) {
         for (const other of room.peers.values()) await other.emit(event, value)
       },
-      // In 0.5.4, room.emit() seals an event once more for each member, which spoils it.
-      publish(event, value) {
+      publish: (event, value) => {
+        if (this.#settings.module === true) return room.emit(event, value)
+        // In 0.5.4, room.emit() seals an event once more for each member, which spoils it.
         options.sharedKey = sharedKey
         return peer.emit(event, value)
       },

@@ -25,6 +25,7 @@ class Journal:
     received: list[str] = field(default_factory=list)  # only texts
     received_ms: list[float] = field(default_factory=list)  # when each of them came
     joins: list[tuple[float, str, str]] = field(default_factory=list)  # room, peer ID
+    leaves: list[tuple[float, str, str]] = field(default_factory=list)  # likewise
     forgotten: list[tuple[float, str]] = field(default_factory=list)  # peer ID
     received_bytes: int = 0  # by its address, with IP headers
     bytes_per_day: float = 0  # to and from its address, with IP headers, during `metered_s`

@@ -115,7 +115,7 @@ class Model:
 
         habit    JavaScript that each member runs after it has joined a room. It can use `peer`,
                  its `core`, `room`, `sharedKey`, the `options` of network(), Encryption, sha256,
-                 the module's exports, timers, sleep(seconds), mint(subject, seconds), note(value),
+                 `module` and its exports, timers, sleep(seconds), mint(subject, seconds), note(value),
                  its `device` (a Host of network.mjs) and `dns` (names.mjs). To talk differently,
                  it returns `send(event, value)` or `publish(event, value)` in an object.
         module   whether the members start with connect() of examples/socket-relay.js, or the
