@@ -104,7 +104,7 @@ class Actions:
         if self._options.value:
             await self._follow_values(names)
         elif self._options.latest:
-            # The search may give up before it finds an event. All events up to `end` are old then.
+            # If the search finds no event, all events up to `end` are old.
             end = await self._find_end(names)
             await self._print_after(names, await self._print_latest(names) or end)
         else:
@@ -153,7 +153,10 @@ class Actions:
         if value := await self._room.get_value(name, timeout_s=self._timeout_s):
             return value
         return await self._room.update_value(
-            name, lambda old: data if old is None else old, timeout_s=self._timeout_s
+            name,
+            lambda old: data if old is None else old,
+            allow_expired=True,
+            timeout_s=self._timeout_s,
         )
 
     async def _follow_values(self, names: tuple[str, ...]) -> None:

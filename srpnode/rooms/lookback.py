@@ -4,17 +4,16 @@ import logging
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
-from srpnode.core.logwire import START, Listed, position
+from srpnode.core.logwire import PAGE_RECORDS, START, Listed, position
 from srpnode.net.clock import now_ns
-from srpnode.peer.clock import monotonic, wall_ms
-from srpnode.peer.delivery.log.archive import OWN_CLOCK_LEAD_MS, Archive, Page
+from srpnode.peer.clock import monotonic
+from srpnode.peer.delivery.log.archive import Archive, Page
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.rooms.event import Event, EventList, Names
 from srpnode.rooms.progress import DRIFT, MARGIN_MS, Mark
 from srpnode.rooms.records import Missing, Records
 
 OLDEST = ""  # in place of a cursor
-OTHERS_MAX = 10_000  # records that latest() looks at in vain
 NO_HASH = START.removeprefix("0")
 
 logger = logging.getLogger("srpnode")
@@ -38,11 +37,10 @@ class Moment:
 
     async def find(self, log: LogClient, archive: Archive) -> Start:
         """A place before all events that were sent after the moment. Raises HistoryError."""
-        told_ms = await archive.told_time_ms()
-        server_ms = told_ms or wall_ms() - OWN_CLOCK_LEAD_MS
+        server_ms = await archive.time_ms()
         age_s = max(monotonic() - self._started_s, (now_ns() - self._started_ns) / 1e9)
         moment_ms = int(server_ms - 1000 * age_s * (1 + DRIFT) - MARGIN_MS)
-        mark = Mark(moment_ms if told_ms else 0, (), 1000 * self._started_s)
+        mark = Mark(moment_ms, (), 1000 * self._started_s)
         is_empty = True
         async for page in _pages_back(archive, 1):
             for record in reversed(page.records):
@@ -76,25 +74,18 @@ async def latest(
     """Raises HistoryError."""
     found: dict[str, Event] = {}
     result = EventList()
-    others = 0
     has_gap = False
-    async for page in _pages_back(records.archive, count, before):
+    async for page in _pages_back(records.archive, count, before, frozenset(names)):
         has_gap |= page.has_gap
         for record in reversed(page.records):
             if len(found) == count:
                 break
             event = await records.open(record, names)
             has_gap |= event is Missing.GONE
-            others += not isinstance(event, Event) or event.id in found
             if isinstance(event, Event):
                 found.pop(event.id, None)  # the oldest copy has the event's place
                 found[event.id] = event
         if len(found) == count:
-            break
-        if others >= OTHERS_MAX and page.has_more:
-            text = "latest() gave up after %d events of other names: give %s a room of its own"
-            logger.warning(text, others, ", ".join(map(repr, names.values())))
-            result.complete = False
             break
     if has_gap:
         logger.warning("latest() lacks events that were removed or are damaged on the server")
@@ -104,13 +95,13 @@ async def latest(
 
 
 async def _pages_back(
-    archive: Archive, count: int, before: str | None = None
+    archive: Archive, count: int, before: str | None = None, names: frozenset[bytes] | None = None
 ) -> AsyncIterator[Page]:
     """The first page has `count` records. Further ones start small, since few may be missing."""
-    page = await archive.back(before, count)
+    page = await archive.back(before, count, names)
     yield page
     count = max(4, count // 4)
     while page.has_more and page.records:
-        page = await archive.back(page.records[0].cursor, count)
+        page = await archive.back(page.records[0].cursor, count, names)
         yield page
-        count *= 2
+        count = min(2 * count, PAGE_RECORDS)

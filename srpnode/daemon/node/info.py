@@ -38,6 +38,7 @@ def entry(
         "peerId": peer_id.hex(),
         "natType": nat_type,
         "indexed": True,
+        "clusters": {},
     }
     if not own_names.is_name(host):
         del found["host"]
@@ -54,16 +55,16 @@ def remote_entry(remote: RemoteStatus, resolved: Iterable[str] = ()) -> dict[str
     where = {key: remote[key] for key in ("address", "host", "port", "peerId")}
     if {at for at in resolved if ":" not in at} != {remote["address"]}:
         del where["host"]
-    return {**where, "natType": NAT_UNRESTRICTED, "indexed": True}
+    return {**where, "natType": NAT_UNRESTRICTED, "indexed": True, "clusters": {}}
 
 
 def state_of(peer: dict[str, Any]) -> str:
-    """How far a peer has got at one identity. The rows of an older node lack some keys."""
+    """How far a peer has got at one identity."""
     reached = {
         "indexed": peer["indexed"],
         "unnamed": not peer["peerId"],
-        "stuck": peer.get("stuck"),
-        "refused": peer.get("refused"),
+        "stuck": peer["stuck"],
+        "refused": peer["refused"],
         "connected": peer["connected"],
         "validated": peer["validated"],
     }

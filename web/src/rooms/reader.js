@@ -12,7 +12,7 @@ import { RecentIds } from '../base/ids.js'
 import { startStopwatch } from '../base/stopwatch.js'
 import { warnOnce } from '../base/warn.js'
 import { Archive, Tail } from '../delivery/log/archive.js'
-import { isTransient } from '../delivery/log/connection.js'
+import { isTransient, unavailable } from '../delivery/log/connection.js'
 import { PAGE_RECORDS_MAX, START, positionOf } from '../wire/logwire.js'
 import { describeNames } from './arguments.js'
 import { DRIFT, MARGIN_MS } from './progress.js'
@@ -20,11 +20,10 @@ import { openRecord, readNameHash, toEvent } from './records.js'
 import { abortable, onExpiry, until } from './waiting.js'
 
 const RECENT_MAX = 8192 // IDs, to drop repeats: more than an outbox holds
-const OTHERS_MAX = 10_000 // records of other names in one look back
 const PAGE_GROWTH = 4
 const SAMPLE_PART = 1 / 5 // of the wanted events
 const SHARE_MIN = 1 / 8 // the round trip of a page costs as much as this part of its records
-const OWN_SKEW_MS = 60_000 // of our clock, which stands in for that of a 0.3.0 server
+
 const NO_EVENT = '0'.repeat(64)
 
 /** @typedef {import('../wire/logwire.js').Listed} Listed */
@@ -83,13 +82,13 @@ function findGap(after, page) {
 }
 
 /**
- * Compares the records that each way downloads. The server filters `read` by name, but not `back`.
+ * Compares the records that each way downloads, from a server that filters only `read` by name.
  * @param {number} behind  the records up to the end of the log
  * @param {number} share  of the reader's names in them
  * @param {number} count  of the wanted events
  */
 const isLookingBackCheaper = (behind, share, count) =>
-  Math.min(count / share, count + OTHERS_MAX) < behind * Math.max(share, SHARE_MIN)
+  count / share < behind * Math.max(share, SHARE_MIN)
 
 /** @internal */
 export class Reader {
@@ -301,11 +300,10 @@ export class Reader {
 
   /** Where the log ended when this reader was made, or a little earlier. `cursor` may be 'start'. */
   async findStart() {
-    const toldMs = await this.askTime()
-    const serverMs = toldMs ?? this.log.clock.time() - OWN_SKEW_MS
+    const serverMs = await this.askTime()
     const { ageMs, jumpMs } = this.start.readAge()
     const startMs = Math.trunc(serverMs - ageMs * (1 + DRIFT) - MARGIN_MS)
-    const mark = { timeMs: toldMs ? startMs : 0, ids: [], seenMs: this.start.nowMs }
+    const mark = { timeMs: startMs, ids: [], seenMs: this.start.nowMs }
     /** @param {Listed} record */
     const isPast = record => record.committedMs < startMs
     let before
@@ -339,12 +337,16 @@ export class Reader {
   }
 
   /**
-   * The time that a commit would get now. A server of 0.3.0 does not tell it.
-   * @returns {Promise<number | undefined>}
+   * The time that a commit would get now.
+   * @returns {Promise<number>}
    */
-  async askTime() {
-    const ask = () => this.archive.request({ op: 'find', event: NO_EVENT })
-    return (await this.#persist(ask)).header.time_ms
+  askTime() {
+    return this.#persist(async () => {
+      const { header } = await this.archive.request({ op: 'find', event: NO_EVENT })
+      // The time is missing if a reload has just removed the application.
+      if (!header.time_ms) throw unavailable('the server does not tell its time')
+      return header.time_ms
+    })
   }
 
   /**
@@ -376,11 +378,14 @@ export class Reader {
   async lookBack(count, before) {
     /** @type {RoomEvent[]} */
     const events = []
-    let others = 0
+    const { names } = this.archive
+    let searched = 0
     let end, gap, more, floor
     do {
+      const others = searched - events.length
       const limit = Math.min(Math.max(count - events.length, others), PAGE_RECORDS_MAX)
-      const page = await this.#page({ op: 'back', before, limit })
+      searched += limit
+      const page = await this.#page({ op: 'back', before, limit, names })
       end ??= page.cursor ?? 'start'
       if (page.gap) gap = this.#noteGap()
       more = page.more && page.records.length > 0
@@ -391,16 +396,10 @@ export class Reader {
         before = step.cursor
         gap ??= step.gap
         if (step.event) events.push(step.event)
-        else others++
       }
-    } while (more && events.length < count && others < OTHERS_MAX)
-    const hasStopped = more && events.length < count
-    if (hasStopped) {
-      const problem = `stopped after ${OTHERS_MAX} events of other names`
-      warnOnce(`the search for ${describeNames(this.names)} ${problem}: give it a room of its own`)
-    }
+    } while (more && events.length < count)
     const hasExpired = !more && events.length < count && floor > 0
-    return { events: toList(events.reverse(), !hasStopped && !gap), before, end, gap, hasExpired }
+    return { events: toList(events.reverse(), !gap), before, end, gap, hasExpired }
   }
 
   /**
@@ -429,10 +428,9 @@ export class Reader {
     const hasRepeat = new Set(retained.map(({ id }) => id)).size < retained.length
     if (hasRepeat) return null
     if (events.length === count) return { events, before: events[0].cursor, end, hasExpired: false }
-    const hasSearchedAll = since === floor
-    if (!hasSearchedAll && positionOf(end) - since < OTHERS_MAX) return null
+    if (since !== floor) return null // the copy does not reach back to the oldest record
     const before = positionOf(end) > floor ? cursorAt(since + 1) : undefined
-    return { events, before, end, hasExpired: hasSearchedAll && floor > 0 }
+    return { events, before, end, hasExpired: floor > 0 }
   }
 
   /**
