@@ -1,6 +1,5 @@
 // @ts-nocheck
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
-// @ts-nocheck
 /*! From srpnode 0.19.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
 // It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
@@ -14,7 +13,8 @@
 // _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
 //   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
-// config                 saved.js        A saved state lacks the outbox and the evicted IDs.
+// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// Encryption.createId    readers.js      Nothing tells whether a peer ID outlasts the program.
 // getMetrics             index.js        rc.8 has this method only with its worker.
 // the limit of listeners index.js        Ours, or one for each room, cause a warning about a leak.
 //
@@ -28,19 +28,30 @@
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // join                   rooms.js        Events of a room in another cluster come only by gossip.
+//                        members.js      A server introduces a member long after it has vanished.
 // stream                 partners.js     rc.8 cannot send to a member that it has removed.
 // _message2packets       outbox.js       An event that no server has got ends with the program.
 //                        moves.js        Only the next heartbeat shows a new endpoint.
 //                        fragments.js    Large messages of one size and millisecond share an ID.
+//                        signatures.js   A clear signature confirms guesses of the payload.
+//                        hellos.js       The peer cannot tell that a member has met it or restarted.
+//                        members.js      A greeting may come before the member can receive it.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
+//   _onStream            members.js      member's events, and the messages that precede `#join`.
+// query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
+// subcluster             members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
+//                                        event once more for each member.
 // streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
 // _onPublish             outbox.js       A partner's event from an outage never reaches a server.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
+// cache.delete           eviction.js     rc.8 expires the first fragments of an unfinished event.
+// cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
-// _onSync, mcast         catchup.js      The peer never asks for the events that it has missed.
+// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onConnection          pool.js         A partner that returns to a punch socket gets another one.
 //                        servers.js      A server's ping from a new address keeps its old one.
@@ -68,12 +79,11 @@
 // a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
 // rates, connections,    leftovers.js    These tables only grow.
 //   syncs, streamBuffer
-// room.peers             index.js        0.5.4 encrypts an event once more for each member there.
 
 import { Buffer } from 'socket:buffer'
-import { randomBytes } from 'socket:crypto'
+import { randomBytes, sodium } from 'socket:crypto'
 import { lookup } from 'socket:dns/promises'
-import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
+import { Cache, Encryption, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 const FURTHER_LISTENERS = 16 // of one event
@@ -97,20 +107,24 @@ const outboxes = new WeakMap() // by peer
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token}} [access] for a private server
+ * @param {{token?: Token, clearSignatures?: boolean}} [settings] `token` is for a private server.
+ *   `clearSignatures` lets members without this module verify our packets, and anybody test guesses
+ *   of their payload.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
-export async function connect(options, nodes, access) {
+export async function connect(options, nodes, settings) {
   const entries = readEntries(nodes)
-  const credential = new TokenSupply(access?.token)
+  const credential = new TokenSupply(settings?.token)
   const onCore = core => credentials.set(core, credential)
   const { peer, core } = await startPeer(options, entries, onCore)
   if (!core && credentials.has(peer.peer)) {
-    reuseFirstPeer(peer, options, access?.token)
+    reuseFirstPeer(peer, options, settings?.token)
   } else if (CORE_METHODS.every(name => core?.[name])) {
     credentials.set(peer, credential)
-    attachParts(peer, core, entries, credential, 'data' in options)
+    const { publicKey } = /** @type {any} */ (options).signingKeys
+    const signing = { key: publicKey, isClear: settings?.clearSignatures }
+    attachParts(peer, core, entries, signing, credential, 'data' in options)
   } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
   }
@@ -146,22 +160,15 @@ export async function sent(peer) {
 }
 
 /**
- * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
- * event once more for each member there, and keeps that member's first path for ever.
- * That disables `member.on()`, and rc.8's `room.stream()`.
- * It also lets members of 0.5.4 meet here if they have first met in another room.
+ * Call this right after `subcluster()`.
  *
  * @param {Room} room
- * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. That is no roster: it
- *   keeps those who have left, and can include peers of other rooms and applications.
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. Unlike `room.peers`,
+ *   it keeps those who have left.
  */
 export function watchMembers(room) {
   const members = new Map()
-  watchedRooms.set(room, members)
-  room.on('#join', member => {
-    members.set(member.peerId, member)
-    room.peers.clear()
-  })
+  room.on('#join', member => members.set(member.peerId, member))
   return members
 }
 
@@ -180,16 +187,23 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply, hasState: boolean) => void} */
-function attachParts(peer, core, entries, credential, hasState) {
+/**
+ * @param {Bus} peer
+ * @param {Core} core
+ * @param {Entry[]} entries
+ * @param {Signing} signing
+ * @param {TokenSupply} credential
+ * @param {boolean} hasState whether the options are a saved state
+ */
+function attachParts(peer, core, entries, signing, credential, hasState) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
   const outbox = new Outbox(core, credential)
   outboxes.set(peer, outbox)
   const confirmations = new Confirmations(core, entries, outbox, probe)
-  const visits = new Visits(core, hasState)
+  const visits = new Visits(core, credential, hasState)
   const eviction = new Eviction(core, visits, hasState)
-  const catchUp = new CatchUp(core, entries, eviction, visits)
+  const catchUp = new CatchUp(core, eviction, visits)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -207,10 +221,12 @@ function attachParts(peer, core, entries, credential, hasState) {
     prover,
     gossip,
     partners,
+    members: new Members(peer, { core, entries, partners }, signing.key),
     moves
   }
 
   wrapMethods(parts)
+  wrapMessages(peer, parts, signing)
   peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
   peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
   peer.on('#join', (_packet, partner) => partners.add(partner))
@@ -222,17 +238,13 @@ function attachParts(peer, core, entries, credential, hasState) {
  * @param {Parts} parts
  */
 function wrapMethods(parts) {
-  const { core, entries, outbox, confirmations, eviction, prover, gossip, partners, moves } = parts
-  const { catchUp } = parts
+  const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } = parts
   const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
   wrap(core, 'send', queuePunchesApart(core), skipOtherUsers(outbox), proveAndRoute(core, prover))
   wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, confirmations, catchUp))
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
-  wrap(core, 'join', joinInOwnCluster(core))
   wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core, '_message2packets', keepOwnEvents(outbox), moves.noteSent, makeHeadsUnique)
-  wrap(core, 'onPacket', composeOwnEvents(core))
   wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
   wrap(core.cache, 'insert', evictFirst(eviction))
   wrap(core.cache, 'delete', keepFragments(core))
@@ -245,6 +257,30 @@ function wrapMethods(parts) {
   wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
   wrap(core, 'onInterval', sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
+}
+
+/**
+ * The same for the methods between a room's calls and its packets.
+ * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
+ */
+function wrapMessages(peer, { core, outbox, members, moves }, signing) {
+  const encoders = [makeHeadsUnique, disguiseHello, maskSignature(core, signing)]
+  const decoders = [unmaskSignature(core), unescapeMeta]
+  wrap(peer, 'subcluster', members.repairRoom)
+  wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
+  wrap(
+    core,
+    '_message2packets',
+    keepOwnEvents(outbox),
+    moves.noteSent,
+    members.keepGreetings,
+    ...encoders
+  )
+  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  wrap(core, '_onStream', members.takeHellos)
+  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'query', (query, question) => query(escapeJson(question)))
+  wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
 
 /**
@@ -266,6 +302,7 @@ function readPacket(peer, parts, packet, from) {
       confirmations.readPong(entry, packet)
       moves.readPong(entry, packet)
     }
+    parts.catchUp.readPong(packet, from)
     acceptReflection(core, packet)
   } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
     partners.readMessage(packet, from)
@@ -276,11 +313,12 @@ function readPacket(peer, parts, packet, from) {
     partners.expireDeadPath(packet)
   }
   partners.noteHeard(from)
+  parts.members.read(packet, entry)
   if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
 }
 
 /** @param {Parts} parts */
-function startChecks({ core, entries, credential, outbox, confirmations, moves }) {
+function startChecks({ core, entries, credential, outbox, confirmations, members, moves }) {
   followNames(core, entries)
   runEachTick(core, [
     () => correctFutureTimes(core),
@@ -288,6 +326,7 @@ function startChecks({ core, entries, credential, outbox, confirmations, moves }
     noticeOutages(core, entries),
     () => outbox.check(),
     () => confirmations.check(),
+    () => members.check(),
     () => moves.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
@@ -392,12 +431,103 @@ function reportRefusals(core, entries, credential) {
   }
 }
 
+// --- arrival.js ---
+// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+//
+// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
+// 2. `#join` fires at that echo, or before the member's first message. Other software sends no
+//    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
+// 3. The first direct messages go out again at the two ticks after the echo. A member that echoes
+//    drops such copies.
+
+const ECHO_TICKS = 3
+const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
+const GREETING_COPIES = 2
+const GREETING_PACKETS = 64
+
+class Arrival {
+  /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
+  introductions = new Map()
+  #member
+  #fire
+  #isHeard
+  #ticks = 0
+  #isEchoed = false
+  #hasFired = false
+  #copiesLeft = GREETING_COPIES
+  #greeting = []
+  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
+  #listening = Promise.resolve()
+
+  /**
+   * @param {Bus} member
+   * @param {(event: string) => void} fire calls the room's listeners
+   * @param {() => boolean} isHeard whether the room has a listener for `#join`
+   */
+  constructor(member, fire, isHeard) {
+    this.#member = member
+    this.#fire = fire
+    this.#isHeard = isHeard
+    wrap(this.#member, 'on', (on, ...values) => {
+      const added = on(...values)
+      this.#listening = Promise.allSettled([this.#listening, added])
+      return added
+    })
+  }
+
+  get needsHello() {
+    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+  }
+
+  /** @returns {Decoded[]} the packets to send again */
+  tick() {
+    this.#ticks += 1
+    if (this.#isEchoed || this.#ticks >= ECHO_TICKS) this.#announce()
+    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
+    if (this.#copiesLeft === 0) this.#greeting = []
+    if (!this.#isEchoed || this.#copiesLeft === 0) return []
+    this.#copiesLeft -= 1
+    return this.#greeting
+  }
+
+  noteEcho() {
+    this.#isEchoed = true
+    this.#announce()
+  }
+
+  /** @param {Decoded[]} packets of a direct message to the member */
+  noteSent(packets) {
+    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
+    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
+  }
+
+  /** @param {() => unknown} callHandlers of a message from the member */
+  async deliver(callHandlers) {
+    this.#announce()
+    await this.#listening
+    callHandlers()
+  }
+
+  end() {
+    this.#announce()
+    this.#fire('#leave')
+  }
+
+  /** A program may add its listener long after subcluster(), and no repeat would tell it. */
+  #announce() {
+    if (this.#hasFired || !this.#isHeard()) return
+    this.#hasFired = true
+    this.#fire('#join')
+  }
+}
+
 // --- base.js ---
 // What all parts share.
 
 const TICK_MS = 1000
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 const TYPE_AT = 4 // in a datagram
+const PING = 1
 const PONG = 2
 const INTRO = 3
 const JOIN = 4
@@ -493,189 +623,133 @@ async function reportError(core, text, fields) {
 }
 
 // --- catchup.js ---
-// @ts-nocheck
-// Fetches the events that the program lacks. core/cache/pages.pxd has the format.
+// Fetches the events that the program lacks.
 //
-// Each join of a room begins a walk. The peer joins at each heartbeat, and we do after a mishap.
-//
-// 1. We request the page after our cursor, and the server lists the IDs of its packets.
-// 2. We request the same page again, with the packets that we lack, until we have them all.
-// 3. The cursor moves on, and we continue while more follows.
-//
-// So we have had each packet before a cursor. A server that does not know a cursor begins with its
-// oldest packet since a time (visits.js). That costs only listings, so we save no cursors.
+// An event that a server holds reaches the program, however long that was away. Only the device
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
+// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
+// mishap. This file has what the walks of all rooms share.
 
-const PAGE_REQUEST = 8 // labels, in `usr1`
-const PAGE_LISTING = 2
-const FIRST_CURSOR = '00'.repeat(8)
 const WINDOW_PACKETS = 32 // on their way, for all rooms together
-const TIMEOUTS_MS = [400, 600, 900, 1400, 2000, 3000] // after them, the next join tries again
-const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
 
 class CatchUp {
   #core
-  #entries
   #eviction
   #visits
-  /** @type {Map<string, Walk>} by cluster and subcluster */
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {Map<string, Walk>} by room */
   #walks = new Map()
+  #noticedMs = -Infinity
 
   /**
    * @param {Core} core
-   * @param {Entry[]} entries
    * @param {Eviction} eviction
    * @param {Visits} visits
    */
-  constructor(core, entries, eviction, visits) {
-    this.#visits = visits
+  constructor(core, eviction, visits) {
     this.#core = core
-    this.#entries = entries
     this.#eviction = eviction
+    this.#visits = visits
   }
 
   /** @param {Decoded} join our own */
   begin({ clusterId, subclusterId }) {
-    const key = Buffer.concat([clusterId, subclusterId].map(id => Buffer.from(id))).toString('hex')
-    const room = { clusterId, subclusterId }
-    const walk = this.#walks.get(key) ?? { key, room, places: new Map(), copies: new Map(), wanted: [] }
-    walk.visitS ??= this.#visits.read(key)
-    this.#walks.set(key, walk)
-    if (!walk.token) this.#turnToNextEntry(walk)
-    walk.timeouts = 0
-    if (walk.wanted.length === 0) this.#request(walk, [])
+    const hasOtherUser = this.#visits.followUser()
+    if (hasOtherUser) this.#walks.clear()
+    const key = nameRoom({ clusterId, subclusterId })
+    if (!this.#walks.has(key)) {
+      const room = { clusterId, subclusterId }
+      this.#walks.set(key, new Walk(this.#core, this, this.#visits, room, key))
+    }
+    this.#walks.get(key).begin()
   }
 
   /**
-   * Each identity has a cache of its own, so they take turns.
-   * @param {Walk} walk
+   * A server that serves no pages looks for our missed events itself.
+   * @type {(pong: Decoded, from: Endpoint) => void}
    */
-  #turnToNextEntry(walk) {
-    const live = this.#entries.filter(entry => !isLost(this.#core, entry))
-    walk.entry = live[(live.indexOf(walk.entry) + 1) % live.length]
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) return void this.#sources.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, { server })
+    this.#sources.get(server).cookie = pong.clock
   }
 
-  /** @type {(walk: Walk, wanted: Listed[]) => Promise<void>} */
-  async #request(walk, wanted) {
-    const { entry, room } = walk
-    const core = this.#core
-    this.#rest(walk)
-    if (!entry || !isOnline() || core.closing || walk.timeouts === TIMEOUTS_MS.length) return
-    walk.wanted = wanted
-    walk.token = Buffer.from(randomBytes(8)).toString('hex')
-    walk.timer = core._setTimeout(() => this.#repeat(walk), TIMEOUTS_MS[walk.timeouts])
-    const bits = wanted.reduce((sum, { place }) => sum | (1n << BigInt(place)), 0n)
-    if (!walk.places.has(entry)) walk.places.set(entry, { cursor: FIRST_CURSOR })
-    const { cursor, sinceS: lastS = walk.visitS } = walk.places.get(entry)
-    const sinceS = this.#visits.chooseSince(walk.key, lastS)
-    const text = walk.token + cursor + toHex(bits, 8) + toHex(entry.cookie ?? 0, 4)
-    const message = Buffer.from(text + toHex(sinceS, 4), 'hex')
-    const request = new Packet({ type: SYNC, ...room, usr1: [PAGE_REQUEST], message })
-    core.send(await Packet.encode(request), entry.port, entry.address)
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
+    if (!walk) return
+    // The peer may take only 512 packets a minute from a sender, but we have asked for these.
+    for (const kind of 'RC') this.#core.rates.delete(`${kind}:${endpointOf(from)}`)
+    walk.readListing(listing)
   }
 
-  /** @param {Walk} walk */
-  #rest(walk) {
-    if (walk.timer) this.#core._clearTimeout(walk.timer)
-    Object.assign(walk, { token: undefined, timer: undefined, wanted: [] })
+  /** @returns {Source[]} those that respond, and admit us */
+  listSources() {
+    const live = this.#core.peers.filter(each => this.#sources.has(each))
+    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
   }
 
-  /**
-   * It asks only for the listing, because the packets may still be on a slow line.
-   * @param {Walk} walk
-   */
-  #repeat(walk) {
-    walk.timeouts += 1
-    if (walk.timeouts % 2 === 0) this.#turnToNextEntry(walk)
-    this.#request(walk, [])
+  /** @returns {number} how many packets one walk may request at once */
+  shareWindow() {
+    const walking = [...this.#walks.values()].filter(each => each.isUnderWay)
+    return Math.ceil(WINDOW_PACKETS / walking.length)
   }
 
-  /** @type {(packet: Decoded, from: Endpoint) => void} */
-  readListing({ message }, from) {
-    const [token, next, more, sent, ids, mark] = splitListing(message)
-    const walk = [...this.#walks.values()].find(each => each.token === token)
-    if (!walk || !findAt([walk.entry], from)) return
-    const { copies, wanted } = walk
-    walk.timeouts = 0
-    for (const { id } of wanted.slice(0, sent)) copies.set(id, (copies.get(id) ?? 0) + 1)
-    const unknown = this.#listUnknown(ids)
-    const lacking = unknown.filter(({ id }) => !(copies.get(id) >= COPIES_MAX))
-    if (lacking.length > 0) {
-      if (sent < wanted.length) return // the server is at a limit, so we wait for the timeout
-      const walking = [...this.#walks.values()].filter(each => each.token).length
-      this.#request(walk, lacking.slice(0, Math.ceil(WINDOW_PACKETS / walking)))
-      return
-    }
-    const hasSkipped = unknown.length > 0 && !this.#core.firewall
-    if (hasSkipped) warnOnce('some events of a server never arrive, and are skipped.')
-    walk.hasSkipped ||= hasSkipped // so the next start tries again
-    copies.clear()
-    this.#advance(walk, next, mark, more)
-  }
-
-  /** @type {(walk: Walk, cursor: string, mark: Mark, more: number) => void} */
-  #advance(walk, cursor, mark, more) {
-    const place = walk.places.get(walk.entry)
-    place.isUnsure ||= mark.timeS === 0 // the server is still fetching from another one
-    place.cursor = place.isUnsure && !more ? FIRST_CURSOR : cursor
-    if (!place.isUnsure && !walk.hasSkipped) {
-      if (!more) place.sinceS = mark.sinceS
-      if (!more || !(mark.timeS < walk.timeS)) this.#visits.write(walk.key, mark)
-      walk.timeS = Math.max(mark.timeS, walk.timeS ?? 0)
-    }
-    if (!more) place.isUnsure = false
-    const unread = this.#entries.find(each => !walk.places.has(each) && !isLost(this.#core, each))
-    if (!more && !unread) return this.#rest(walk)
-    if (!more) walk.entry = unread
-    this.#request(walk, [])
-  }
-
-  /** @type {(ids: string[]) => Listed[]} */
-  #listUnknown(ids) {
-    const unknown = new Map(ids.map((id, place) => [id, { id, place }]))
-    for (const id of ids.length > 0 ? this.#core.cache.data.keys() : []) {
+  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
+  listUnknown(ids) {
+    const unknown = new Set(ids.filter(id => !this.#eviction.hasDropped(id)))
+    for (const id of this.#core.cache.data.keys()) {
+      if (unknown.size === 0) break
       unknown.delete(id.slice(0, SHORT_ID_DIGITS))
     }
-    return [...unknown.values()].filter(({ id }) => !this.#eviction.hasDropped(id))
+    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
+  }
+
+  reportGap() {
+    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
+    this.#noticedMs = steadyMs()
+    const text = 'the server does not reach back to the last visit, so events may be missing.'
+    reportError(this.#core, text, { code: 'events_missed' })
   }
 }
 
-/** @type {(value: number | bigint, bytes: number) => string} */
-function toHex(value, bytes) {
-  return value.toString(16).padStart(2 * bytes, '0')
-}
-
-/** @type {(message: Uint8Array) => [string, string, number, number, string[], Mark]} */
-function splitListing(message) {
-  const text = Buffer.from(message).toString('hex')
-  const ids = (text.slice(36, -16).match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
-  const [timeS, sinceS] = [text.slice(-16, -8), text.slice(-8)].map(each => parseInt(each, 16))
-  return [text.slice(0, 16), text.slice(16, 32), message[16], message[17], ids, { timeS, sinceS }]
+/** @type {(room: RoomIds) => string} */
+function nameRoom({ clusterId, subclusterId }) {
+  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
+  return `${shorten(clusterId)} ${shorten(subclusterId)}`
 }
 
 /** @type {(catchUp: CatchUp) => Wrapper} */
 function takeListings(catchUp) {
   return async (onSync, packet, port, address) => {
-    if (packet.usr1[0] === PAGE_LISTING) catchUp.readListing(packet, { address, port })
-    else await onSync(packet, port, address)
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    if (listing) catchUp.readListing(listing, { address, port })
   }
 }
 
 // --- comparisons.js ---
-// @ts-nocheck
 // Limits a comparison of caches with a member to the rooms that the two have in common.
 //
 // rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
 
-const RETAINED_TTL_MS = 60_000 // core/cache/retention.pxd
+const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
 
 /**
  * The peer offers a packet for six hours after it has got it, also one that is a week old.
  * @type {(core: Core) => Wrapper}
  */
 function withholdRetained(core) {
-  const isOld = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
-  const restrict = isCurrent => packet => isCurrent(packet) && !isOld(packet)
-  return (predicate, value) => (core.dgram ? restrict(predicate(value)) : restrict(predicate)(value))
+  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
+  const restrict = isCurrent => packet => isCurrent(packet) && !isRetained(packet)
+  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
+  return (isCurrent, packet) => restrict(isCurrent)(packet)
 }
 
 /** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
@@ -1190,7 +1264,6 @@ class Entry {
   #resolvedAddress
   #challenge = makeChallenge()
   #verdict = new Verdict()
-  #cookie
 
   /** @param {any} node */
   constructor(node) {
@@ -1219,11 +1292,6 @@ class Entry {
 
   get verdict() {
     return this.#verdict
-  }
-
-  /** @returns {number | undefined} it shows the server that a request comes from our endpoint */
-  get cookie() {
-    return this.#cookie
   }
 
   /** @returns {string | undefined} */
@@ -1292,7 +1360,6 @@ class Entry {
   /** @param {Decoded} pong */
   readPong(pong) {
     const isEchoed = this.isEchoedIn(pong)
-    this.#cookie = pong.clock
     // A server that is installed again has new IDs. The peer would not use it as a relay.
     if (isEchoed) this.peerId = pong.message.responderPeerId
     if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
@@ -1306,13 +1373,14 @@ class Entry {
 //
 // A full peer evicts its newest packet and sends it to the members, who take it for new and do the
 // same, for ever. We drop the oldest packets instead, and send nothing. We do so before the cache
-// is full, because a server looks for missed events only in a cache that can still grow.
+// is full, because a server of 0.18.0 looks for missed events only in a cache that can still grow.
 //
 // A server or a member may send a dropped packet again, so we remember its ID. The saved state has
-// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS.
+// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
+// IDs, we no longer ask the servers for packets of that time (visits.js).
 
 const EVICTED_SHARE = 1 / 8
-const REMEMBERED_IDS = 32_768 // more than a server's default cache holds; 0.5 MB in a saved state
+const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
 
 class Eviction {
   #cache
@@ -1385,7 +1453,7 @@ async function skipExpired(mcast, packet, ...rest) {
 }
 
 /**
- * The other fragments of its event may come in a later visit.
+ * rc.8 would expire a fragment, although the rest of its event may come only in a later visit.
  * @type {(core: Core) => Wrapper}
  */
 function keepFragments({ cache }) {
@@ -1395,7 +1463,7 @@ function keepFragments({ cache }) {
 /** @type {(eviction: Eviction) => Wrapper} */
 function rememberExpired(eviction) {
   return (onDelete, packet) => {
-    if (packet.index >= 0) return
+    if (packet.index >= 0) return // keepFragments() has kept it
     eviction.remember(packet)
     onDelete?.(packet) // from the program's options
   }
@@ -1418,14 +1486,38 @@ function makeHeadsUnique(split, type, message, fields) {
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
-/** @type {(meta: any) => object} */
+/**
+ * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
+ * @type {(meta: any) => object}
+ */
 function addNonce(meta) {
-  const content = meta?.toJSON?.() ?? meta
-  const unique = { ...content, srpNonce: makeChallenge() }
-  const text = JSON.stringify(unique)
-  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
-  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
-  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
+  const content = escapeJson(meta?.toJSON?.() ?? meta)
+  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
+  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/**
+ * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
+ * short. That happens also when it passes a packet on.
+ * @type {(value: any) => any}
+ */
+function escapeJson(value) {
+  const text = JSON.stringify(value) ?? ''
+  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
+}
+
+/** @type {(value: any) => any} */
+function unescapeJson(value) {
+  if (typeof value?.srpJson !== 'string') return value
+  const { srpJson, ...added } = value
+  const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+  return Array.isArray(content) ? content : { ...added, ...content }
+}
+
+/** @type {Wrapper} */
+function unescapeMeta(deliver, packet, ...rest) {
+  packet.meta = unescapeJson(packet.meta)
+  return deliver(packet, ...rest)
 }
 
 /**
@@ -1611,6 +1703,54 @@ function skipStrangers(core, gossip) {
   }
 }
 
+// --- hellos.js ---
+// The hello, by which two members with this module agree that they have met in a room.
+//
+// It is a sealed direct message that poses as a fragment without a head, so no application sees it.
+// Its text has these words:
+//
+// sender  the start of the sender's peer ID, so that nobody can replay it under another name
+// id      random, and new whenever the sender begins to list the receiver; empty while it does not
+// echo    the last `id` that the sender has got from the receiver, or empty
+// asks    "1" if the receiver should respond. A response never asks.
+
+const HELLO_LABEL = 'srp/hello' // in `usr1`
+const HELLO_INDEX = 1
+const SENDER_DIGITS = 8
+
+/** @type {(packet: Decoded) => boolean} */
+function isHello({ usr1 }) {
+  return usr1?.length === HELLO_LABEL.length && String(usr1) === HELLO_LABEL
+}
+
+/**
+ * Returns the fields for a partner's write().
+ * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ */
+function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+  const text = [core.peerId.slice(0, SENDER_DIGITS), id, echo, Number(asks)].join(' ')
+  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+}
+
+/** @type {Wrapper} */
+async function disguiseHello(split, ...message) {
+  const packets = await split(...message)
+  if (isHello(packets[0])) packets[0].index = HELLO_INDEX
+  return packets
+}
+
+/** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
+function readHello(core, { message, subclusterId, usr4 }) {
+  try {
+    const text = core.encryption.open(message, subclusterId.toString('base64')).toString()
+    const [sender, id, echo, asks] = text.split(' ')
+    const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
+    return isOwnName ? { id, echo, asks: asks === '1' } : undefined
+  } catch {
+    return undefined
+  }
+}
+
 // --- leftovers.js ---
 // Deletes what the peer would keep for ever.
 
@@ -1633,6 +1773,303 @@ function dropLeftovers({ connections, peers, rates, streamBuffer, syncs }) {
   for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
     if (isOld(comparedMs)) delete syncs[endpoint]
   }
+}
+
+// --- members.js ---
+// Keeps `room.peers` to those who are there, and fires `#join` and `#leave` in turn for each.
+//
+// The peer creates a member object, and fires `#join` again and again. We take the first of these
+// as an arrival (arrival.js). A member leaves all its rooms:
+//
+// * when its hello has a new ID, because it has restarted or has given us up;
+// * when it has been silent, and then responds to no hello while our server responds;
+// * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
+//
+// A server goes on introducing a member for minutes after it has vanished. So a member that has
+// not responded returns only with a sign of life.
+
+const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
+const QUESTION_EVERY_TICKS = 4 // after that silence
+const RESPONSE_TICKS = 35 // some NATs let nothing in until the member's next heartbeat
+const UNASKED_TICKS = 165 // the silence of a member that sends no hellos
+// A server introduces only some members of a large room at each join, so the limits grow with it.
+const ABSENT_TICKS_PER_MEMBER = 5
+const UNASKED_TICKS_PER_MEMBER = 30
+const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
+const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
+const ECHO_HOPS = 16 // of a join that a server writes about a member
+const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+
+class Members {
+  #peer
+  #core
+  #entries
+  #partners
+  #signingKey
+  /** @type {Map<string, Presence>} by peer ID */
+  #present = new Map()
+  #vanished = new Map() // its keys are peer IDs
+  #repaired = new WeakSet()
+  #joinedMs = 0
+
+  /**
+   * @param {Bus} peer
+   * @param {{core: Core, entries: Entry[], partners: Partners}} parts
+   * @param {Uint8Array} signingKey our public one
+   */
+  constructor(peer, { core, entries, partners }, signingKey) {
+    this.#peer = peer
+    this.#core = core
+    this.#entries = entries
+    this.#partners = partners
+    this.#signingKey = signingKey
+  }
+
+  /** @type {Wrapper} */
+  repairRoom = async (subcluster, options) => {
+    const room = await subcluster(options)
+    if (this.#repaired.has(room)) return room
+    this.#repaired.add(room)
+    this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
+    wrap(room, 'emit', (emit, name, value, more) =>
+      emit(name, value, { ...more, [IS_EVENT]: true })
+    )
+    wrap(room, '_emit', (fire, event, ...values) => {
+      if (event === '#join') this.#list(room, values[0], later => fire(later, ...values))
+      else if (event !== '#leave') fire(event, ...values)
+    })
+    return room
+  }
+
+  /** @type {(room: Bus, member: Bus, fire: (event: string) => void) => void} */
+  #list(room, member, fire) {
+    const { peerId } = member
+    const presence = this.#present.get(peerId) ?? this.#admit(member)
+    if (presence?.arrivals.has(room)) return
+    // A listener that throws must not disturb the other members.
+    const fireSafely = async event => fire(event)
+    const isHeard = () => room.listenerCount('#join') > 0
+    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
+    else room.peers.delete(peerId)
+    if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
+  }
+
+  /** @type {(member: Bus) => Presence | undefined} */
+  #admit({ peerId, _peer: partner }) {
+    if (!partner.write || this.#vanished.has(peerId)) return undefined
+    if (this.#present.size === REMEMBERED_MEMBERS) {
+      warnOnce(`the rooms list only ${REMEMBERED_MEMBERS} members. All others still get events.`)
+      return undefined
+    }
+    const presence = { peerId, id: makeChallenge(), silentTicks: 0, arrivals: new Map() }
+    this.#present.set(peerId, presence)
+    return presence
+  }
+
+  /** @param {Presence} presence */
+  #endArrivals({ peerId, arrivals }) {
+    const ended = [...arrivals.values()]
+    for (const room of arrivals.keys()) room.peers.delete(peerId)
+    arrivals.clear()
+    for (const arrival of ended) arrival.end()
+  }
+
+  /** @param {Presence} presence */
+  #remove(presence) {
+    this.#present.delete(presence.peerId)
+    if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
+    this.#endArrivals(presence)
+  }
+
+  /** @type {(room: Bus, peerId: string, hello: {asks: boolean}) => Promise<void>} */
+  async #sayHello(room, peerId, { asks }) {
+    await Promise.resolve() // partners.js and the reader of a hello finish first
+    const { id, itsId: echo } = this.#present.get(peerId) ?? {}
+    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    await this.#partners.find(peerId)?.write(room.sharedKey, fields)
+  }
+
+  /** @type {Wrapper} */
+  takeHellos = async (onStream, packet, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (isForUs && isHello(packet)) return this.#takeHello(packet)
+    await onStream(packet, ...rest)
+    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
+  }
+
+  /** @param {Decoded} packet */
+  #takeHello(packet) {
+    const peerId = packet.usr4.toString('hex')
+    const room = this.#findRoom(packet)
+    const partner = this.#core.getPeer(peerId)
+    const hello = room && partner && readHello(this.#core, packet)
+    if (!hello) return
+    const earlier = this.#present.get(peerId)
+    if (hello.id && earlier?.itsId && hello.id !== earlier.itsId) this.#meetAgain(earlier, room)
+    const wasListed = earlier?.arrivals.has(room)
+    const arrival = this.#listSender(packet, partner)
+    if (!arrival) return
+    const presence = this.#present.get(peerId)
+    if (hello.id) presence.itsId = hello.id
+    if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
+    if (hello.echo === presence.id) arrival.noteEcho()
+  }
+
+  /**
+   * Our own ID stays, or the two would renew each other for ever. The member returns to its other
+   * rooms if it responds there.
+   * @type {(presence: Presence, room: Bus) => void}
+   */
+  #meetAgain(presence, room) {
+    const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    this.#endArrivals(presence)
+    for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
+  }
+
+  /**
+   * Often only one of two members has learnt of the other in a room, above all on linked servers.
+   * @type {(packet: Decoded, partner: Partner) => Arrival | undefined}
+   */
+  #listSender(packet, partner) {
+    const room = this.#findRoom(packet)
+    const isListed = room?.peers.get(partner.peerId)?._peer === partner
+    if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) presence.signingKey = packet.usr2
+    return presence?.arrivals.get(room)
+  }
+
+  /** @type {(packet: Decoded) => Bus | undefined} */
+  #findRoom(packet) {
+    return this.#peer.subclusters.get(packet.subclusterId.toString('base64'))
+  }
+
+  /** @type {Wrapper} */
+  deliverMessage = (deliver, packet, partner, ...rest) => {
+    const callHandlers = () => deliver(packet, partner, ...rest)
+    const arrival = this.#listSender(packet, partner)
+    return arrival ? arrival.deliver(callHandlers) : callHandlers()
+  }
+
+  /**
+   * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
+   * @type {Wrapper}
+   */
+  deliverEvent = (deliver, packet, port, address, isOwn) => {
+    const callHandlers = () => deliver(packet, port, address, isOwn)
+    const room = this.#findRoom(packet)
+    const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
+    const sender = !isOwn && [...this.#present.values()].find(isSender)
+    if (!sender) return callHandlers()
+    packet.streamFrom = sender.peerId
+    return sender.arrivals.get(room).deliver(callHandlers)
+  }
+
+  /** @type {Wrapper} */
+  keepGreetings = async (split, ...message) => {
+    const packets = await split(...message)
+    const [first] = packets
+    if (first.type !== STREAM || isHello(first)) return packets
+    const receiver = this.#present.get(first.usr3.toString('hex'))
+    receiver?.arrivals.get(this.#findRoom(first))?.noteSent(packets)
+    return packets
+  }
+
+  /** @type {Wrapper} */
+  noteJoin = (join, ...room) => {
+    this.#joinedMs = steadyMs()
+    return join(...room)
+  }
+
+  /** @type {(packet: Decoded, entry: Entry | undefined) => void} */
+  read(packet, entry) {
+    if (packet.type === INTRO && entry) this.#readIntroduction(packet, entry)
+    const author = findAuthor(packet)
+    this.#vanished.delete(author)
+    const presence = this.#present.get(author)
+    if (!presence) return
+    presence.silentTicks = 0
+    presence.isDirect = packet.type === PING || packet.type === PONG
+  }
+
+  /**
+   * An introduction follows the join of either end, and only the member's join shows that it lives.
+   * A symmetric NAT shows each entry another endpoint.
+   * @type {(packet: Decoded, entry: Entry) => void}
+   */
+  #readIntroduction(packet, entry) {
+    const presence = this.#present.get(packet.message?.requesterPeerId)
+    const arrival = presence?.arrivals.get(this.#findRoom(packet))
+    if (!arrival) return
+    const { address, port } = packet.message
+    const earlier = arrival.introductions.get(entry)
+    arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
+    const gapMs = steadyMs() - earlier?.atMs
+    const mayBeOurs = steadyMs() < this.#joinedMs + OWN_JOIN_MS
+    if (!presence.itsId && earlier && !findAt([earlier], { address, port })) {
+      this.#remove(presence)
+    } else if (!presence.itsId || !mayBeOurs) {
+      presence.silentTicks = 0
+    } else if (gapMs < REPEATED_JOIN_MS) {
+      presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
+    }
+  }
+
+  /** Runs once a tick. Without a server, a member's silence means nothing. */
+  check() {
+    const server = findLive(this.#core, this.#entries)
+    for (const presence of this.#present.values()) {
+      for (const [room, arrival] of presence.arrivals) {
+        for (const packet of arrival.tick()) this.#sendAgain(presence.peerId, packet)
+        if (arrival.needsHello) this.#sayHello(room, presence.peerId, { asks: true })
+      }
+      presence.silentTicks = server ? presence.silentTicks + 1 : 0
+      this.#checkSilence(presence, server)
+    }
+  }
+
+  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
+  async #sendAgain(peerId, packet) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
+  }
+
+  /** @type {(presence: Presence, server: Entry) => void} */
+  #checkSilence(presence, server) {
+    const { peerId, itsId, silentTicks, arrivals } = presence
+    const [room] = arrivals.keys()
+    const overdueTicks = silentTicks - allowedTicks(presence)
+    const isDue = overdueTicks >= 0 && overdueTicks % QUESTION_EVERY_TICKS === 0
+    if (itsId && room && isDue) {
+      const partner = this.#partners.find(peerId)
+      if (partner) this.#partners.updatePath(partner, { isBroken: true })
+      this.#sayHello(room, peerId, { asks: true })
+    }
+    if (overdueTicks < RESPONSE_TICKS) return
+    const isOurFault = Date.now() - server.lastUpdate > RESPONSE_TICKS * TICK_MS
+    if (isOurFault) presence.silentTicks = 0
+    else this.#remove(presence)
+  }
+}
+
+/** @type {(presence: Presence) => number} for how long the member may be silent */
+function allowedTicks({ itsId, isDirect, arrivals }) {
+  const sizes = [...arrivals.keys()].map(room => room.peers.size)
+  const members = isDirect && itsId ? 0 : Math.min(REMEMBERED_MEMBERS, ...sizes)
+  if (itsId) return Math.max(ABSENT_TICKS, members * ABSENT_TICKS_PER_MEMBER)
+  return Math.max(UNASKED_TICKS, members * UNASKED_TICKS_PER_MEMBER)
+}
+
+/**
+ * A server also writes connection pongs and joins in a member's name, which prove nothing.
+ * @type {(packet: Decoded) => string | undefined} the ID of the peer that has just sent it
+ */
+function findAuthor({ type, message, hops, usr4 }) {
+  if (type === STREAM) return usr4.toString('hex')
+  if (type === PONG && !message.isConnection) return message.responderPeerId
+  const isRealJoin = type === JOIN && (hops < ECHO_HOPS || message?.rendezvousPort)
+  return type === PING || isRealJoin ? message?.requesterPeerId : undefined
 }
 
 // --- moves.js ---
@@ -1687,9 +2124,9 @@ class Moves {
   }
 
   /** @type {Wrapper} */
-  noteSent = (split, ...message) => {
-    this.#conversation.noteSent()
-    return split(...message)
+  noteSent = (split, type, message, fields) => {
+    if (!isHello(fields)) this.#conversation.noteSent()
+    return split(type, message, fields)
   }
 
   /** An event of one of our rooms has arrived. */
@@ -1699,6 +2136,7 @@ class Moves {
 
   /** @param {Decoded} message a direct one */
   readMessage(message) {
+    if (isHello(message)) return
     const sender = this.#core.getPeer(message.usr4.toString('hex'))
     if (sender) this.#lastMessages.set(sender, message)
     this.#conversation.noteReceived()
@@ -2256,10 +2694,59 @@ function noteOwnPackets(gossip, confirmations, catchUp) {
   }
 }
 
+// --- pages.js ---
+// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+
+const FIRST_CURSOR = '00'.repeat(8)
+const TOKEN_BYTES = 8
+const SERVES_PAGES = 0x80 // among the traits in a pong
+const REQUEST_LABEL = 8 // in `usr1`
+const LISTING_LABEL = 2
+const LISTING =
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
+
+/** @type {(pong: Decoded) => boolean} */
+function servesPages(pong) {
+  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(packet: Decoded) => boolean} of a sync packet */
+function isListing({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === LISTING_LABEL
+}
+
+/** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
+function encodeRequest(room, { token, cursor, wanted, cookie, sinceS }) {
+  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
+  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
+  const message = Buffer.from(text, 'hex')
+  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(packet: Decoded) => Listing | undefined} */
+function decodeListing({ message }) {
+  const fields = LISTING.exec(message?.toString('hex'))?.groups
+  if (!fields) return undefined
+  const { token, cursor, more, sent, tags, times } = fields
+  const ids = (tags.match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
+  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
+  const hasMore = more !== '00'
+  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+}
+
 // --- partners.js ---
 // Keeps a working path to each member, and accepts its direct messages.
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
+
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the event
+// once more for each.
+const IS_EVENT = Symbol('event')
 
 class Partners {
   #core
@@ -2287,9 +2774,16 @@ class Partners {
   /** @param {Partner} partner one that has fired `#join` */
   add(partner) {
     if (!partner?.write) return
-    const value = (...message) => this.#write(partner, message)
+    // In 0.5.4, a member object keeps the partner of its first `#join`.
+    const value = (sharedKey, fields) =>
+      fields[IS_EVENT] ? [] : this.#write(this.find(partner.peerId) ?? partner, [sharedKey, fields])
     if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
     setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} the one of its last `#join` */
+  find(peerId) {
+    return this.#known.get(peerId)
   }
 
   /**
@@ -2620,6 +3114,78 @@ function queuePunchesApart(core) {
   }
 }
 
+// --- readers.js ---
+// Keeps the visits of a program without a saved state in localStorage.
+//
+// All windows and users share that storage, but each must get the whole week. So each reader has a
+// key of its own, with the user of its token if it has one:
+//
+//   srpVisits PEER_ID USER        {rooms, lastS, owner}: the times of visits.js, the newest of
+//                                 them, and this key
+//   srpVisits window INDEX USER   a copy, if the program has drawn its peer ID in this start
+//
+// Socket's sample draws a new peer ID at each start, so only its window tells who has returned.
+// If a drawn ID comes back, the program stores its IDs, and the copy must not serve another user.
+
+const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
+const READER_KEY = 'srpVisits '
+const READERS_MAX = 32
+const DRAWN_IDS_MAX = 1024
+
+/** @type {Map<string, boolean>} */
+const drawnIds = new Map()
+
+wrap(Encryption, 'createId', async (createId, seed) => {
+  const id = await createId(seed)
+  if (!seed) setNewest(drawnIds, id, true, DRAWN_IDS_MAX)
+  return id
+})
+
+/**
+ * Returns the reader's keys. The first that has a value tells where to continue.
+ * @type {(peerId: string, user: string | undefined) => string[]}
+ */
+function nameReader(peerId, user = '') {
+  const index = globalThis.__args?.index
+  const names = drawnIds.has(peerId) && index >= 0 ? [peerId, `window ${index}`] : [peerId]
+  return names.map(name => `${READER_KEY}${name} ${user}`.trim())
+}
+
+/**
+ * Also deletes the other readers that have not come for a long time, or are too many.
+ * @type {(keys: string[]) => Record<string, Times> | undefined}
+ */
+function loadReader(keys) {
+  const storage = globalThis.localStorage
+  const all = Array.from({ length: storage?.length ?? 0 }, (_, at) => storage.key(at))
+  const readers = all.filter(key => key?.startsWith(READER_KEY)).map(parseReader)
+  readers.sort((one, other) => other.lastS - one.lastS)
+  for (const [rank, { key, lastS, owner }] of readers.entries()) {
+    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
+    const isOurCopy = owner === keys[0]
+    if ((isStale || isOurCopy) && !keys.includes(key)) storage.removeItem(key)
+  }
+  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+}
+
+/** @type {(key: string) => {key: string, lastS: number, owner?: string, rooms?: any}} */
+function parseReader(key) {
+  try {
+    const { lastS, owner, rooms } = JSON.parse(globalThis.localStorage.getItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, rooms }
+  } catch {
+    return { key, lastS: 0 } // a damaged value makes a first visit
+  }
+}
+
+/** @type {(keys: string[], reader: {lastS: number, rooms: Record<string, Times>}) => void} */
+function storeReader(keys, reader) {
+  const text = JSON.stringify({ ...reader, owner: keys[0] })
+  try {
+    for (const key of keys) globalThis.localStorage?.setItem(key, text)
+  } catch {} // The storage is full, so the next start gets more events again.
+}
+
 // --- relays.js ---
 // Knows which servers can relay to each member. Each identity of a server relays only to its own
 // peers, and a member's program may name other servers than ours.
@@ -2747,8 +3313,6 @@ function pauseFailingPunches(core, entries) {
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
 const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
 
-const watchedRooms = new WeakMap() // with their members
-
 /**
  * Members of two linked servers may be introduced in only one of their rooms. Then only their own
  * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
@@ -2770,9 +3334,7 @@ async function meetInEveryRoom(peer, core, packet) {
   const namesMember =
     type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
   if (!namesMember) return
-  const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
-  // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-  const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
+  const members = peer.subclusters.get(packet.subclusterId.toString('base64'))?.peers
   if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
   const peerId = packet.message?.requesterPeerId
   for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
@@ -2902,6 +3464,46 @@ function creditEntriesByAddress(core, entries) {
     const named = core.getPeer(peerId)
     const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
     if (!isElsewhere) await accept(...values)
+  }
+}
+
+// --- signatures.js ---
+// Hides the signature of a payload under the room's key.
+//
+// The peer signs a payload from its 65th byte on, and sends the signature in the clear, so anybody
+// can test guesses of those bytes. We XOR it with a keyed hash of the sealed payload. The last bit
+// of an Ed25519 signature is never set, so that bit marks a masked one.
+
+const SIGNATURE_BYTES = 64
+const MASKED_BIT = 0x80
+
+/** @type {(core: Core, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
+function toggleMask(core, { sig, subclusterId }, sealed) {
+  const keys = core.encryption.keys[Buffer.from(subclusterId).toString('base64')]
+  if (!keys) return sig
+  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, sealed, keys.privateKey)
+  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
+  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
+}
+
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function maskSignature(core, { isClear }) {
+  return (split, type, sealed, fields) => {
+    if (isClear || !fields.sig) return split(type, sealed, fields)
+    return split(type, sealed, { ...fields, sig: toggleMask(core, fields, sealed) })
+  }
+}
+
+/**
+ * The handlers get a copy, because the cache may hold the packet.
+ * @type {(core: Core) => Wrapper}
+ */
+function unmaskSignature(core) {
+  return (deliver, packet, ...rest) => {
+    const copy = packet.copy()
+    const isMasked = packet.sig[SIGNATURE_BYTES - 1] & MASKED_BIT
+    if (isMasked) copy.sig = toggleMask(core, packet, packet.message)
+    return deliver(copy, ...rest)
   }
 }
 
@@ -3102,9 +3704,10 @@ const DENIAL_CODES = {
   6: 'subject_full',
   7: 'node_full'
 }
-// The packet ID of a server's pong has the label, and a mark with these bits.
+// The packet ID of a server's pong has the label, its traits, and a mark with these bits.
 const LABEL = 'srp1'
 const LABEL_AT = 20
+const TRAITS_AT = 24
 const MARK_AT = 25
 const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
@@ -3194,56 +3797,300 @@ function showsQuota(pong) {
   return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
 }
 
+/** @type {(pong: Decoded) => {traits: number, mark: number}} */
+function readTrailer({ packetId }) {
+  const hasLabel = packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length) === LABEL
+  return hasLabel
+    ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
+    : { traits: 0, mark: 0 }
+}
+
 /** @type {(pong: Decoded) => string | undefined} */
 function readRefusal(pong) {
   if (showsQuota(pong)) return 'quota'
-  const label = pong.packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length)
-  const mark = label === LABEL ? pong.packetId[MARK_AT] : 0
+  const { mark } = readTrailer(pong)
   if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
   if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
   if (mark & MARK_APPLICATION_FULL) return 'application_full'
 }
 
 // --- visits.js ---
-// Remembers up to when the program has had all packets of each room, by the servers' clock.
+// Remembers how far the program has read each room, so that its next start continues there.
 //
-// Each listing also tells where the next start shall begin: at the first packet that we have not
-// read, but at least six hours back.
-// The times are in the saved state as `config.srpVisits`, or without one in localStorage.
+// All times are seconds of the servers' wall clock. Each room has three:
+//
+//   completeS  We have had all packets that arrived before it.
+//   sinceS     The next start begins there: at the first unread packet, but at least six hours
+//              back. 0 makes a first visit.
+//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
+//
+// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
+
+const ROOMS_MAX = 256
+const TIME_MAX = 2 ** 32 - 1
 
 class Visits {
-  /** @type {Record<string, { sinceS: number, timeS?: number, floorS?: number }>} by room */
-  #rooms
-  #storage
+  #core
+  #credential
+  #hasState
+  /** @type {string[]} the reader's keys in localStorage */
+  #keys = []
+  /** @type {Record<string, Times>} */
+  #rooms = {}
+  #timer
 
-  /** @type {(core: Core, hasState: boolean) => void} */
-  constructor(core, hasState) {
-    this.#rooms = (hasState && core.config.srpVisits) || {}
-    this.#storage = hasState ? undefined : globalThis.localStorage
-    addToSavedState(core, 'srpVisits', () => structuredClone(this.#rooms))
+  /**
+   * @param {Core} core
+   * @param {TokenSupply} credential
+   * @param {boolean} hasState
+   */
+  constructor(core, credential, hasState) {
+    this.#core = core
+    this.#credential = credential
+    this.#hasState = hasState
+    if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
+    addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
   }
 
-  /** @type {(room: string) => number} 0 before the first visit */
-  read(room) {
-    this.#rooms[room] ??= { sinceS: Number(this.#storage?.getItem(`srpVisit ${room}`)) || 0 }
-    return this.#rooms[room].sinceS
+  /** Loads the times of the current user. Returns whether that is another one than before. */
+  followUser() {
+    const keys = nameReader(this.#core.peerId, this.#credential.token?.user)
+    if (this.#hasState || keys[0] === this.#keys[0]) return false
+    this.#keys = keys
+    this.#rooms = selectRecent(loadReader(keys))
+    // This start has forgotten no IDs.
+    for (const times of Object.values(this.#rooms)) times.floorS = 0
+    return true
   }
 
-  /** @type {(room: string, mark: Mark) => void} */
-  write(room, mark) {
-    Object.assign(this.#rooms[room], mark)
-    try {
-      this.#storage?.setItem(`srpVisit ${room}`, String(mark.sinceS))
-    } catch {} // the next start then gets more events again
+  /** @type {(room: string) => Times} it follows the later changes */
+  open(room) {
+    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
   }
 
-  /** @type {(room: string, sinceS: number) => number} */
-  chooseSince(room, sinceS) {
-    return Math.max(sinceS, this.#rooms[room].floorS ?? 0)
+  /**
+   * Only the last page may turn the times back, which follows a clock that was set back.
+   * @type {(times: Times, listing: Listing) => void} for a page that we have finished
+   */
+  advance(times, { hasMore, completeS, sinceS }) {
+    if (hasMore && completeS < times.completeS) return
+    Object.assign(times, { completeS, sinceS, floorS: Math.min(times.floorS, completeS) })
+    // One write serves all rooms of a heartbeat.
+    if (!this.#hasState) this.#timer ??= this.#core._setTimeout(() => this.#store(), TICK_MS)
+  }
+
+  #store() {
+    this.#timer = undefined
+    const rooms = selectRecent(this.#rooms)
+    const [newest] = Object.values(rooms)
+    if (newest) storeReader(this.#keys, { lastS: newest.completeS, rooms })
   }
 
   /** We have forgotten IDs, so we would take earlier packets for new. */
   closePast() {
-    for (const each of Object.values(this.#rooms)) each.floorS = each.timeS
+    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
   }
+}
+
+/**
+ * Returns a copy of the rooms that are worth keeping, newest first.
+ * @type {(rooms: Record<string, Times> | undefined) => Record<string, Times>}
+ */
+function selectRecent(rooms) {
+  const isTime = value => Number.isInteger(value) && value >= 0 && value <= TIME_MAX
+  const isSound = times => [times?.sinceS, times?.completeS, times?.floorS].every(isTime)
+  const read = Object.entries(rooms ?? {}).filter(([, times]) => isSound(times) && times.completeS)
+  read.sort(([, one], [, other]) => other.completeS - one.completeS)
+  const recent = read.filter(([, times]) => times.completeS > read[0][1].completeS - KEPT_S)
+  return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
+}
+
+// --- walk.js ---
+// Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
+//
+// 1. We request the page, and the server lists the IDs of its packets.
+// 2. We request the same page again, with the packets that we lack, until we have them all.
+// 3. The cursor moves on, and we continue while more follows.
+//
+// So we have had each packet before a cursor, and at most one request is under way.
+// Each identity of a server has a cache of its own, and we have a place in each. The first walk
+// reads them all, and later walks take one in turn.
+//
+// A server that does not know a cursor begins at a time that we name (visits.js). That costs only
+// listings, so we save no cursors.
+
+const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
+const LEAST_TIMEOUT_MS = 400
+const TIMEOUT_GROWTH = 1.5
+const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
+const TIMEOUTS_PER_SOURCE = 2
+const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ABSENCE_MS = 180_000 // without a listing
+
+class Walk {
+  #core
+  #catchUp
+  #room
+  #visits
+  #times
+  #firstSinceS
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {Source | undefined} */
+  #source
+  /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
+  #request
+  #timeouts = 0
+  /** @type {Map<string, number>} how often a server has sent each packet of the page */
+  #copies = new Map()
+  #hasSkipped = false
+  #listedMs = -Infinity
+
+  /**
+   * @param {Core} core
+   * @param {CatchUp} catchUp
+   * @param {Visits} visits
+   * @param {RoomIds} room
+   * @param {string} key of the room
+   */
+  constructor(core, catchUp, visits, room, key) {
+    this.#core = core
+    this.#catchUp = catchUp
+    this.#room = room
+    this.#visits = visits
+    this.#times = visits.open(key)
+    this.#firstSinceS = this.#times.sinceS
+  }
+
+  get isUnderWay() {
+    return Boolean(this.#request)
+  }
+
+  begin() {
+    if (this.isUnderWay && this.#timeouts === 0) return
+    if (!this.isUnderWay) this.#turnToNextSource()
+    this.#timeouts = 0
+    this.#requestPage()
+  }
+
+  #turnToNextSource() {
+    const sources = this.#catchUp.listSources()
+    this.#source = sources[(sources.indexOf(this.#source) + 1) % sources.length]
+  }
+
+  /** @param {Listed[]} wanted */
+  async #requestPage(wanted = []) {
+    const source = this.#source
+    this.#rest()
+    if (!source || !isOnline() || this.#core.closing) return
+    const token = randomBytes(TOKEN_BYTES).toString('hex')
+    const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
+    const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
+    this.#request = { token, wanted, sentMs: steadyMs(), timer }
+
+    const { server, cookie } = source
+    const place = this.#findPlace()
+    const sinceS = Math.max(place.sinceS, this.#times.floorS)
+    const request = { token, cursor: place.cursor, wanted, cookie, sinceS }
+    this.#core.send(await encodeRequest(this.#room, request), server.port, server.address)
+  }
+
+  /** @returns {Place} ours at the current source */
+  #findPlace() {
+    const first = { cursor: FIRST_CURSOR, sinceS: this.#firstSinceS, movedMs: steadyMs() }
+    const place = this.#places.get(this.#source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(this.#source, place)
+    return place
+  }
+
+  #rest() {
+    if (this.#request) this.#core._clearTimeout(this.#request.timer)
+    this.#request = undefined
+  }
+
+  /** It asks only for the listing, because the packets may still be on a slow line. */
+  #repeat() {
+    this.#timeouts += 1
+    if (this.#timeouts === TIMEOUTS_MAX) return this.#rest()
+    if (this.#timeouts % TIMEOUTS_PER_SOURCE === 0) this.#turnToNextSource()
+    this.#requestPage()
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => boolean} */
+  isAnsweredBy({ token }, from) {
+    return token === this.#request?.token && Boolean(findAt([this.#source.server], from))
+  }
+
+  /** @param {Listing} listing it follows the packets that the server has sent */
+  readListing(listing) {
+    const { wanted, sentMs } = this.#request
+    this.#request.token = undefined
+    this.#timeouts = 0
+    noteRoundTrip(this.#source, steadyMs() - sentMs)
+    this.#noticeGap(listing)
+
+    const countCopies = id => this.#copies.get(id) ?? 0
+    for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
+    const unknown = this.#catchUp.listUnknown(listing.ids)
+    const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
+    const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
+    if (lacking.length === 0) this.#finishPage(listing, unknown.length > 0)
+    else if (!isServerAtLimit) this.#requestPage(lacking.slice(0, this.#catchUp.shareWindow()))
+  }
+
+  /** @param {Listing} listing */
+  #noticeGap({ completeS, reachS }) {
+    if (completeS === 0) return
+    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
+    this.#listedMs = steadyMs()
+    const leftS = this.#times.completeS // 0 in a first visit
+    if (wasAway && leftS !== 0 && leftS < reachS) this.#catchUp.reportGap()
+  }
+
+  /** @type {(listing: Listing, isIncomplete: boolean) => void} */
+  #finishPage(listing, isIncomplete) {
+    if (isIncomplete && !this.#core.firewall) {
+      this.#hasSkipped = true
+      warnOnce('some events of a server never arrive. The next start tries again.')
+    }
+    this.#copies.clear()
+    this.#movePlace(listing)
+    if (!listing.hasMore) {
+      const unread = this.#catchUp.listSources().find(each => !this.#places.has(each))
+      if (!unread) return this.#rest()
+      this.#source = unread
+    }
+    this.#requestPage()
+  }
+
+  /** @param {Listing} listing of a page that we have finished */
+  #movePlace(listing) {
+    const place = this.#places.get(this.#source)
+    const { cursor, hasMore, completeS, sinceS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    // A server that awaits the cache of another one names no time. Older packets may yet come.
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+    } else if (!this.#hasSkipped) {
+      if (!hasMore) place.sinceS = sinceS
+      this.#visits.advance(this.#times, listing)
+    }
+  }
+}
+
+/** @type {(source: Source) => number} */
+function chooseTimeoutMs({ roundTripMs }) {
+  return roundTripMs === undefined ? FIRST_TIMEOUT_MS : Math.max(2 * roundTripMs, LEAST_TIMEOUT_MS)
+}
+
+/**
+ * The samples include the time that the packets need on the line. One across a sleep is cut short.
+ * @type {(source: Source, sampleMs: number) => void}
+ */
+function noteRoundTrip(source, sampleMs) {
+  const cutMs = Math.min(sampleMs, chooseTimeoutMs(source) * TIMEOUT_GROWTH ** TIMEOUTS_MAX)
+  source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
 }

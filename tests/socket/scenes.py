@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import count, describe, list_copies
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import ISSUER, Cores
@@ -19,6 +19,7 @@ PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
 ANN = "return mint('ann', 3600)"
 BOB = "return mint('bob', 3600)"
 RESTART, NEW_KEYS = "restart", "new keys"
+DRAW_ID = "options.peerId = await Encryption.createId()\n"  # as Socket's sample does at each start
 # The `start` of a member that saves its state when it is closed.
 FROM_SAVED_STATE = """
 if (!earlier) return connect(options, entries)
@@ -82,8 +83,8 @@ class Servers(Cores):
 
 
 def play(model, habit="", *, cores=None, seed=1, module=MODULE, **changes):
-    """Runs PAIR with these changes. The members use connect() and watchMembers()."""
-    habit = f"{{{habit}\n}}{WATCH_MEMBERS}"
+    """Runs PAIR with these changes. The members use connect()."""
+    habit = f"{{{habit}\n}}{AS_ADVISED}"
     return model.run(replace(PAIR, **changes), seed, module=module, habit=habit, cores=cores)
 
 

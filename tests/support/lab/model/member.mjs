@@ -7,12 +7,17 @@ import { randomId } from './standins.mjs'
 
 // This import needs the hooks that load.mjs has registered.
 const { network } = await import('socket:network')
+const { createId } = Encryption
+const idMakers = new WeakMap() // by module, which replaces createId() in its own page only
 let instances = 0
 
 /** Returns a new instance of socket-relay.js, because each page has its own. */
-export function importModule(release) {
+export async function importModule(release) {
   const folder = typeof release === 'string' ? `reference/${release}` : '../examples'
-  return import(`../../../${folder}/socket-relay.js?${++instances}`)
+  Encryption.createId = createId
+  const module = await import(`../../../${folder}/socket-relay.js?${++instances}`)
+  idMakers.set(module, Encryption.createId)
+  return module
 }
 
 const EVENT = 'said'
@@ -27,6 +32,7 @@ export class Member {
   #modules
   #module
   #program
+  #window
   #peer
   #rooms = new Map()
 
@@ -37,6 +43,7 @@ export class Member {
     this.#settings = settings
     this.#mistakes = mistakes
     this.#modules = modules
+    this.#window = host.windows++
     // outcome.py describes the journal.
     this.journal = {
       peer_id: randomId(),
@@ -49,6 +56,7 @@ export class Member {
       received_ms: [],
       notes: [],
       joins: [],
+      leaves: [],
       forgotten: [],
       errors: [],
       token_calls_ms: []
@@ -66,7 +74,9 @@ export class Member {
     }
     const isFirstStart = !this.#program
     this.#module = this.#modules.pop()
+    Encryption.createId = idMakers.get(this.#module)
     this.#program = new Program(this.host, Boolean(this.#settings.module))
+    this.#program.window = this.#window
     this.#program.enter()
     const peer = await this.#open(options, entries.slice(0, entryCount))
     this.#peer = peer
@@ -106,6 +116,7 @@ export class Member {
       sha256,
       ...this.#module,
       ...timers,
+      module: this.#settings.module,
       device: host,
       dns: host.world.dns,
       sleep: s => new Promise(resolve => timers.setTimeout(resolve, 1000 * s)),
@@ -123,6 +134,7 @@ export class Member {
     const room = await peer.subcluster({ sharedKey })
     this.roomIds.set(name, { clusterId: options.clusterId, subclusterId: room.subclusterId })
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
+    room.on('#leave', other => journal.leaves.push([clock.ms, name, other.peerId]))
     await room.on(EVENT, value => {
       journal.received.push(String(value))
       journal.received_ms.push(clock.ms)
@@ -133,8 +145,9 @@ export class Member {
       async send(event, value) {
         for (const other of room.peers.values()) await other.emit(event, value)
       },
-      // In 0.5.4, room.emit() seals an event once more for each member, which spoils it.
-      publish(event, value) {
+      publish: (event, value) => {
+        if (this.#settings.module === true) return room.emit(event, value)
+        // In 0.5.4, room.emit() seals an event once more for each member, which spoils it.
         options.sharedKey = sharedKey
         return peer.emit(event, value)
       },
