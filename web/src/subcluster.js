@@ -153,7 +153,7 @@ export class Peer extends Emitter {
     this.subcluster = subcluster
     this.peerId = peerId
     this.place = place
-    /** Whether messages are acknowledged. To reference and older peers they are best effort. */
+    /** Whether messages are acknowledged. To Socket peers they are best effort. */
     this.reliable = false
     /** @type {Uint8Array | null} its signing key; of a best-effort peer, after its first message */
     this.publicKey = null

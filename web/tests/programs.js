@@ -1,6 +1,5 @@
 /**
  * The programs of tests/policy/finishing.json. tests/support/clients/programs.py has the same for Python.
- * They use only what 0.3.0 or 0.4.0 offers.
  */
 
 const BATCH = 500

@@ -1,6 +1,6 @@
 """The programs of tests/policy/finishing.json. web/tests/programs.js has the same for srpnode.js.
 
-They use only what 0.3.0 or 0.4.0 offers. As a script, this file makes one run in a real process.
+As a script, this file makes one run in a real process.
 """
 
 import asyncio

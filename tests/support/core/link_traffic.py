@@ -16,7 +16,7 @@ class Traffic(NamedTuple):
     missing: int  # packets that an identity lacked after the time for repairs
 
 
-def measure_traffic(net: Network, reached: int = 2, repair_s: int = 120) -> Traffic:
+def measure_traffic(net: Network, reached: int = 2) -> Traffic:
     """Links all servers, and gives two packets a second to `reached` random identities each."""
     servers = list(net.servers.values())
     endpoints = [at for server in servers for at in server.endpoints]
@@ -32,8 +32,8 @@ def measure_traffic(net: Network, reached: int = 2, repair_s: int = 120) -> Traf
     net.run(WARM_UP_S)
     net.link_bytes = 0
     missing = 0
-    for _ in range(MEASURED_S // repair_s):
-        recent = ids[-2 * repair_s :]
-        net.run(repair_s)
+    for _ in range(MEASURED_S // REPAIR_S):
+        recent = ids[-2 * REPAIR_S :]
+        net.run(REPAIR_S)
         missing += sum(sum(server.missing(recent)) for server in servers)
     return Traffic(net.link_bytes / (2 * MEASURED_S * PACKET_BYTES), missing)
