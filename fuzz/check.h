@@ -331,6 +331,7 @@ static inline const char *srp_check_store(const srp_store *s)
     uint32_t listed = 0;
     srp_check_heap(s, &s->addresses, s->largest[SRP_OTHER], UINT32_MAX, &listed);
     srp_check_heap(s, &s->addresses, s->largest[SRP_RETAINED_HEAPS], UINT32_MAX, &listed);
+    srp_check_heap(s, &s->addresses, s->largest[SRP_SPARE_HEAPS], UINT32_MAX, &listed);
     SRP_CHECK(listed == s->held, "%u of %u packets are in sound shares", listed, s->held);
 
     /* The bucket hashes that count as known. */

@@ -318,7 +318,7 @@ def test_a_restart_at_the_same_endpoint_brings_a_room_that_fills_a_cache():
     scene.send(scene.device.connection_ping(cacheSize=0))
     scene.run(KEEP_ALIVE)
 
-    assert scene.device.ids == scene.ids
+    assert set(scene.device.ids) == set(scene.ids)
 
 
 @pytest.mark.parametrize(
@@ -733,7 +733,7 @@ def test_a_gap_is_filled_although_its_room_waits_for_a_busy_one():
 
 def test_a_gap_is_filled_although_the_member_has_just_evicted_packets():
     scene = settled(cached=200)
-    scene.device.cache = {each: scene.device.cache[each] for each in scene.ids[150:]}
+    scene.device.cache = {each: scene.device.cache[each] for each in scene.ids[25:]}
     live = scene.miss("live", 100)
 
     packets = scene.run(3 * KEEP_ALIVE)

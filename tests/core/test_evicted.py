@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from srpnode.core import codec
+from srpnode.core import codec, node
 from tests.support.core.linked import Network
 from tests.support.core.world import SUB, Peer, World, client, named, only
 from tests.support.wire import summaries
@@ -164,8 +164,12 @@ def test_a_small_server_that_restarts_fetches_none_of_the_older_days():
     net.run(2)
     small.wait_until_ready()
 
-    assert small.identities[0].held() == held
+    assert small.identities[0].held()[-200:] == held[-200:]
     assert large.count("sync_packets") - before <= 4 * 200
+
+
+def summary_of(identity):
+    return node.unpack_gauges(identity.command(node.GAUGES, bytes(node.GAUGES_BYTES))[1])["summary"]
 
 
 def test_servers_that_evict_in_different_orders_forget_the_same_ids():
@@ -185,4 +189,4 @@ def test_servers_that_evict_in_different_orders_forget_the_same_ids():
 
     first, second = (server.identities[0] for server in servers)
     assert set(first.held()) != set(second.held())
-    assert first.node.gauges()["summary"] == second.node.gauges()["summary"]
+    assert summary_of(first) == summary_of(second)

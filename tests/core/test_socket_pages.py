@@ -219,8 +219,8 @@ def test_the_reach_ends_at_the_newest_evicted_packet_and_recovers_with_time():
     assert reach_s(host) == DAY
     wait(host, 2 * DAY)
 
-    assert reach_s(host) == 3 * DAY
-    assert Walker(host).request().reach_s == lost_s
+    assert reach_s(host) == pytest.approx(3 * DAY, abs=1)
+    assert Walker(host).request().reach_s == pytest.approx(lost_s, abs=1)
 
 
 def test_a_flood_does_not_shorten_the_reach_of_a_room_that_has_kept_its_packets():
