@@ -34,7 +34,7 @@ KERNEL_POPULATION = "pairs"
 LATE_S = 10
 MINUTE_S = 60
 STALL_EVERY_S = 45
-USER_OPTIONS = "users", "absences", "separate_rooms", "aged", "limit"
+USER_OPTIONS = "users", "absences", "aged", "limit"
 HEADS = (
     "version",
     "population",
@@ -137,7 +137,7 @@ def compare(version: str, options: argparse.Namespace) -> None:
     if options.watch:
         habit += WATCH_MEMBERS
     populations = list_populations(options)
-    limits = {"separate_rooms": options.separate_rooms, **dict(options.limit)}
+    limits = dict(options.limit)
     settings = {"habit": habit, "module": options.module, "limits": limits}
     with Model(version) as model:
         for name, server in itertools.product(populations, options.servers):
@@ -183,7 +183,6 @@ def main() -> None:
     parser.add_argument("--every", type=float, metavar="S", help="seconds between direct messages")
     parser.add_argument("--length", type=float, metavar="S", help="traffic counts in the last half")
     parser.add_argument("--absences", action="store_true", help="the members come and go")
-    parser.add_argument("--separate-rooms", action="store_true", help="set that limit of the node")
     parser.add_argument(
         "--limit",
         action="append",

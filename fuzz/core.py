@@ -325,7 +325,7 @@ class Sequence:
         cursor = rng.choice([bytes(8), self.packet_id()[:4] + rng.randrange(50).to_bytes(4)])
         since_s = rng.choice([0, self.world.wall_ms // 1000 - rng.randrange(100), 2**32 - 1])
         body = rng.randbytes(8) + cursor + rng.choice([bytes(8), rng.randbytes(8)])
-        body += peer.given_cookie.to_bytes(4) + since_s.to_bytes(4)
+        body += peer.given_cookie.to_bytes(4) + (since_s % 2**32).to_bytes(4)
         return codec.encode(
             codec.SYNC,
             clock=peer.given_cookie,

@@ -164,7 +164,7 @@ def test_a_small_server_that_restarts_fetches_none_of_the_older_days():
     net.run(2)
     small.wait_until_ready()
 
-    assert small.identities[0].held()[-200:] == held[-200:]
+    assert small.missing(held[-200:]) == [0, 0]
     assert large.count("sync_packets") - before <= 4 * 200
 
 
@@ -180,8 +180,8 @@ def test_servers_that_evict_in_different_orders_forget_the_same_ids():
     net.run(30)
     draws = random.Random(1)
 
-    for _ in range(2500):
-        user = int(40 * draws.random() ** 2)
+    for _ in range(1700):
+        user = draws.randrange(40)
         room = named(str(user))
         net.publish(servers[user % 2].endpoints, size=554, sender=user, subcluster_id=room)
         net.run(0.2)

@@ -107,6 +107,7 @@ CONSTRUCTOR = {
     "lookup_count_sets",
     "node_take_tags",
     "admission_start",
+    "reach_start",
     "bootstrap_mark_sibling",
     "cluster_rules_write_index",
     "node_begin",

@@ -212,6 +212,9 @@ def test_what_one_peer_is_sent_is_limited_and_counted(node: Node) -> None:
     entry = first_entry(node)
     publisher, receiver = RawPeer("127.0.0.1"), RawPeer("127.0.0.1")
     cluster = bytes(range(32))
+    strangers = "[limits]", "separate_rooms = false"  # so that the receiver needs no join
+    node.write(*strangers)
+    node.ask("reload")
 
     def publish(text: bytes) -> None:
         packet = datagram.Packet(
@@ -226,13 +229,13 @@ def test_what_one_peer_is_sent_is_limited_and_counted(node: Node) -> None:
     try:
         for peer in (publisher, receiver):
             peer.connect(entry, cluster_id=cluster)
-        node.write("[limits]", "address_out_bytes_per_second = 1")
+        node.write(*strangers, "address_out_bytes_per_second = 1")
         assert node.ask("reload")["applied"] == ["limits.address_out_bytes_per_second"]
         before = dropped()
         publish(b"too much")
         publisher.ping(entry)
         assert dropped() > before
-        node.write()
+        node.write(*strangers)
         node.ask("reload")
         publish(b"enough")
         receiver.wait(lambda item: item.packet.message == b"enough", "the packet")

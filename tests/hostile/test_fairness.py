@@ -12,7 +12,7 @@ pytestmark = pytest.mark.full
 
 def test_joins_for_random_clusters_leave_introductions_to_members() -> None:
     """A flood of joiners of other clusters is introduced to an honest peer as strangers: it must still meet its own."""
-    world = World(introductions_per_minute=40)
+    world = World(introductions_per_minute=40, separate_rooms=False)
     honest = world.connect(Peer("198.51.100.1"))
     for i in range(200):
         joiner = world.connect(Peer(f"203.0.113.{i + 1}", cluster=named(f"random {i}")))

@@ -42,13 +42,13 @@ def test_a_list_of_clusters_costs_its_members_no_publish_or_time_even_after_a_re
     assert count([closed]).meetings_s == pytest.approx(count([opened]).meetings_s, abs=1)
 
 
-def start_for_chat(start_node, is_linked):
+def start_for_chat(start_node, is_linked, **settings):
     """Returns two servers that serve only the cluster chat. They are one unless they are linked."""
     chat = cluster_id(os.environ["SRPNODE_REFERENCE"], b"chat")
     access = (f'allow_clusters = ["{chat.hex()}"]',)
-    first = last = start_node(access=access)
+    first = last = start_node(access=access, **settings)
     if is_linked:
-        last = start_node(access=access, peers=tuple(first.entries))
+        last = start_node(access=access, peers=tuple(first.entries), **settings)
         first.set_peers(last.entries)
         eventually(lambda: {at["state"] for at in last.status()["federation"]} == {"up"}, "a link")
     return first, last
@@ -72,7 +72,7 @@ def test_a_member_of_a_restarted_server_gets_the_publishes_of_a_linked_one(start
 
 @pytest.mark.parametrize("is_linked", [False, True])
 def test_a_refused_peer_hears_nothing_of_a_listed_cluster(start_node, clients, raw, is_linked):
-    first, last = start_for_chat(start_node, is_linked)
+    first, last = start_for_chat(start_node, is_linked, limits=("separate_rooms = false",))
     stranger = clients(first, cluster="shop")
     stranger.ready()
     stranger.join("room")

@@ -18,7 +18,7 @@ from tests.support.lab.model.populations import (
 pytestmark = pytest.mark.full
 
 SEED = 1
-SEPARATE = {"separate_rooms": True}
+STRANGERS = {"separate_rooms": False}
 
 BESIDE_GAME = Population(
     [*[Member(PORT, ["game"])] * 3, Member(PORT, ["quiet"]), Member(SYMMETRIC, ["quiet"])],
@@ -35,8 +35,8 @@ if (String(sharedKey) === String(await Encryption.createSharedKey('game'))) {
 
 
 def test_a_quiet_room_carries_a_busy_one_only_without_separate_rooms(model):
-    shared = model.run(BESIDE_GAME, SEED, habit=PLAY)
-    separate = model.run(BESIDE_GAME, SEED, habit=PLAY, limits=SEPARATE)
+    shared = model.run(BESIDE_GAME, SEED, habit=PLAY, limits=STRANGERS)
+    separate = model.run(BESIDE_GAME, SEED, habit=PLAY)
 
     first, second = separate.journals[3:]
     assert all(counters["cache_inserted"] > 500 for counters in separate.counters)
@@ -65,7 +65,7 @@ def pair(nat):
     return Population([Member(nat), Member(SYMMETRIC)], every_s=1, arrival_s=1, length_s=110)
 
 
-@pytest.mark.parametrize("limits", [{}, SEPARATE], ids=["default", "separate"])
+@pytest.mark.parametrize("limits", [{}, STRANGERS], ids=["default", "strangers"])
 @pytest.mark.parametrize(
     ("nat", "cut_s"), [(SYMMETRIC, 35), (SYMMETRIC, 50), (PORT, 35), (ADDRESS, 50)]
 )
@@ -84,7 +84,7 @@ def test_in_separate_rooms_two_outages_lose_no_event_in_either_direction(model):
     disruptions = [cut(0, 5), cut(0, 50)]
     population = replace(pair(SYMMETRIC), disruptions=disruptions, length_s=180)
 
-    run = model.run(population, SEED, limits=SEPARATE)
+    run = model.run(population, SEED)
 
     assert lost(run, sender=1, receiver=0) == []
     assert lost(run, sender=0, receiver=1) == []

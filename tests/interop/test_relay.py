@@ -27,6 +27,7 @@ pytestmark = pytest.mark.full
 
 CLUSTER = os.urandom(32)
 MUTATIONS_SEED = 6
+STRANGERS = ("separate_rooms = false",)  # as the reference, which relays to peers without a join
 
 
 def publish(
@@ -69,7 +70,10 @@ def pass_by(peers: Iterable[RawPeer], entries: Iterable[Entry]) -> None:
         peer.ping(entry)
 
 
-def test_the_same_publish_a_hundred_times_is_relayed_once(node: Introducer, raw: NewRaw) -> None:
+def test_the_same_publish_a_hundred_times_is_relayed_once(
+    start_node: StartNode, raw: NewRaw
+) -> None:
+    node = start_node(limits=STRANGERS)
     entry = node.entries[0]
     publisher, *others = connected(raw, entry, 3)
     packet = publish(b"say it again")
@@ -90,8 +94,9 @@ def test_the_same_publish_a_hundred_times_is_relayed_once(node: Introducer, raw:
     assert node.drops()[reason] >= before + 99
 
 
-def test_no_more_than_sixteen_hops(node: Introducer, raw: NewRaw) -> None:
+def test_no_more_than_sixteen_hops(start_node: StartNode, raw: NewRaw) -> None:
     """With 16 hops or more a packet is kept and given to who asks for it, but not relayed."""
+    node = start_node(limits=STRANGERS)
     entry = node.entries[0]
     publisher, *others = connected(raw, entry, 3)
     last = publish(b"the last hop", hops=15)
@@ -114,7 +119,7 @@ def test_no_more_than_sixteen_hops(node: Introducer, raw: NewRaw) -> None:
 def test_a_packet_is_multicast_once_more_when_its_ttl_runs_out(
     start_node: StartNode, raw: NewRaw
 ) -> None:
-    node = start_node(keep_alive_s=1.0)
+    node = start_node(keep_alive_s=1.0, limits=STRANGERS)
     entry = node.entries[0]
     publisher, *others = everybody = connected(raw, entry, 3)
     short = publish(b"soon gone", ttl_ms=3000)

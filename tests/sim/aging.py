@@ -1,18 +1,18 @@
 """Rooms of our clients on one server, which talk until all caches have turned over many times."""
 
-import io
 from collections import Counter
 
 from srpnode.core import codec, node
 from srpnode.daemon.state.cache_records import unpack
-from srpnode.daemon.state.handover import read_cache
 from tests.sim.rooms import HEADER_BYTES, PEERS, Internet
-from tests.support.core.disk import export, write_cache
-from tests.support.core.world import named
+from tests.support.core.disk import Disk, export
+from tests.support.core.world import START_MS, named
 
 EVENT_BYTES = 733
 PACKET_ID = "packet_id"
 CACHE_IDS = 65_536  # as in the Python client
+START_US = 1_000_000  # of the simulated hosts
+SAVE_US = 120_000_000  # seldom, but before a packet is evicted
 
 
 class Talk:
@@ -25,6 +25,7 @@ class Talk:
         self.settings = {"cache_max_bytes": node_bytes, **settings}
         self.internet = Internet(seed=seed, loss=self.settings.pop("loss", 0), **self.settings)
         self.every_s = every_s
+        self._use_new_disks()
         client = {"cache_max_bytes": client_bytes, "cache_ids": CACHE_IDS, "event_bytes": 1 << 20}
         self.rooms = [
             [self.internet.peer(rooms=[named(f"room {i}")], **client) for _ in range(members)]
@@ -35,6 +36,7 @@ class Talk:
         self.heard = {member: Counter() for member in self.members}
         self.outbox = {}
         self.rounds = 0
+        self._save_us = 0
         self.internet.wait(10)
 
     def run(self, seconds):
@@ -58,6 +60,10 @@ class Talk:
         for packet_id, datagram in self.outbox.items():
             self.published[packet_id].command(node.HAND_OVER, datagram)
         self.internet.wait(self.every_s)
+        if self.internet.world.now_us >= self._save_us:
+            self._save_us = self.internet.world.now_us + SAVE_US
+            for disk in self.disks:
+                disk.file.save_all()
         for member in self.members:
             for event in node.unpack_events(self.internet.world.take_events(member.host)):
                 if event[0] == "packet":
@@ -72,18 +78,32 @@ class Talk:
     def cores(self):
         return [self.internet.world.node(host) for host in self.internet.nodes]
 
-    def restart(self):
-        """As `systemctl restart`, which hands the caches over."""
-        files = [io.BytesIO() for _ in self.internet.nodes]
-        for core, file in zip(self.cores(), files, strict=True):
-            write_cache(core, file)
-        self.reboot()
-        for core, file in zip(self.cores(), files, strict=True):
-            assert read_cache(core, file)[1] == ""
+    def _read_time(self):
+        now_us = START_US + self.internet.world.now_us
+        return START_MS + now_us // 1000, now_us
 
-    def reboot(self):
+    def _use_new_disks(self):
+        self.disks = [Disk(self._read_time, self.settings["cache_max_bytes"]) for _ in self.cores()]
+        self._load_caches()
+
+    def _load_caches(self):
+        for disk, core in zip(self.disks, self.cores(), strict=True):
+            assert disk.start(core)[1] == ""
+
+    def _restart_nodes(self):
         for host in self.internet.nodes:
             self.internet.restart(host, **self.settings)
+
+    def restart(self):
+        for disk in self.disks:
+            disk.stop()
+        self._restart_nodes()
+        self._load_caches()
+
+    def reboot(self):
+        """The server loses its files."""
+        self._restart_nodes()
+        self._use_new_disks()
 
     def cut_off(self, room):
         """The members still reach each other."""

@@ -153,7 +153,7 @@ def test_a_packet_that_is_lost_in_a_quiet_room_arrives_within_a_minute(quiet_s):
 
 
 def test_a_client_of_another_room_carries_an_event_across_a_crash_of_the_nodes():
-    internet = holding(events(3000, rooms(300)))
+    internet = holding(events(3000, rooms(300)), separate_rooms=False)
     internet.peer(rooms=rooms(1))
     writer = internet.peer()
     internet.wait(100)
@@ -211,7 +211,7 @@ def test_200_clients_start_at_once():
 @pytest.mark.full
 @pytest.mark.parametrize(("metered", "megabytes"), [(True, 15), (False, 100)])
 def test_an_idle_client_beside_100_active_rooms(metered, megabytes):
-    internet, draw = holding([]), random.Random(1)
+    internet, draw = holding([], separate_rooms=False), random.Random(1)
     others = [internet.peer(group=OTHERS, rooms=[room]) for room in rooms(100)]
     idle = internet.peer(metered=metered)
 
