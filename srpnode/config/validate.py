@@ -118,7 +118,8 @@ class Validator:
         misplaced.sort(key=lambda name: self._headers[name].startswith("[["))  # tables first
         similar = self._find_similar(where)
         is_table = where not in self._document.values
-        if is_table and similar:  # [[peers]] means [[peer]], and not the key limits.peers
+        # [[peers]] means [[peer]], and an application's retention is its cache_retention.
+        if similar and (is_table or similar[0].endswith(f"_{where[-1]}")):
             misplaced = []
         nearest = misplaced or similar
         if not nearest:

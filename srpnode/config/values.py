@@ -70,6 +70,8 @@ def _quantity(entry: Entry, known: Key, value: Any) -> float:
         raise InputError(KINDS[entry.kind], value)
     parsers = (read for unit, read in QUANTITIES if re.search(unit, known.unit or entry.name))
     result = next(parsers, parse.count if entry.kind is int else _fraction)(value)
+    if result == entry.default == 0 and not known.derived:  # it may stand for an automatic value
+        return 0
     if known.low is not None and known.high is not None and not known.low <= result <= known.high:
         span = f"from {number(known.low)} to {number(known.high)} {known.unit}"
         raise InputError(span.strip(), value)

@@ -100,8 +100,10 @@ def test_a_partial_download_resumes_with_its_ticket(stored, fixed_node):
     assert [path.name for path in target.iterdir()] == ["offer"]
 
 
-def test_a_cache_that_was_handed_over_is_served(stored):
+@pytest.mark.parametrize("commit", releases_with("cache"))
+def test_a_cache_that_was_handed_over_is_served(commit):
     """Its expiry times count from a boot, so the core runs in virtual time."""
+    stored = stage.HERE / commit
     recorded = json.loads((stored / "cache.json").read_text())
     world = World(mono_us=recorded["uptime_s"] * 1_000_000)
     with (stored / "cache").open("rb") as file:

@@ -464,3 +464,18 @@ def test_the_file_gives_way_before_history_runs_short_of_space(space):
     space.total = 256 * MB
     server.wait(5)
     assert not server.path.exists()
+
+
+def test_the_reach_survives_rewrites_and_restarts():
+    server = Server()
+    server.publish(200)
+    server.wait(DAY_S)
+    server.publish(200)
+    assert server.host.node.gauges()["cache_reach_s"] == DAY_S
+
+    server.crash(HOUR_S)
+    server.disk.step()
+    server.reboot(HOUR_S)
+
+    assert server.host.count("cache_inserted") == server.host.cached()
+    assert server.host.node.gauges()["cache_reach_s"] == DAY_S + 2 * HOUR_S

@@ -1,14 +1,19 @@
 """A real node keeps its cache in state_dir, without systemd. tests/core has the rare cases."""
 
 import os
+import re
 import signal
 from contextlib import closing
 
 import pytest
 
+from srpnode.config.schema import Cache, Config
+from srpnode.daemon.health.cache import find_short_reach
 from tests.daemon.surroundings import first_entry, run_before_main
+from tests.support.base.c_files import built
 from tests.support.base.waiting import eventually
-from tests.support.wire import datagram
+from tests.support.servers.command import srpnode
+from tests.support.wire import datagram, used
 from tests.support.wire.raw import RawPeer
 
 pytestmark = pytest.mark.relay
@@ -25,7 +30,6 @@ STALLED_REWRITE = """
 import os, threading
 def stall(old, new, rename=os.rename):
     if new.endswith(".cache"):
-        print("the rewrite stalls", flush=True)
         threading.Event().wait()
     rename(old, new)
 os.rename = stall
@@ -131,3 +135,41 @@ def test_the_node_relays_and_status_responds_during_a_rewrite(node):
 
     publish(node)
     assert not read_conditions(node)
+
+
+@pytest.mark.parametrize(
+    ("cache", "days", "text"),
+    [
+        (Cache(), 6, ""),
+        (Cache(), 2, "the cache reaches back only 2 d of 7 d"),
+        (Cache(retention=2 * 86_400), 2, ""),
+        (Cache(retention=0), 0.25, ""),
+        (Cache(ttl=3600), 1 / 24, ""),
+    ],
+)
+def test_a_reach_well_under_the_week_gets_a_remedy(cache, days, text):
+    gauges = {}, {"cache_reach_s": 7 * 86_400}, {"cache_reach_s": days * 86_400}
+    status = {"identities": [{"gauges": each} for each in gauges]}
+
+    found = list(find_short_reach(status, Config(cache=cache)))
+
+    assert [each[1].partition(",")[0] for each in found] == ([text] if text else [])
+
+
+@pytest.mark.full
+def test_status_and_metrics_show_the_reach_after_spare_packets_have_given_way(node):
+    def start(days, through=()):
+        clock = {"LD_PRELOAD": str(built("skew.so")), "SKEW_S": str(days * 86_400)}
+        node.start(through=through, environment=clock)
+
+    start(0, used.restoring(node.directory / "old", used.foreign_packets(["chat"], 100)))
+    assert "keeps 7 d" in srpnode("status", "--all", "-c", str(node.file), check=True).stdout
+    node.end()
+    node.write("[cache]", 'max_bytes = "70kB"', top="private_network = true")
+
+    start(3)
+
+    assert "reaches back only 3 d" in read_conditions(node)["cache_full"]
+    reach_s = re.findall(r"srpnode_cache_reach_seconds{.*} (\d+)", node.http("/metrics")[1])
+    assert [int(each) // 86_400 for each in reach_s] == [3, 3]
+    assert node.http("/readyz?strict")[0] == 200

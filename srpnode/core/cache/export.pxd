@@ -6,7 +6,7 @@ refresh_records() turns old records into current ones when the log is rewritten.
 from libc.stdint cimport int32_t, uint8_t, uint32_t
 
 from srpnode.core cimport srp
-from srpnode.core.cache cimport cache_records, retention
+from srpnode.core.cache cimport cache_records, reach, retention
 from srpnode.core.cache.cache_records cimport HEADER_BYTES, RECORD_MAX
 from srpnode.core.cache.retention cimport Served
 from srpnode.core.state cimport Packet, State
@@ -110,14 +110,16 @@ cdef inline void note_saved(State *s, const Place *place) noexcept nogil:
         s.file.unsaved_serial = place.since
 
 cdef inline uint32_t refresh_record(State *s, uint8_t *record, uint8_t *out) noexcept nogil:
-    """Writes what the cache now knows of a record's packet, and returns the size: 0 if nothing."""
+    """Writes what the cache now knows in place of a record. Returns the size: 0 if nothing."""
     cdef Packet packet
     cdef uint32_t entry = srp.NONE, length = srp.get32(record + 4)
-    if cache_records.is_id(record):
+    if srp.get32(record) != 0:
+        if cache_records.read_publish(s, &packet, NULL, record + HEADER_BYTES, length):
+            entry = packet.entry
+    elif length == sizeof(cache_records.KnownId):
         entry = cache_records.find_id(s, record + HEADER_BYTES)
-    elif srp.get32(record) != 0 \
-            and cache_records.read_publish(s, &packet, NULL, record + HEADER_BYTES, length):
-        entry = packet.entry
+    elif length == sizeof(reach.Saved):
+        return cache_records.write_reach(s, out)
     if entry == srp.NONE:
         return 0
     if srp.store_holds(&s.cache, entry):

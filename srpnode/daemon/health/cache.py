@@ -1,14 +1,30 @@
-"""The conditions of the cache: whether it is on the disk, and how far back it reaches."""
+"""The conditions of the cache: how far back it reaches, and whether it is on the disk."""
 
 from collections.abc import Sequence
 
-from srpnode.config.schema import Config
+from srpnode.config.schema import Cache, Config
 from srpnode.daemon.health.history import Found
+from srpnode.daemon.status import Facts
+from srpnode.process.units import duration
 
+LOW_PART = 0.75  # of cache.retention
+SHORT_REMEDY = (
+    "raise cache.max_bytes or application.cache_bytes if the machine has free memory, "
+    "or else lower cache.retention; then restart, and the reach grows day by day"
+)
 UNSAVED_REMEDY = "make room on that disk, and check its owner; or set cache.on_disk = false"
 
 
-def conditions(config: Config, problems: Sequence[str]) -> Found:
+def find_short_reach(status: Facts, config: Config) -> Found:
+    """Expired packets give way without counting as evictions, so no limit reports this."""
+    wanted_s = config.cache.retention if config.cache.ttl >= Cache().ttl else 0
+    reach_s = min(item["gauges"].get("cache_reach_s", wanted_s) for item in status["identities"])
+    if reach_s < LOW_PART * wanted_s:
+        text = f"the cache reaches back only {duration(reach_s)} of {duration(wanted_s)}"
+        yield "cache_full", f"{text}, so programs that stay away longer miss events", SHORT_REMEDY
+
+
+def find_unsaved(config: Config, problems: Sequence[str]) -> Found:
     """`problems` say why the cache's files cannot be written."""
     for problem in problems:
         text = f"the cache cannot be saved in {config.state_dir} ({problem})"

@@ -181,7 +181,9 @@ class Health:
         found += self._ceilings.observe(status)
         if signs.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
-        found += cache.conditions(config, signs.cache_problems)
+        if not any(name == "cache_full" for name, *_ in found):  # evictions are more urgent
+            found += cache.find_short_reach(status, config)
+        found += cache.find_unsaved(config, signs.cache_problems)
         found += history.conditions(status)
         found += _unserved_history(status)
         found += _unclear_retentions(config)

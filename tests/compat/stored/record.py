@@ -2,17 +2,12 @@
 
 unshare --net sh -c 'ip link set lo up; python -m tests.compat.stored.record COMMIT FORMAT...'
 
-Name only the FORMATS that the release has added or changed.
+Name only the FORMATS that the release has added or changed. The cache has record_cache_file.py.
 """
 
 import json
-import os
 import shutil
-import socket
 import sys
-import tempfile
-import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.compat.stored import stage
@@ -20,16 +15,13 @@ from tests.compat.stored.record_copies import record_backup, record_copies
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_join import record_join
 from tests.compat.stored.record_node import record_configuration, record_node
-from tests.compat.stored.record_retained import record_retained
 from tests.compat.stored.record_rooms import record_compact, record_rooms
 from tests.compat.stored.record_store import record_store, record_unfinished
 from tests.compat.stored.record_values import record_values
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
 from tests.support.clients.internet import Internet
 from tests.support.clients.release import Release
-from tests.support.core.world import SUB
-from tests.support.servers.gateway import Outside
-from tests.support.servers.running import DEADLINE_S, Running, wait_for
+from tests.support.servers.running import Running
 
 
 def write_json(path, value):
@@ -95,51 +87,11 @@ def record_commands(release, target):
                 assert cut.finish() == 1
 
 
-def record_cache(release, target, **names):
-    """Takes the place of systemd, to which a stopping node hands its cache."""
-    texts = ["first", "second" * 150, "third"]
-    at = stage.ADDRESS, stage.PORTS[0]
-    manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-    with manager, tempfile.TemporaryDirectory() as folder, Outside(at) as member:
-        manager.bind(f"{folder}/notify")
-        manager.settimeout(DEADLINE_S)
-        environment = {"NOTIFY_SOCKET": f"{folder}/notify"}
-        with ThreadPoolExecutor() as pool:
-            cache = pool.submit(receive_cache, manager)
-            with stage.fixed_node(release.srpnode, environment=environment) as node:
-                member.join(**names)
-                member.send_paced(at, [member.peer.publish(text.encode()) for text in texts])
-                wait_for(lambda: count_cached(node) == len(texts), "the cached packets")
-                node.process.terminate()
-                (target / "cache").write_bytes(cache.result())
-    uptime_s = int(time.clock_gettime(time.CLOCK_BOOTTIME))
-    write_json(target / "cache.json", {"uptime_s": uptime_s, "texts": texts})
-
-
-def count_cached(node):
-    return node.ask("status")["identities"][0]["gauges"]["cache_packets"]
-
-
-def receive_cache(manager):
-    while True:
-        text, descriptors, *_ = socket.recv_fds(manager, 4096, 16)
-        if descriptors and b"FDNAME=cache-a" in text:
-            return os.pread(descriptors[0], 1 << 20, 0)
-        for descriptor in descriptors:
-            os.close(descriptor)
-
-
-def record_short_id(release: Release, target: Path) -> None:
-    target.mkdir()
-    record_cache(release, target, cluster=stage.SHORT_CLUSTER_ID, subcluster=SUB)
-
-
 def record_basics(release: Release, target: Path) -> None:
     """The formats of 0.2.0, which lie directly in the release's folder."""
     record_folders(release, target.parent / "python")
     record_folders(release, target.parent / "nodejs")
     record_commands(release, target.parent)
-    record_cache(release, target.parent)
     record_page(release, target.parent)
 
 
@@ -147,8 +99,6 @@ FORMATS = {
     "basics": record_basics,
     "node": record_node,
     "configuration": record_configuration,
-    "short_id": record_short_id,
-    "retained": record_retained,
     "history": record_history,
     "rooms": record_rooms,
     "compact": record_compact,
