@@ -294,3 +294,8 @@ def test_a_harmful_http_setting_gets_a_warning(line, cause, load, file):
 
     assert warning.startswith(f"{file}:2: http.")
     assert cause in warning
+
+
+def test_a_cache_retention_in_days_without_its_unit_gets_a_warning(load):
+    (warning,) = load("cache.retention = 7").warnings
+    assert 'write "7d"' in warning

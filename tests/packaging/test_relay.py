@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from tests.packaging import server
+from tests.packaging import overnight, server
 from tests.packaging.booting import MAIN, booted
 from tests.support.base.waiting import eventually
 from tests.support.clients.manual import substitute
@@ -91,3 +91,20 @@ def test_the_sample_with_a_short_cluster_id_loses_nothing_in_ten_minutes(tmp_pat
     assert in_runtime == list(range(MESSAGES))
     assert in_nodejs == list(range(MESSAGES))
     assert sum(each["counters"]["out_stream"] for each in status["identities"]) >= 2 * MESSAGES
+
+
+def test_an_event_waits_through_a_reboot_for_an_application_that_opens_a_day_later(tmp_path):
+    def visit(name, action, awaited):
+        namespace = world.site(name, NatKind.SYMMETRIC).hosts[0].namespace
+        (folder := tmp_path / name).mkdir()
+        with running(namespace, folder, overnight.write_program(machine, action)) as application:
+            eventually(lambda: awaited in application.output, repr(awaited), nap_s=0.2)
+
+    with booted(MAIN) as machine, World() as world:
+        attach(machine, world)
+        server.install(machine, server.package())
+        visit("a", overnight.EMIT, "confirmed")
+
+        overnight.reboot_a_day_later(machine)
+
+        visit("b", overnight.LISTEN, "heard good night")

@@ -1,0 +1,41 @@
+"""Two programs with socket-relay.js, and a server that loses its power between their visits."""
+
+import json
+import shutil
+
+from tests.packaging import server
+from tests.support.base.c_files import built
+
+DAY_S = 86_400
+PROGRAM = """
+import { Encryption } from 'socket:network'
+import { connect, sent } from './socket-relay.js'
+
+async function main() {
+  const peer = await connect({
+    peerId: await Encryption.createId(),
+    clusterId: await Encryption.createClusterId('TEST'),
+    signingKeys: await Encryption.createKeyPair()
+  }, NODES)
+  const room = await peer.subcluster({ sharedKey: await Encryption.createSharedKey('lobby') })
+  ACTION
+}
+main()
+"""
+EMIT = "await room.emit('said', 'good night'); await sent(peer); console.log('confirmed')"
+LISTEN = "room.on('said', value => console.log(`heard ${value}`))"
+
+
+def write_program(machine, action):
+    entries = json.loads(machine.run("srpnode", "info", "--json").stdout)
+    return PROGRAM.replace("NODES", json.dumps(entries)).replace("ACTION", action)
+
+
+def reboot_a_day_later(machine):
+    """A container has no clock of its own, so a library shifts that of the node."""
+    shutil.copy(built("skew.so"), machine.path("/usr/lib/skew.so"))
+    server.override(machine, "srpnode", f"Environment=LD_PRELOAD=/usr/lib/skew.so SKEW_S={DAY_S}")
+    machine.cut_power_and_boot()
+    server.wait_active(machine)
+    identities = server.status_of(machine)["identities"]
+    assert any(each["counters"]["cache_retained"] for each in identities), "no packet has aged"
