@@ -443,10 +443,16 @@ def test_a_full_disk_keeps_no_packet_beyond_a_purge_or_its_time(space, remove):
 def test_a_disk_without_room_for_a_second_copy_still_gets_the_cache(space):
     server = Server()
     space.total = cache_file.RESERVE_BYTES + 500_000
+    server.publish(300)
     for _ in range(20):
         server.publish(40)
     server.disk.step()
-    held = server.held()
+    held, saved = server.held(), server.path.read_bytes()
+
+    server.disk.step()
+    server.disk.step()
+
+    assert server.path.read_bytes() == saved
     server.crash()
     assert server.held() == held
 
