@@ -443,10 +443,16 @@ def test_a_full_disk_keeps_no_packet_beyond_a_purge_or_its_time(space, remove):
 def test_a_disk_without_room_for_a_second_copy_still_gets_the_cache(space):
     server = Server()
     space.total = cache_file.RESERVE_BYTES + 500_000
+    server.publish(300)
     for _ in range(20):
         server.publish(40)
     server.disk.step()
-    held = server.held()
+    held, saved = server.held(), server.path.read_bytes()
+
+    server.disk.step()
+    server.disk.step()
+
+    assert server.path.read_bytes() == saved
     server.crash()
     assert server.held() == held
 
@@ -464,3 +470,18 @@ def test_the_file_gives_way_before_history_runs_short_of_space(space):
     space.total = 256 * MB
     server.wait(5)
     assert not server.path.exists()
+
+
+def test_the_reach_survives_rewrites_and_restarts():
+    server = Server()
+    server.publish(200)
+    server.wait(DAY_S)
+    server.publish(200)
+    assert server.host.node.gauges()["cache_reach_s"] == DAY_S
+
+    server.crash(HOUR_S)
+    server.disk.step()
+    server.reboot(HOUR_S)
+
+    assert server.host.count("cache_inserted") == server.host.cached()
+    assert server.host.node.gauges()["cache_reach_s"] == DAY_S + 2 * HOUR_S
