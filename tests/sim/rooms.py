@@ -44,7 +44,7 @@ class Internet:
     def peer(self, nat=PORT_RESTRICTED, *, box=None, group=PEERS, cluster=CLUSTER, **settings):
         rooms = settings.pop("rooms", [SUB])
         box = self.world.add_box(nat) if box is None else box
-        host = self.world.add_host(group, box)
+        host = self.world.add_host(group, box, subscribed=True)
         self.world.take_events(host)
         self.start(
             host,
