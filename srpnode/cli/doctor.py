@@ -106,7 +106,7 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
     if missing and not os.path.exists(loaded.config.state_dir):  # no node uses the defaults
         yield Finding("configuration", BAD, missing)
         return
-    config, problems = loaded.config, preflight.find_problems(loaded)
+    config, problems = loaded.config, [*loaded.doubts, *preflight.find_problems(loaded)]
     if not problems and not missing:
         yield Finding("configuration", FINE, "valid")
     yield from (Finding("configuration", BAD, problem) for problem in problems)

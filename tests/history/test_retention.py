@@ -76,6 +76,15 @@ def test_only_a_start_accepts_an_unclear_retention(text, seconds, readings):
         assert readings in site.service.wait_for("keeping the previous configuration")
 
 
+@pytest.mark.parametrize(
+    ("text", "doubts"), [("30 ", 1), ("1.5 m", 1), ("1y 6m", 1), ("1h 30m", 0), ("6min", 0)]
+)
+def test_other_spellings_of_an_unclear_unit_are_found(tmp_path, text, doubts):
+    stage = Stage(tmp_path)
+    stage.configure(history=text)
+    assert len(load(str(stage.file)).doubts) == doubts
+
+
 @staged
 async def test_a_shorter_retention_takes_effect_after_the_grace_period(machine, clock, capsys):
     machine.configure(history="30d")
