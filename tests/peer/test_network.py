@@ -294,6 +294,8 @@ async def test_emit_waits_when_no_more_can_be_kept() -> None:
             await many()
         assert net.counters()["unpublished"] == net.counters()["published"] > 1000
         assert net.counters()["published"] >= 1
+        with pytest.raises(srpnode.DeliveryError, match="more"):
+            await net.close(0.1)
 
 
 class TestBadInput:

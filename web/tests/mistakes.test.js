@@ -156,7 +156,7 @@ test('no error has a password', async () => {
   }
 })
 
-/** Returns a client whose one event nobody confirms. */
+/** Returns a client with one unconfirmed event. */
 async function emitInOutage(t, how, disk) {
   recordWarnings(t)
   const lab = new Lab()

@@ -29,7 +29,7 @@ Concerned = Listeners | Unheard
 class Failures:
     """The failures that no flush() has raised yet, each with the peer, room and network it hit.
 
-    A publish whose failure no listener has heard also concerns UNHEARD, for which close() raises.
+    If no listener hears of a failed publish, it also concerns UNHEARD. close() raises those.
     """
 
     def __init__(self) -> None:

@@ -1,8 +1,8 @@
 /**
  * The application's listeners for the list of members, and for broadcasts.
  *
- * A session never waits for a callback, or calls would wait too. Instead, while a callback is behind,
- * each member that broadcasts to it is asked to pause. What is on its way still fits into the queue.
+ * A session never waits for a callback, or calls would wait too. Instead, while a callback is
+ * behind, we ask its senders to pause. The queue has space left for the broadcasts in flight.
  */
 
 import { warnOnce } from '../../base/warn.js'
