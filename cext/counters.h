@@ -68,6 +68,7 @@
     X(in_bytes)           /* UDP payload bytes passed to the core */                               \
     X(out_datagrams)      /* datagrams queued for sending */                                       \
     X(sibling_bytes)      /* payload received from other identities of this machine */             \
+    X(sibling_datagrams)  /* datagrams received from other identities of this machine */           \
     X(exempt_bytes)       /* bytes with headers that the monthly quota leaves out */               \
     X(out_bytes)          /* UDP payload bytes queued for sending */                               \
     X(in_ping)            /* ping packets received */                                              \

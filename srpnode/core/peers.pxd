@@ -60,6 +60,12 @@ cdef inline void forget(State *s, srp.Peer *p) noexcept nogil:
         tell_gone(s, p)
     srp.remove_peer(&s.peers, p)
 
+cdef inline void depart(State *s, srp.Peer *p) noexcept nogil:
+    """Removes a peer that no longer responds."""
+    s.counter[counters.DEPARTURES] += 1
+    events.log(s, events.GONE, 0, p.endpoint, p.id)
+    forget(s, p)
+
 cdef inline bint make_room(State *s, srp.Endpoint newcomer) noexcept nogil:
     """Removes one of a few random peers for a newcomer. Returns False if all of them stay.
 
@@ -171,11 +177,20 @@ cdef inline void connect_sender(State *s, Packet *packet) noexcept nogil:
 
 # --- names ---
 
+cdef inline bint is_rival(const srp.Peer *holder, const srp.Peer *p) noexcept nogil:
+    """Whether the holder of a name has responded since another endpoint appeared.
+
+    A peer that has moved or restarted responds no more, and one process may use both families.
+    """
+    return holder.last_proof_us > p.added_us \
+        and srp.is_ipv6(holder.endpoint.addr) == srp.is_ipv6(p.endpoint.addr)
+
 cdef inline bint refuse_name(State *s, srp.Peer *p, srp.Peer *holder,
                              const uint8_t *peer_id) noexcept nogil:
     """Refuses a name that another endpoint holds, and pings the holder."""
     state.drop(s, counters.DROP_NAME_TAKEN)
-    events.log(s, events.NAME_TAKEN, counters.DROP_NAME_TAKEN, p.endpoint, peer_id)
+    if is_rival(holder, p):
+        events.log(s, events.NAME_TAKEN, counters.DROP_NAME_TAKEN, p.endpoint, peer_id)
     if not s.is_client and p.named_us == 0:
         srp.copy_id(p.id, peer_id)  # shows the operator its claim; it stays unnamed
     if not holder.flags & srp.PEER_INDEXED:

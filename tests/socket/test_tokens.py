@@ -81,8 +81,12 @@ def test_a_server_that_requires_no_token_causes_no_error(model, access):
     assert (run.errors, list_codes(run)) == ([], [[], []])
 
 
-def test_a_server_that_requires_no_token_refuses_a_bad_one(model):
-    assert list_codes(talk(model, [FORGED], Servers(OPTIONAL))) == [["token_invalid"]]
+@pytest.mark.parametrize("token", [FORGED, "return mint('eve', -1)"], ids=["foreign", "expired"])
+def test_a_server_that_requires_no_token_ignores_a_bad_one(model, token):
+    run = talk(model, [token, ANN], Servers(OPTIONAL))
+
+    assert_no_loss(run)
+    assert (run.errors, list_codes(run)) == ([], [[], []])
 
 
 @pytest.mark.parametrize("servers", [1, 2])

@@ -9,7 +9,6 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, output, peers, srp, state
 from srpnode.core.contact cimport validation
-from srpnode.core.control cimport events
 from srpnode.core.meeting cimport deferred
 from srpnode.core.state cimport Deferred, Packet, State
 
@@ -71,8 +70,6 @@ cdef inline bint continue_check(State *s, Deferred *entry) noexcept nogil:
         entry.due_us = s.now.us + PING_US
         return True
     if is_silent:
-        s.counter[counters.DEPARTURES] += 1
-        events.log(s, events.GONE, 0, holder.endpoint, holder.id)
-        peers.forget(s, holder)
+        peers.depart(s, holder)
     ask_newcomer(s, check.newcomer)
     return False

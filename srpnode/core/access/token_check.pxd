@@ -2,11 +2,15 @@
 
 A refused endpoint stays unvalidated, so no other datagram needs a check. token_proof.pxd is the
 other end, and access_settings.py packs the settings.
+
+Where a client needs no token, an expired or invalid one counts as none. Its peer then has no
+issuer, and Peer.verdict says what is wrong with the token. An expired token still proves its
+subject, so a revocation applies.
 """
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
-from srpnode.core cimport counters, ipv6, peers, srp, state
+from srpnode.core cimport counters, dedup, ipv6, peers, srp, state
 from srpnode.core.access cimport admission, permissions, rate, takeover, token_proof, verdicts
 from srpnode.core.contact cimport traits, validation
 from srpnode.core.control cimport events
@@ -16,6 +20,7 @@ cdef enum:
     FAILURES_PER_SECOND = 16    # of one endpoint; further pongs are dropped unchecked
     REFUSAL_EIGHTHS = 1         # of unvalidated_per_second, but besides it: new clients need that
     SHOW_HEARTBEATS = 4         # a client that sends short keep-alives shows its token this often
+    NEEDS_TOKEN_MS = 600000     # after the rules have refused the join of a peer without one
 
 # What a valid token grants.
 ctypedef struct Grant:
@@ -23,6 +28,7 @@ ctypedef struct Grant:
     uint64_t subject
     srp.Claims claims
     bint is_misaddressed        # the proof is valid, but for another endpoint than ours
+    uint8_t ignored             # the verdict on a token that counts as none
 
 # --- proofs ---
 
@@ -148,6 +154,20 @@ cdef inline uint8_t judge_token(State *s, const Packet *pong, Grant *grant) noex
         return verdicts.TOKEN_REVOKED
     return verdicts.TOKEN_EXPIRED if is_past(s, grant.claims.expires_s) else verdicts.ADMITTED
 
+cdef inline uint64_t needs_token_key(State *s, srp.Endpoint at) noexcept nogil:
+    """Another number of cluster rules gives each endpoint a new chance."""
+    return srp.endpoint_hash(&s.peers, at) ^ srp.hash_word(&s.key, s.rules.clusters)
+
+cdef inline bint may_ignore(State *s, uint8_t code, const Packet *pong) noexcept nogil:
+    """Whether a client with a bad token is served like a client without one."""
+    return code in (verdicts.TOKEN_INVALID, verdicts.TOKEN_EXPIRED) \
+        and not needs_token(s, s.access.settings, &pong.source) \
+        and not dedup.was_seen(s, &s.dedup.others, needs_token_key(s, pong.source))
+
+cdef inline bint has_grant(const srp.Peer *p, const Grant *grant) noexcept nogil:
+    """Whether a peer was admitted on the same terms, apart from the expiry."""
+    return p != NULL and p.subject == grant.subject and (p.issuer == 0) == (grant.issuer == 0)
+
 cdef inline bint is_subject_full(State *s, const Grant *grant) noexcept nogil:
     cdef const AccessSettings *settings = s.access.settings
     cdef uint32_t most = settings.issuer[grant.issuer - 1].peers if grant.issuer != 0 else 0
@@ -173,21 +193,32 @@ cdef inline void expel(State *s, srp.Peer *p, uint8_t code) noexcept nogil:
     """The event has a peer ID only for a reference peer without a token."""
     cdef const char *claims = s.access.holder[p - s.peers.peer].claims
     cdef const uint8_t *peer_id = NULL
-    if p.cookie == srp.NO_COOKIE and p.issuer == 0:
+    if p.cookie == srp.NO_COOKIE and p.issuer == 0 and p.verdict == verdicts.ADMITTED:
         peer_id = &p.id[0]
     state.drop(s, counter_of(code))
     events.log(s, events.REFUSED, <uint8_t>counter_of(code), p.endpoint, peer_id,
-               claims, <uint32_t>strlen(claims) if p.issuer != 0 else 0)
+               claims, <uint32_t>strlen(claims) if p.subject != 0 else 0)
     verdicts.tell_peer(s, p, code)
     peers.forget(s, p)
+
+cdef inline void tell_expired(State *s, srp.Peer *p) noexcept nogil:
+    """A silent peer has probably left. If only its pong was lost, this tells it where it stands."""
+    cdef bint is_refused = needs_token(s, s.access.settings, &p.endpoint)
+    verdicts.tell_peer(s, p, verdicts.TOKEN_EXPIRED if is_refused else verdicts.PENDING)
+
+cdef inline void set_ignored(State *s, srp.Peer *p, uint8_t code) noexcept nogil:
+    s.peers.ignored_tokens -= p.verdict != verdicts.ADMITTED
+    s.peers.ignored_tokens += code != verdicts.ADMITTED
+    p.verdict = code
 
 cdef inline void record(State *s, srp.Peer *p, const Packet *pong,
                         const Grant *grant) noexcept nogil:
     cdef char *claims = s.access.holder[p - s.peers.peer].claims
     cdef srp.Span shown = pong.frame.field[srp.SIG]
-    if grant.issuer == 0:
+    set_ignored(s, p, grant.ignored)
+    if grant.subject == 0:
         return
-    if p.issuer == 0:
+    if p.issuer == 0 and grant.issuer != 0:
         srp.tally_add(&s.peers.subjects, <uint32_t>grant.subject)
     p.issuer = grant.issuer
     p.subject = grant.subject
@@ -214,13 +245,16 @@ cdef inline srp.Peer *admit_client(State *s, srp.Peer *p, Packet *pong) noexcept
         state.drop(s, counters.DROP_RATE_UNVALIDATED)
         return NULL
     code = judge_token(s, pong, &grant)
-    if code == verdicts.ADMITTED and (p == NULL or p.subject != grant.subject) \
-            and is_subject_full(s, &grant):
+    if may_ignore(s, code, pong):
+        grant.issuer = 0
+        grant.ignored = code
+        code = verdicts.ADMITTED
+    if code == verdicts.ADMITTED and not has_grant(p, &grant) and is_subject_full(s, &grant):
         if takeover.postpone_refusal(s, pong, grant.subject):
             return NULL
         code = verdicts.SUBJECT_FULL
     if code == verdicts.ADMITTED:
-        if p != NULL and p.subject == grant.subject:
+        if has_grant(p, &grant):
             record(s, p, pong, &grant)
             return p
         if p != NULL:  # its memberships may depend on the other token, so it has to join again
@@ -258,14 +292,22 @@ cdef inline void confine(const State *s, srp.Peer *p) noexcept nogil:
         p.flags |= srp.PEER_METERED  # so it gets no packets or introductions of other rooms
 
 cdef inline void refuse_join(State *s, Packet *join) noexcept nogil:
-    """Handles a join for a cluster that the rules refuse."""
+    """Handles a join for a cluster that the rules refuse.
+
+    A valid token passes the list of allowed clusters. So a peer whose token we have ignored does
+    need it: it is pinged, and its pong gets the verdict on that token.
+    """
     cdef srp.Peer *p = join.sender
-    verdicts.refuse_join(s, join, verdicts.CLUSTER)
     if p == NULL or join.frame.hops > 1 or not validation.check_sender(s, join):
         return
     p.is_refused = True
     p.is_over_limit = False
-    events.note_refused_cluster(s, join)
+    if p.verdict != verdicts.ADMITTED and not permissions.is_entitled(s, p):
+        dedup.remember(s, &s.dedup.others, needs_token_key(s, p.endpoint), NEEDS_TOKEN_MS)
+        validation.ask_unless_asked(s, p, True)
+    else:
+        verdicts.refuse_join(s, join, verdicts.CLUSTER)
+        events.note_refused_cluster(s, join)
 
 # --- settings ---
 
@@ -273,10 +315,12 @@ cdef inline uint8_t judge_again(State *s, const AccessSettings *settings,
                                 srp.Peer *p) noexcept nogil:
     """Moves a peer to new settings. A client that is told TOKEN_MISSING shows its token again."""
     cdef uint32_t i
+    if p.subject != 0 and is_revoked(settings, p.subject):
+        return verdicts.TOKEN_REVOKED
+    if not s.access.checks_tokens:
+        set_ignored(s, p, verdicts.ADMITTED)
     if p.issuer == 0:
         return judge_without_token(s, settings, &p.endpoint)
-    if is_revoked(settings, p.subject):
-        return verdicts.TOKEN_REVOKED
     for i in range(settings.issuers):
         if settings.issuer[i].stamp == s.access.settings.issuer[p.issuer - 1].stamp:
             p.issuer = <uint8_t>(i + 1)

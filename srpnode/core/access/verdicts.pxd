@@ -8,7 +8,7 @@ A peer without cookies gets no verdict on a join, so the mark also says why its 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
-from srpnode.core cimport counters, dedup, output, srp, state
+from srpnode.core cimport counters, dedup, output, peers, srp, state
 from srpnode.core.access cimport rate
 from srpnode.core.client cimport subscriptions
 from srpnode.core.contact cimport traits, validation
@@ -127,7 +127,7 @@ cdef inline void reply(State *s, Verdict *v, Packet *cause) noexcept nogil:
 cdef inline void send(State *s, Verdict *v, srp.Peer *p) noexcept nogil:
     v.w.draft.clock = validation.cookie_for(s, p.endpoint)
     srp.memcpy(<uint8_t *>v.w.id + SUBJECT_AT, &p.subject, sizeof(p.subject))
-    if (p.traits & traits.READS_VERDICTS or p.issuer != 0
+    if (p.traits & traits.READS_VERDICTS or p.issuer != 0 or p.verdict != ADMITTED
             or (s.access.checks_tokens and state.is_browser(s, p.endpoint.addr))) \
             and output.write(s, &v.w):
         output.send(s, p, v.w.data, v.w.size, output.URGENT)
@@ -153,15 +153,13 @@ cdef inline void refuse_pong(State *s, Packet *pong, uint8_t code) noexcept nogi
 cdef inline void report_clone(State *s, Packet *pong) noexcept nogil:
     """Tells a client whose name was refused if another running process holds that name.
 
-    A holder that has moved or restarted answers no more. One process on two paths of one address
-    family has one cookie.
+    One process on two paths of one address family has one cookie.
     """
     cdef const srp.Peer *p = pong.sender
     cdef const srp.Peer *holder = srp.peer_named(&s.peers, pong.message.responder_peer_id)
     cdef Verdict v
     if s.is_client or holder == NULL or p.flags & srp.PEER_NAMED \
-            or holder.last_proof_us <= p.added_us or holder.cookie == p.cookie \
-            or srp.is_ipv6(holder.endpoint.addr) != srp.is_ipv6(p.endpoint.addr):
+            or not peers.is_rival(holder, p) or holder.cookie == p.cookie:
         return
     start(s, &v, CLONED, pong.message.responder_peer_id, p.cookie)
     send(s, &v, pong.sender)

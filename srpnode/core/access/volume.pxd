@@ -32,6 +32,7 @@ cdef inline void exempt_sibling(State *s, const Packet *packet) noexcept nogil:
     if packet.sender.flags & srp.PEER_INDEXED \
             and (packet.sender.is_sibling
                  or packet.source.addr in (packet.source.local, s.me.address)):
+        s.counter[counters.SIBLING_DATAGRAMS] += 1
         s.counter[counters.SIBLING_BYTES] += packet.size
         exempt(s, packet.size)
         exempt(s, packet.size)

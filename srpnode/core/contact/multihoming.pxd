@@ -37,7 +37,7 @@ cdef inline bint is_stray(State *s, const Packet *packet) noexcept nogil:
     elif packet.frame.type == srp.PONG and is_working_link(s, p):
         is_so = not verdicts.mark_of(packet) & verdicts.MARK_LISTED
     elif packet.frame.type == srp.PONG:
-        is_so = p.issuer != 0 and packet.frame.field[srp.SIG].len <= 1
+        is_so = p.subject != 0 and packet.frame.field[srp.SIG].len <= 1
     if is_so:
         state.drop(s, counters.DROP_DUPLICATE)
     return is_so

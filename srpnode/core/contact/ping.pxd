@@ -407,13 +407,12 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
             return p.due_us
         # A peer that still answers may show a new token.
         if token_check.has_expired(s, p) and validation.is_silent(s, p):
-            token_check.expel(s, p, verdicts.TOKEN_EXPIRED)
+            token_check.tell_expired(s, p)
+            peers.depart(s, p)
             continue
         if is_gone(s, p, every_us):
             if not p.flags & srp.PEER_INDEXED:
-                s.counter[counters.DEPARTURES] += 1
-                events.log(s, events.GONE, 0, p.endpoint, p.id)
-                peers.forget(s, p)
+                peers.depart(s, p)
                 continue
             srp.set_live(&s.peers, p, False)
         if s.heartbeat.paced_us + step_us > s.now.us:

@@ -74,6 +74,7 @@ cdef inline void view_peer(State *s, const srp.Peer *p, PeerView *view) noexcept
     view.program = <uint8_t>faults.classify(p)
     view.is_stuck = is_stuck(s, p)
     view.is_refused = p.is_refused
+    view.ignored_token = 0 if p.flags & srp.PEER_INDEXED else p.verdict
     view.is_silent = validation.is_silent(s, p)
     view.is_browser = state.is_browser(s, p.endpoint.addr)
     view.max_datagram = p.max_datagram

@@ -25,16 +25,15 @@ def check(settings: AccessSettings, rules: Access, request: dict[str, Any]) -> d
         cluster = bytes.fromhex(request["cluster"])
     except (KeyError, TypeError, ValueError):
         raise OperatorError("a check needs an address and a cluster ID") from None
-    verdict = "admitted"
-    expires_s = 0
-    if settings.issuers and request.get("claims"):
-        verdict, expires_s = _judge_token(settings, request, cluster)
-    elif settings.requires_token and not any(
-        address in prefix for prefix in settings.open_prefixes
-    ):
+    verdict, expires_s = "admitted", 0
+    if settings.requires_token and not any(address in prefix for prefix in settings.open_prefixes):
         verdict = "token_missing"
     elif rules.allow_clusters and not cluster.hex().startswith(tuple(rules.allow_clusters)):
         verdict = "cluster"
+    if settings.issuers and request.get("claims"):
+        on_token, expires_s = _judge_token(settings, request, cluster)
+        counts_as_none = verdict == "admitted" and on_token in ("token_invalid", "token_expired")
+        verdict = verdict if counts_as_none else on_token
     if verdict == "admitted" and cluster.hex().startswith(tuple(rules.deny_clusters)):
         verdict = "cluster"
     return {"verdict": verdict, "expires_s": expires_s}
