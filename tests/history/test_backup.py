@@ -451,6 +451,20 @@ def test_a_cut_or_a_flipped_bit_anywhere_is_found_before_any_change(old, new, fi
     assert not list(new.path.iterdir())
 
 
+@pytest.mark.parametrize("name", ["about.json", "state/blocks.json", "config/srpnode.toml"])
+def test_a_huge_member_is_refused_before_it_is_read(name, old, new, file):
+    old.succeed("backup", file)
+    forge(file, {name: b"[" + b"[]," * 3_000_000 + b"0]"})
+
+    tracemalloc.start()
+    refusal = new.fail("restore", file)
+    peak_bytes = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+
+    assert "larger than any" in refusal
+    assert peak_bytes < 5_000_000
+
+
 def relabel(file, release, changes):
     with tarfile.open(file) as tar:
         about = json.load(tar.extractfile("about.json")) | {"release": release}

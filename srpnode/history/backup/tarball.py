@@ -29,12 +29,14 @@ ABOUT = "about.json"
 SUMS = "SHA256SUMS"
 END = bytes(2 * tarfile.BLOCKSIZE)
 MEMBERS_MAX = 4_096
-FILES_BYTES_MAX = 64_000_000  # of all members but the history, because they are read into memory
+FILES_BYTES_MAX = 8_000_000  # of all members but the history, because they are parsed in memory
+ABOUT_BYTES_MAX = 1_000_000  # parsed JSON can take 25 times its size
 HEADERS_BYTES_MAX = MEMBERS_MAX * 4_096
 HEADER_BYTES_MAX = 1_000_000  # below 1 MiB, because a newer tarfile reads in pieces of that size
 CHUNK_BYTES = 1 << 20
 RELEASE = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})[\w.+~-]{0,32}", re.ASCII)
 DAMAGED = "the backup is damaged or incomplete; copy it again, or use an earlier one"
+TOO_LARGE = "a file in it is larger than any that `srpnode backup` writes; use another backup"
 NO_BACKUP = (
     "this is not a file of `srpnode backup`; "
     "restore the archive and the export of 0.7.0 with tar and `srpnode history import`"
@@ -154,7 +156,7 @@ def _read_release(file: BinaryIO) -> str:
     """Checks nothing else, so it also works for a newer format. Empty if the file names none."""
     with suppress(*MALFORMED, MemoryError, RecursionError), open_headers(file) as tar:
         for member in islice(tar, MEMBERS_MAX):
-            if member.name == ABOUT and 0 <= member.size <= FILES_BYTES_MAX:
+            if member.name == ABOUT and 0 <= member.size <= ABOUT_BYTES_MAX:
                 content = os.pread(file.fileno(), member.size, member.offset_data)
                 return str(json.loads(content)["release"])
     return ""
@@ -170,8 +172,8 @@ def _read(file: BinaryIO, checks_history: bool) -> Backup:
     members = _list_members(file)
     export = members.get(HISTORY)
     small = [member for member in members.values() if member is not export]
-    if sum(member.size for member in small) > FILES_BYTES_MAX:
-        raise ValueError("too large")
+    if sum(each.size for each in small) > FILES_BYTES_MAX or members[ABOUT].size > ABOUT_BYTES_MAX:
+        raise OperatorError(TOO_LARGE)
     files = {each.name: os.pread(file.fileno(), each.size, each.offset_data) for each in small}
     sums = files.pop(SUMS)
     digests = {name: hashlib.sha256(content).hexdigest() for name, content in files.items()}
