@@ -209,6 +209,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "show live traffic of the running node; q quits",
         (*NODE, option("-n --frames N", "exit after N frames", COUNT)),
     ),
+    "traffic": ("show the traffic of each day and month, with a forecast for this month", NODE),
     "doctor": (
         "diagnose the node and suggest remedies",
         (*NODE, option("--via HOST", "a node on another machine, to test reachability", **NODES)),
@@ -396,7 +397,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
 GROUPS = {
     "Run a server": ("run", "web", "http", "check", "reload", "info", "history"),
     "Back it up": ("backup", "restore"),
-    "Watch it": ("status", "top", "peers", "doctor"),
+    "Watch it": ("status", "top", "traffic", "peers", "doctor"),
     "Control access": ("token", "block", "unblock", "blocks"),
     "Send files and forward ports": ("send", "receive", "expose", "connect"),
     "Exchange events": ("room", "publish", "listen"),
@@ -445,6 +446,11 @@ def _format_examples(lines: list[str]) -> str:
 
 class _Root(argparse.ArgumentParser):
     """argparse can neither group subcommands nor keep examples on their own lines."""
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        if args == []:
+            self.exit(2, self.format_help())
+        return super().parse_known_args(args, namespace)
 
     def format_help(self) -> str:
         width = max(shutil.get_terminal_size().columns - 2, 40)

@@ -24,6 +24,7 @@ from srpnode.terminal import printable
 OLDEST_S = 5.0  # gateway and HTTP service write their status twice a second
 FILE_MAX = 2_000_000  # bytes; the access file takes about half of that when all its lists are full
 NUMBER_MAX = 2**53
+TIME_MAX_S = 2**37  # before the year 10 000, where dates end
 TEXT_MAX = 2_000  # characters; the rest is cut off
 
 Figures = dict[str, Any]
@@ -58,6 +59,19 @@ def first(count: int) -> Converter:
     return shorten
 
 
+def up_to(highest: int) -> Converter:
+    """For Annotated: refuses a negative or a higher number."""
+
+    def check(number: float) -> float:
+        if not 0 <= number <= highest:
+            raise ValueError("a number is out of range")
+        return number
+
+    return check
+
+
+Count = Annotated[int, up_to(NUMBER_MAX)]
+Time = Annotated[float, up_to(TIME_MAX_S)]  # Unix time
 Text = Annotated[str, one_line]
 Name = Annotated[str, matching("[A-Za-z0-9_-]{1,64}")]  # safe as the label of a metric
 Counters = Annotated[dict[Name, int], first(256)]
@@ -120,6 +134,11 @@ def decode(data: bytes, shape: type[Record]) -> Record:
         content = json.loads(data)
     except RecursionError:
         raise ValueError("it is nested too deeply") from None
+    return conform(content, shape)
+
+
+def conform(content: Any, shape: type[Record]) -> Record:
+    """Like load(), for parsed JSON. Raises ValueError."""
     record: Record = _converter(typing.cast(Any, shape))(content)
     return record
 

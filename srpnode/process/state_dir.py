@@ -62,11 +62,11 @@ def lock(state_dir: str, control_socket: str) -> Iterator[None]:
     except OSError as error:
         problem = f"cannot be opened ({error.strerror}); {remedy_for(error, state_dir)}"
         raise OperatorError(f"{path}: {problem}") from None
-    with open(descriptor, "r+") as file:
+    with open(descriptor, "r+", errors="replace") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            problem = f"used by another srpnode (process {file.readline().strip() or 'unknown'})"
+            problem = f"used by another srpnode (process {file.readline(16).strip() or 'unknown'})"
             raise InUseError(f"{state_dir}: {problem}; stop it or set another state_dir") from None
         try:
             with contextlib.suppress(OSError):  # on a full disk the lock works without its text

@@ -9,11 +9,23 @@ import os
 import time
 from typing import Any
 
-from srpnode.process import journal, state_dir
+from srpnode.process import exchange, journal, state_dir
+from srpnode.process.exchange import Record
 from srpnode.process.journal import Journal
 
 FILE_MAX = 4_000_000  # bytes
 VERSION = 1
+
+
+def read_data(path: str, kind: str) -> Any:
+    """Never blocks, and leaves a damaged file in place. Raises OSError or ValueError."""
+    with open(path, "rb", opener=lambda at, flags: os.open(at, flags | os.O_NONBLOCK)) as file:
+        content = file.read(FILE_MAX) or b""
+    with contextlib.suppress(KeyError, TypeError, RecursionError):
+        document = json.loads(content)
+        if document["version"] == VERSION and document["kind"] == kind:
+            return document["data"]
+    raise ValueError(f"not a file of {kind}")
 
 
 class StateFile:
@@ -29,19 +41,24 @@ class StateFile:
     def read(self) -> Any:
         """The data in the file. None without a usable file."""
         try:
-            with open(self.path, "rb") as file:
-                content = json.loads(file.read(FILE_MAX))
-            if content["version"] == VERSION and content["kind"] == self._kind:
-                return content["data"]
+            return read_data(self.path, self._kind)
         except FileNotFoundError:
             return None
         except OSError as error:
             self._warn(f"cannot be read ({error.strerror}); started without it")
             return None
-        except (ValueError, KeyError, TypeError, RecursionError):
-            pass
-        self.put_aside()
-        return None
+        except ValueError:
+            self.put_aside()
+            return None
+
+    def load(self, shape: type[Record]) -> Record | None:
+        """Like read(), but the data must have this shape, as in exchange.py."""
+        data = self.read()
+        try:
+            return None if data is None else exchange.conform(data, shape)
+        except ValueError:
+            self.put_aside()
+            return None
 
     def put_aside(self) -> None:
         """Renames an unusable file, so that the operator can look at it."""

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from srpnode.cli.grammar import COMMANDS
 from srpnode.cli.main import parse_words
 
 ROOM = "--cluster demo --subcluster a-secret-of-enough-length --lan"
@@ -45,3 +46,12 @@ def test_a_further_word_is_refused(capsys, words, refused):
         parse_words(words.split())
 
     assert capsys.readouterr().err.endswith(f"unrecognized arguments: {refused}\n")
+
+
+def test_no_words_list_the_commands(capsys):
+    with pytest.raises(SystemExit) as ended:
+        parse_words([])
+
+    listed = capsys.readouterr().err
+    assert ended.value.code == 2
+    assert all(f"\n  {name} " in listed for name in COMMANDS)

@@ -1,6 +1,5 @@
 """The control socket: bounded, and never blocked by a client."""
 
-import contextlib
 import json
 import os
 import selectors
@@ -78,7 +77,9 @@ COMMANDS: dict[str, control.Command] = {
 def path(tmp_path: Path, turning: Turning) -> Iterator[str]:
     path = str(tmp_path / "control.sock")
     handler = control.handler(COMMANDS)
-    server = streams.StreamServer(turning.selector, control.listen(path), handler, FAULTS.append)
+    server = streams.StreamServer(
+        turning.selector, control.listen(path), handler, FAULTS.append, control.REFUSAL
+    )
     turning.start()
     yield path
     turning.close()
@@ -153,10 +154,13 @@ def test_nonsense_is_answered(path: str, line: bytes) -> None:
     assert answer["error"]
 
 
-def test_requests_without_end_and_half_requests_are_dropped(path: str) -> None:
-    with contextlib.suppress(ConnectionResetError, BrokenPipeError):
-        assert exchange(path, b"x" * 1_000_000) == b""
-    assert exchange(path, b'{"command":') == b""
+@pytest.mark.parametrize(
+    "sent",
+    [b"x" * 1_000_000, b'{"command":"echo","x":"%s"}\n' % (b"x" * 655_000), b'{"command":'],
+    ids=["endless", "long", "half"],
+)
+def test_a_long_or_incomplete_request_is_refused_with_a_reason(path: str, sent: bytes) -> None:
+    assert "one line of at most 65536 bytes" in json.loads(exchange(path, sent))["error"]
     assert ask(path, "echo")
 
 

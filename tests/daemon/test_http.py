@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from srpnode.config.load import load
+from srpnode.daemon.commands import control
 from srpnode.daemon.health import metrics
 from srpnode.errors import OperatorError
 from srpnode.process import tcp_ports
@@ -90,6 +92,27 @@ def test_unknown_paths_and_methods_get_404(node: Node) -> None:
     with socket.create_connection(("127.0.0.1", node.ports[4]), DEADLINE_S) as client:
         client.sendall(b"\xff\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 404 ")
+
+
+@pytest.mark.parametrize("start", [b"GET /", b"GET / HTTP/1.1\r\nCookie: "])
+def test_a_long_request_is_refused_with_a_reason(node: Node, start: bytes) -> None:
+    with socket.create_connection(("127.0.0.1", node.ports[4])) as client:
+        client.sendall(start + b"x" * 655_000 + b"\r\n\r\n")
+        response = client.makefile("rb").read()
+
+    assert response.startswith(b"HTTP/1.1 400 ")
+    assert response.endswith(b"at most 65536 bytes\n")
+
+
+@pytest.mark.parametrize("command", ["block", "unblock", "purge"])
+@pytest.mark.parametrize("value", [None, "x", [], 10**400], ids=["null", "text", "list", "huge"])
+def test_a_command_with_wrong_arguments_gets_a_reason(node: Node, command: str, value) -> None:
+    config = load(str(node.file)).config
+    keys = "seconds", "cluster", "room", "bytes", "age_s"
+    for arguments in ({}, {"what": "192.0.2.1"}, dict.fromkeys(("what", *keys), value)):
+        with pytest.raises(OperatorError) as caught:
+            control.ask(config, command, **arguments)
+        assert "no response" not in str(caught.value)
 
 
 def test_a_taken_port_is_named() -> None:

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from srpnode.daemon.node import monitor
+from srpnode.daemon.node.refusals import Refusals
 from srpnode.process.journal import Journal
 from tests.support.core.world import Peer, World
 
@@ -20,18 +21,23 @@ def make_worker(node, events=list):
     )
 
 
-def summarize(monkeypatch, **counters):
+def make_monitor(stream, level="info"):
+    log = Journal(level, stream=stream)
+    return monitor.Monitor(log, Refusals(log))
+
+
+def summarize(monkeypatch, level="info", **counters):
     monkeypatch.setattr(monitor, "DROPS_S", 0)
     worker = make_worker(SimpleNamespace(counters=lambda: counters))
     stream = io.StringIO()
-    watching = monitor.Monitor(Journal(stream=stream))
+    watching = make_monitor(stream, level)
     watching.look([worker])
     watching.look([worker])
     return [line.partition(" a: ")[2] for line in stream.getvalue().splitlines()]
 
 
 def test_skipped_log_entries_are_not_called_dropped_packets(monkeypatch):
-    assert summarize(monkeypatch, drop_events_full=3679, drop_short=2) == [
+    assert summarize(monkeypatch, "debug", drop_events_full=3679, drop_short=2) == [
         "skipped 3679 log entries in a minute, because they came too fast",
         "dropped 2 packets in a minute: short (2 packets)",
     ]
@@ -43,6 +49,11 @@ def test_a_flood_is_counted_in_plain_digits(monkeypatch):
     ]
 
 
+@pytest.mark.parametrize(("dropped", "received"), [(500, 500), (20_000, 1_000_000)])
+def test_ordinary_drops_are_not_logged(monkeypatch, dropped, received):
+    assert summarize(monkeypatch, drop_unvalidated=dropped, in_datagrams=received) == []
+
+
 @pytest.mark.parametrize(("shared_ids", "warnings"), [(1, 2), (3, 6), (100, 44)])
 def test_warnings_of_shared_ids_are_bounded(monkeypatch, shared_ids, warnings):
     """A new address claims one of the IDs every two seconds, for eleven minutes."""
@@ -51,15 +62,16 @@ def test_warnings_of_shared_ids_are_bounded(monkeypatch, shared_ids, warnings):
     world = World()
     worker = make_worker(world.node, world.node.events)
     stream = io.StringIO()
-    watching = monitor.Monitor(Journal(stream=stream))
+    watching = make_monitor(stream)
     owners = [world.prove(Peer(f"198.51.{number}.7")) for number in range(shared_ids)]
 
     for number in range(330):
         peer_id = owners[number % shared_ids].peer_id
-        world.prove(Peer(f"203.{number // 250}.{number % 250}.9", peer_id=peer_id))
-        watching.look([worker])
+        rival = world.prove(Peer(f"203.{number // 250}.{number % 250}.9", peer_id=peer_id))
         world.advance(2)
+        world.send(rival, rival.connection_ping(), follow=True)  # the owner has responded meanwhile
+        rival.alive = False
+        watching.look([worker])
         now_s += 2
 
     assert stream.getvalue().count("claims the peerId of another live peer") == warnings
-    assert stream.getvalue().count("name_taken (") == 10

@@ -110,3 +110,18 @@ def test_a_one_sided_list_and_a_copied_key_are_conditions(make_node):
     assert (one_sided.returncode, cloned.returncode) == (0, 1)
     assert "does not accept this server" in one_sided.stderr
     assert "with the key of this one" in cloned.stderr
+
+
+def test_a_server_that_is_still_starting_is_not_called_misconfigured(make_node):
+    """It lists no server for its first seconds, as while it waits for DNS or for the CPU."""
+    a, b = make_node(), make_node()
+    start(a, [], keep_alive_s=30)
+    start(b, [a], keep_alive_s=30)
+
+    def find_uptime_s():
+        rows = (row for row in control.ask(b.config, "peers") if row["port"] in a.ports[:2])
+        return min((row["uptime"] for row in rows), default=0)
+
+    eventually(lambda: "peer_unlisted" in conditions(b) or find_uptime_s() >= 15, "four pongs")
+
+    assert "peer_unlisted" not in conditions(b)

@@ -4,6 +4,7 @@ import io
 import os
 import shutil
 import time
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -175,7 +176,7 @@ def test_an_exceeded_volume_narrows_what_the_cores_allow(tmp_path: Path, log: Jo
     config = Config(listen=default_listen())
     config.limits.volume_bytes_per_month = 10
     policy = Policy(str(tmp_path), log)
-    assert policy.update(config, 11)
+    assert policy.update(config, Counter(in_bytes=11))
     before = policy.effective(config)
     assert before == (config.limits, config.access)  # warn: nothing else
     config.limits.volume_action = "throttle"
@@ -188,5 +189,5 @@ def test_an_exceeded_volume_narrows_what_the_cores_allow(tmp_path: Path, log: Jo
     assert access.allow_prefixes == []
     assert config.access.allow_prefixes == ["10.0.0.0/8"]
     config.limits.volume_bytes_per_month = 0
-    assert policy.update(config, 11)
+    assert policy.update(config, Counter(in_bytes=11))
     assert policy.effective(config)[1] == config.access

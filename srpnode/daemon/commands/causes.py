@@ -3,12 +3,13 @@
 Each list of causes begins with the likeliest one.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from srpnode.config.schema import Config
 from srpnode.daemon.commands.whereabouts import Whereabouts
+from srpnode.daemon.node.refusals import Refused
 from srpnode.daemon.node.rules import is_within, list_covering
 from srpnode.process.units import duration
 
@@ -16,6 +17,8 @@ NOTES = "`journalctl SRPNODE_EVENT=note`"
 TOKEN = (
     "its access token is missing, invalid, expired or blocked: see `journalctl SRPNODE_EVENT=token`"
 )
+TOKEN_LOG = "`journalctl SRPNODE_EVENT=token` lists such refusals."
+BLOCKED_USER = "its user is revoked or blocked: see `journalctl SRPNODE_EVENT=token`"
 GATEWAY = (
     "it is a page or a TCP client, which the node sees at an address of the gateway: "
     "name it by its peer ID"
@@ -49,6 +52,7 @@ class Setup:
     is_over_quota: bool = False
     has_gateway_clients: bool = False
     own_ids: Collection[str] = ()  # no rule refuses our own identities
+    find_refused: Callable[[str], Refused | None] = lambda _address: None  # see Refusals.find()
 
     @property
     def is_linked(self) -> bool:
@@ -60,6 +64,10 @@ def find_refusals(setup: Setup, peer: Whereabouts) -> list[Refusal]:
     if any(at.row["peerId"] in setup.own_ids for at in peer.sightings.values()):
         return []
     found = [each for address in peer.addresses for each in check_address(setup, address)]
+    if not peer.sightings and (refused := setup.find_refused(peer.address)):
+        who = refused.subject or "a client"
+        fact = f"the server has lately refused {who} at this address, because {refused.explain()}"
+        found.append(Refusal("token", fact, TOKEN_LOG))
     rooms = {each.prefix for at in peer.sightings.values() for each in at.rooms}
     found += find_cluster_refusals(setup, list_clusters(peer), rooms)
     action = setup.config.limits.volume_action if setup.is_over_quota else ""
@@ -133,7 +141,7 @@ def list_unknown(setup: Setup, address: str) -> list[str]:
         ("it lacks this node's entries, or one of them: compare with `srpnode info`", True),
         ("a firewall closes the node's UDP ports", True),
         ("[access] or a block refuses it: ask by its address", not address and has_address_rules),
-        (TOKEN, bool(setup.config.issuer) and not needs_token),
+        (BLOCKED_USER, bool(setup.config.issuer) and not needs_token),
         (f"it has Socket 0.4 or older, whose wire version {NOTES} shows", True),
     )
 

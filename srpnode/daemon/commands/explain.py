@@ -141,6 +141,9 @@ def _examine(peer: Whereabouts, tables: Sequence[PeerTable], setup: Setup) -> It
         yield _finding("roomless", "It is connected, but in no room here.", *likely)
     elif states <= {"validated", "unvalidated"}:
         yield _finding("starting", "It has not finished NAT discovery yet; ask again in a minute.")
+    if codes := {at.row.get("ignoredToken") for at in peer.sightings.values()} - {None}:
+        fault = "has expired" if "token_expired" in codes else "is not valid here"
+        yield _finding("token_ignored", f"Its token {fault}, so it is served as if it had none.")
     if is_silent:
         likely = list(causes.SILENT) if has_ended_early or "stuck" not in states else []
         yield _finding("silent", "It has not responded to the node's last ping.", *likely)

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 
 from srpnode.daemon.commands.handlers import Commands
-from srpnode.daemon.commands.stream_server import Handler
+from srpnode.daemon.commands.stream_server import REQUEST_MAX, Handler
 from srpnode.daemon.health import metrics, welcome
 from srpnode.daemon.health.conditions import describe, fails_readiness
 
@@ -47,12 +47,21 @@ def handler(commands: Commands, find_problem: Callable[[], str]) -> Handler:
         path = rest.partition(" ")[0]
         is_known = method in ("GET", "HEAD")
         state, kind, text = answer(path if is_known else "")
-        body = text.encode()
-        head = (
-            f"HTTP/1.1 {state}\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
-            f"Content-Security-Policy: {POLICY}\r\nCache-Control: no-store\r\n"
-            "Connection: close\r\n\r\n"
-        )
-        return head.encode() + (b"" if method == "HEAD" else body)
+        return _encode(state, kind, text, has_body=method != "HEAD")
 
     return handle
+
+
+def _encode(state: str, kind: str, text: str, *, has_body: bool = True) -> bytes:
+    body = text.encode()
+    head = (
+        f"HTTP/1.1 {state}\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
+        f"Content-Security-Policy: {POLICY}\r\nCache-Control: no-store\r\n"
+        "Connection: close\r\n\r\n"
+    )
+    return head.encode() + (body if has_body else b"")
+
+
+REFUSAL = _encode(
+    "400 Bad Request", TEXT, f"send a complete HTTP request of at most {REQUEST_MAX} bytes\n"
+)

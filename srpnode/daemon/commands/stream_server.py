@@ -1,7 +1,8 @@
 """Serves short requests on the control socket and the metrics port, driven by a selector.
 
 A connection carries one request and one answer. Number, size and time of connections are limited. A
-slow client does not delay others.
+slow client does not delay others. Closing a socket with unread data resets the connection, which
+destroys the answer. So the rest of a request is read and discarded, until the client closes.
 """
 
 import contextlib
@@ -13,6 +14,7 @@ from collections.abc import Callable, Iterator
 
 CONNECTIONS_MAX = 32
 REQUEST_MAX = 65_536  # bytes
+DISCARD_MAX = 64_000_000  # bytes
 IDLE_S = 30.0
 CHUNK_BYTES = 262_144
 
@@ -27,6 +29,8 @@ class _Connection:
     def __init__(self, sock: socket.socket) -> None:
         self.sock = sock
         self.received = b""
+        self.is_answered = False
+        self.discarded_bytes = 0
         self.unsent = memoryview(b"")
         self.parts: Iterator[bytes] = iter(())
         self.last_s = time.monotonic()
@@ -41,8 +45,13 @@ class StreamServer:
         listener: socket.socket,
         handler: Handler,
         report: Callable[[str], object],
+        refusal: bytes,
     ) -> None:
-        """`report` gets the text of exceptions in `handler`, which must not end the node."""
+        """`report` gets the text of exceptions in `handler`, which must not end the node.
+
+        `refusal` is the answer to a request that is too long or incomplete.
+        """
+        self._refusal = refusal
         self._selector = selector
         self._listener = listener
         self._handler = handler
@@ -66,7 +75,10 @@ class StreamServer:
     def _advance(self, connection: _Connection) -> None:
         connection.last_s = time.monotonic()
         try:
-            wanted = self._write(connection) if connection.unsent else self._read(connection)
+            if connection.unsent:
+                self._write(connection)
+                return
+            wanted = self._read(connection)
         except BlockingIOError:
             return
         except OSError:
@@ -80,21 +92,31 @@ class StreamServer:
     def _read(self, connection: _Connection) -> bool:
         """Reads a part of the request, and answers a complete one. Returns False to hang up."""
         data = connection.sock.recv(CHUNK_BYTES)
+        if connection.is_answered:
+            connection.discarded_bytes += len(data)
+            return bool(data) and connection.discarded_bytes <= DISCARD_MAX
         connection.received += data
-        answer = self._handler(connection.received)
-        if answer is None:
-            return bool(data) and len(connection.received) <= REQUEST_MAX
+        answer = self._handler(connection.received[:REQUEST_MAX])
+        if answer is None and data and len(connection.received) < REQUEST_MAX:
+            return True
+        answer = answer or self._refusal
         connection.parts = iter([answer]) if isinstance(answer, bytes) else answer
         connection.unsent = memoryview(next(connection.parts))
-        key = self._selector.get_key(connection.sock)
-        self._selector.modify(connection.sock, selectors.EVENT_WRITE, key.data)
+        self._wait_for(connection, selectors.EVENT_WRITE)
         return True
 
-    def _write(self, connection: _Connection) -> bool:
-        """Sends a part of the answer. Returns False after the last part."""
+    def _write(self, connection: _Connection) -> None:
+        """Sends a part of the answer."""
         sent = connection.sock.send(connection.unsent[:CHUNK_BYTES])
         connection.unsent = connection.unsent[sent:] or memoryview(next(connection.parts, b""))
-        return bool(connection.unsent)
+        if not connection.unsent:
+            connection.is_answered = True
+            connection.sock.shutdown(socket.SHUT_WR)
+            self._wait_for(connection, selectors.EVENT_READ)
+
+    def _wait_for(self, connection: _Connection, event: int) -> None:
+        key = self._selector.get_key(connection.sock)
+        self._selector.modify(connection.sock, event, key.data)
 
     def _close(self, connection: _Connection) -> None:
         if connection in self._connections:

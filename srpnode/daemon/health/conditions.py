@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from srpnode import parse
-from srpnode.config.applications import explain_unclear_retention
+from srpnode.config.applications import effective_access, explain_unclear_retention
 from srpnode.config.schema import Config
 from srpnode.daemon.health import backup, history, processes
 from srpnode.daemon.health.history import Cause, Found
@@ -63,6 +63,7 @@ CACHE_REMEDY = (
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
+TOKEN_REMEDY = "ship a new token, or turn off access.require_token and reload"
 REWRITTEN_REMEDY = (
     "use host networking; or --network=slirp4netns:port_handler=slirp4netns in rootless Podman, "
     "or externalTrafficPolicy: Local in Kubernetes"
@@ -78,6 +79,7 @@ KINDS = {
     "fallback_down": (WARNING, "change that key, then systemctl restart srpnode"),
     "metrics_down": (WARNING, "free that port or correct metrics.listen; the node keeps trying"),
     "quota_low": (WARNING, QUOTA_REMEDY),
+    "token_expiring": (WARNING, TOKEN_REMEDY),
     "history_unserved": (WARNING, UNSERVED_REMEDY),
     "history_down": (WARNING, "check the disk or the NATS servers; clients queue their events"),
     "history_missing": (WARNING, MISSING_REMEDY),
@@ -120,8 +122,8 @@ KINDS = {
 
 # These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
 # always at some limit, an edit alone changes nothing, and a server need not run every part.
-# No client depends on a backup. The version of NATS, the machine's memory, a retention and the
-# addresses in [[peer]] are the same as before the upgrade.
+# No client depends on a backup. The version of NATS, the machine's memory, a retention, the
+# addresses in [[peer]] and the clients' tokens are the same as before the upgrade.
 HARMLESS = (
     "limit_reached",
     "cache_full",
@@ -133,6 +135,7 @@ HARMLESS = (
     "backup_failed",
     "memory_short",
     "peer_private",
+    "token_expiring",
 )
 
 # Only one of each exists, and its text has a figure that keeps changing.
@@ -153,6 +156,7 @@ class Signs:
 
     stalled: str = ""  # why a loop does not serve
     pending: Sequence[Cause] = ()  # the conditions of commands/reload.py
+    tokens: Sequence[Cause] = ()  # those of shared_tokens.py
     metrics_problem: str = ""  # why metrics.listen is not bound
     missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed
@@ -196,6 +200,8 @@ class Health:
         if status["web"]:
             found += (("fallback_down", problem) for problem in status["web"]["problems"])
         found += [*processes.conditions(status["processes"]), *signs.pending]
+        if config.access.require_token or effective_access(config).allow_clusters:
+            found += signs.tokens
         return [
             Condition(name=name, severity=severity, text=text, remedy=own[0] if own else remedy)
             for name, (severity, remedy) in KINDS.items()

@@ -5,7 +5,6 @@ It changes nothing and leaves the ports alone, because the running node may hold
 
 import contextlib
 import errno
-import json
 import os
 import socket
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from srpnode.daemon.health import conditions, sandbox
 from srpnode.daemon.state import blocks, identity, issuers, server_files
 from srpnode.errors import OperatorError
 from srpnode.process import gateway, machine, own_names, service, state_dir
+from srpnode.process.state_files import read_data
 from srpnode.process.tcp_ports import has_tcp_listener
 
 
@@ -117,9 +117,8 @@ def _unusable_state(config: Config) -> Iterator[str]:
 def _saved_blocks(directory: str) -> list[str]:
     """Unlike the node, this leaves a damaged file in place."""
     try:
-        with open(os.path.join(directory, "blocks.json"), "rb") as file:
-            return [*json.load(file)["data"].keys()]
-    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return [*read_data(os.path.join(directory, "blocks.json"), "blocks").keys()]
+    except (OSError, ValueError, AttributeError):
         return []
 
 

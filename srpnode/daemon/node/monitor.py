@@ -6,7 +6,7 @@ from typing import Any
 
 from srpnode.daemon.node import info
 from srpnode.daemon.node.notes import log_note
-from srpnode.daemon.node.refusals import MISADDRESSED, MissingTokens, log_refusal
+from srpnode.daemon.node.refusals import Refusals, Refused
 from srpnode.daemon.node.worker import Worker
 from srpnode.daemon.status import drops_of
 from srpnode.errors import OperatorError
@@ -16,6 +16,10 @@ from srpnode.process.units import plain_count
 
 DROPS_S = 60.0  # between two summaries of drops
 REASONS = 6  # in one summary
+# Clients that come and go always cause some drops, so only a flood is worth more than `debug`.
+FLOOD_PACKETS = 10_000  # in one summary
+FLOOD_ONE_IN = 4  # of the datagrams received
+RULES = ("denied_prefix", "denied_cluster", "application_peers")  # refusals without an event
 # Anybody can share a peer ID, so those warnings have the limits of the core's notes.
 SHARED_IDS_PER_MINUTE = 4
 REPEAT_SHARED_ID_S = 600.0
@@ -35,10 +39,11 @@ EVENTS: dict[str, tuple[Kind, str]] = {
 class Monitor:
     """Compares the counters of all workers with those of the last look."""
 
-    def __init__(self, log: Journal) -> None:
+    def __init__(self, log: Journal, refusals: Refusals) -> None:
         self._log = log
-        self._missing_tokens = MissingTokens(log)
-        self._dropped: dict[str, Counter[str]] = {}  # by identity
+        self._refusals = refusals
+        self._summarized: dict[str, Counter[str]] = {}  # the counters of each identity
+        self._denied: Counter[str] = Counter()  # by RULES
         self._warned_s: dict[str, float] = {}  # by shared peer ID
         self._next_summary_s = time.monotonic() + DROPS_S
 
@@ -51,14 +56,15 @@ class Monitor:
                     self._write_event(worker.name, event)
             except OperatorError:  # the watchdog reports it
                 continue
-        self._missing_tokens.flush(time.monotonic())
+        self._note_rules(workers)
+        self._refusals.flush(time.monotonic())
         if time.monotonic() >= self._next_summary_s:
             self._next_summary_s = time.monotonic() + DROPS_S
             for worker in workers:
                 self._summarize_drops(worker)
 
     def close(self) -> None:
-        self._missing_tokens.flush()
+        self._refusals.flush()
 
     def _write_event(self, name: str, event: dict[str, Any]) -> None:
         if event["event"] == "nat":
@@ -69,16 +75,18 @@ class Monitor:
         if "value" in event:
             log_note(self._log, name, event)
             return
-        verdict = (event["reason"] or "").removeprefix("drop_")
-        if verdict == "token_missing":
-            is_reference = bool(event["peerId"].strip("0"))  # see count_refusal() of the core
-            self._missing_tokens.hold(event["address"], event["port"], is_reference)
-            return
+        client = event["address"], event["port"]
         if event["event"] == "validated":
-            self._missing_tokens.forget(event["address"], event["port"])
-        cause = MISADDRESSED if event["event"] == "misaddressed" else ""
-        if log_refusal(self._log, verdict, event["claims"], event["address"], cause=cause):
-            return
+            self._refusals.cancel(client)
+        if event["event"] in ("refused", "misaddressed"):
+            is_reference = bool(event["peerId"].strip("0"))  # see count_refusal() of the core
+            is_misaddressed = event["event"] == "misaddressed"
+            refused = Refused(
+                event["reason"], event["address"], event["claims"], is_reference, is_misaddressed
+            )
+            self._refusals.note(refused, client)
+            if refused.is_about_token:
+                return
         if event["event"] == "name_taken" and not self._allow_warning(event["peerId"]):
             return  # the summary of drops counts it
         kind, text = EVENTS[event["event"]]
@@ -92,6 +100,15 @@ class Monitor:
             source=peer if kind is journal.CLAIM else event["address"],
             fields={"peer": peer, "address": where, "reason": reason},
         )
+
+    def _note_rules(self, workers: list[Worker]) -> None:
+        denied: Counter[str] = Counter()
+        for worker in workers:
+            counters = worker.node.counters()
+            denied.update({reason: counters.get(f"drop_{reason}", 0) for reason in RULES})
+        for reason in denied - self._denied:
+            self._refusals.note(Refused(reason))
+        self._denied = denied
 
     def _allow_warning(self, shared_id: str) -> bool:
         now_s = time.monotonic()
@@ -113,10 +130,11 @@ class Monitor:
             self._log.write(journal.OVERRUN, text, source=worker.name)
 
     def _summarize_drops(self, worker: Worker) -> None:
-        now = Counter(drops_of(worker.node.counters()))
-        del now["duplicate"]  # copies from other servers and members are normal
-        new = now - self._dropped.get(worker.name, Counter())
-        self._dropped[worker.name] = now
+        now = Counter(worker.node.counters())
+        grown = now - self._summarized.get(worker.name, Counter())
+        self._summarized[worker.name] = now
+        new = Counter(drops_of(grown))
+        del new["duplicate"]  # copies from other servers and members are normal
         if skipped := new.pop("events_full", 0):  # the core counts these like packets
             text = f"skipped {skipped} log entries in a minute, because they came too fast"
             self._log.write(journal.DROPS, f"{worker.name}: {text}")
@@ -125,4 +143,5 @@ class Monitor:
             most = ", ".join(f"{why} ({plain_count(number, 'packet')})" for why, number in reasons)
             total = plain_count(new.total(), "packet")
             text = f"{worker.name}: dropped {total} in a minute: {most}"
-            self._log.write(journal.DROPS, text)
+            is_flood = new.total() >= max(FLOOD_PACKETS, grown["in_datagrams"] / FLOOD_ONE_IN)
+            self._log.write(journal.DROPS, text, level=Level.INFO if is_flood else Level.DEBUG)

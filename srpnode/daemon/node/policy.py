@@ -1,12 +1,15 @@
 """Computes the present limits and access rules from configuration, blocks and monthly volume."""
 
 import copy
+import time
+from collections import Counter
 
 from srpnode.config.applications import effective_access
 from srpnode.config.schema import Access, Config, Limits
 from srpnode.daemon.node.web_traffic import read_volumes
 from srpnode.daemon.state.blocks import Blocks
-from srpnode.daemon.state.volume import THROTTLED_BYTES_PER_SECOND, Volume
+from srpnode.daemon.state.traffic_record import Carried
+from srpnode.daemon.state.volume import THROTTLED_BYTES_PER_SECOND, Volume, carried_by, volume_of
 from srpnode.process.access_rules import Terms, configured_terms
 from srpnode.process.journal import Journal
 
@@ -19,6 +22,7 @@ class Policy:
     def __init__(self, state_dir: str, log: Journal) -> None:
         self.blocks = Blocks(state_dir, log)
         self.volume = Volume(state_dir, log)
+        self._started_s = time.time()
 
     def effective(self, config: Config) -> tuple[Limits, Access]:
         """Limits and rules for every core.
@@ -45,12 +49,14 @@ class Policy:
             is_exhausted=self.volume.exceeded and config.limits.volume_action == "refuse",
         )
 
-    def update(self, config: Config, total_bytes: int) -> bool:
+    def update(self, config: Config, counters: Counter[str]) -> bool:
         """Ends old blocks and counts the traffic. Returns whether effective() has changed."""
         self.blocks.save_again()
         if self.volume.is_unsaved:
             self.volume.save()
-        for process, reading in read_volumes(config).items():
+        for process, (reading, carried) in read_volumes(config).items():
             self.volume.add_reading(process, reading)
+            self.volume.record.add(process, carried)
+        self.volume.record.add("node", Carried(self._started_s, *carried_by(counters)))
         expired = self.blocks.expire()
-        return self.volume.update(total_bytes, config.limits) or expired
+        return self.volume.update(volume_of(counters), config.limits) or expired

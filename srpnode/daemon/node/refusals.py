@@ -1,9 +1,16 @@
-"""Logs whose access token was refused, and why. The claims are public; the key is never seen."""
+"""Logs and remembers who was refused, and why. A token's claims are public; its key is never seen.
+
+A client may show a good token just after a missing or expired one, as after a reload or a sleep.
+So such a refusal counts only if the client is not admitted within GRACE_S.
+"""
 
 import math
 import time
+from collections import OrderedDict
+from typing import NamedTuple
 
 from srpnode.core import tokens
+from srpnode.daemon.status import RefusalStatus
 from srpnode.process import journal
 from srpnode.process.journal import Journal
 
@@ -14,6 +21,8 @@ REASONS = {
     "token_revoked": "its subject is revoked or blocked",
     "subject_peers": "its subject has reached issuer.peers_per_subject",
 }
+UNPROVEN = ("token_missing", "token_invalid")  # anybody can claim any subject
+PASSING = ("token_missing", "token_expired")
 # The address in such a proof may be an attacker's, so the text does not show it.
 MISADDRESSED = (
     "its proof was made for an address or port that this server does not know as its own. "
@@ -24,69 +33,123 @@ SOCKET_REMEDY = ". If it is a Socket program, pass `token` to connect() of socke
 UNPROVEN_LINES = 16  # a minute for each reason: anybody can cause these
 UNITS_S = {"days": 86_400, "hours": 3_600, "minutes": 60, "s": 1}
 GRACE_S = 5.0
-HELD_MAX = 1_024  # further refusals are logged at once
+HELD_MAX = 1_024  # further refusals count at once
+RECENT_S = 600
+ADDRESSES_MAX = 1_000  # for each reason; the latest stay
+SUBJECTS_SHOWN = 3
+
+Client = tuple[str, int | str]  # its address, and its port or, at history, its subject
 
 
-class MissingTokens:
-    """Logs a client without a token only if it does not show one soon.
+class Refused(NamedTuple):
+    """One refusal. The reason is the name of its counter, without "drop_"."""
 
-    A client may respond to the first challenge before its function has fetched the token.
-    """
+    reason: str
+    address: str = ""  # empty if only the counter tells of it
+    claims: str = ""
+    is_reference: bool = False
+    is_misaddressed: bool = False
+
+    @property
+    def is_about_token(self) -> bool:
+        return self.reason in REASONS
+
+    @property
+    def subject(self) -> str:
+        """Empty unless the client has proved it."""
+        return "" if self.reason in UNPROVEN else name_subject(self.claims)
+
+    def explain(self) -> str:
+        """Only for a refusal that is about a token."""
+        if self.is_misaddressed:
+            return MISADDRESSED
+        if self.reason == "token_expired":
+            age_s = time.time() - tokens.read_claims(self.claims).expires_s
+            return REASONS[self.reason].format(_describe(age_s))
+        needs_module = self.is_reference and self.reason == "token_missing"
+        return REASONS[self.reason] + (SOCKET_REMEDY if needs_module else "")
+
+
+class Refusals:
+    """Those of all identities, and of history."""
 
     def __init__(self, log: Journal) -> None:
         self._log = log
-        # By endpoint: when the line is due, and its remedy.
-        self._held: dict[tuple[str, int], tuple[float, str]] = {}
+        self._held: dict[Client, tuple[float, Refused]] = {}  # with the time when each counts
+        # By reason and address, the oldest first.
+        self._recent: dict[str, OrderedDict[str, tuple[float, Refused]]] = {}
 
-    def hold(self, address: str, port: int, is_reference: bool = False) -> None:
-        remedy = SOCKET_REMEDY if is_reference else ""
-        if len(self._held) < HELD_MAX:
-            self._held.setdefault((address, port), (time.monotonic() + GRACE_S, remedy))
-        else:
-            log_refusal(self._log, "token_missing", "", address, remedy)
+    def note(self, refused: Refused, client: Client | None = None) -> None:
+        """client: who may still be admitted; None if the refusal counts at once"""
+        if client and refused.reason in PASSING and len(self._held) < HELD_MAX:
+            due_s, _ = self._held.get(client, (time.monotonic() + GRACE_S, None))
+            self._held[client] = due_s, refused
+            return
+        if client:
+            self.cancel(client)
+        by_address = self._recent.setdefault(refused.reason, OrderedDict())
+        by_address[refused.address] = time.monotonic(), refused
+        by_address.move_to_end(refused.address)
+        if len(by_address) > ADDRESSES_MAX:
+            by_address.popitem(last=False)
+        if refused.is_about_token:
+            self._write(refused)
 
-    def forget(self, address: str, port: int) -> None:
-        self._held.pop((address, port), None)
+    def cancel(self, client: Client) -> None:
+        self._held.pop(client, None)
 
-    def flush(self, until_s: float = math.inf) -> None:
-        for (address, port), (due_s, remedy) in list(self._held.items()):
-            if due_s <= until_s:
-                self.forget(address, port)
-                log_refusal(self._log, "token_missing", "", address, remedy)
+    def flush(self, now_s: float = math.inf) -> None:
+        """Counts the refusals that are due, and forgets old ones."""
+        for client, (due_s, refused) in list(self._held.items()):
+            if due_s <= now_s:
+                self.cancel(client)
+                self.note(refused)
+        for by_address in self._recent.values():
+            while by_address and next(iter(by_address.values()))[0] < now_s - RECENT_S:
+                by_address.popitem(last=False)
+
+    def find(self, address: str) -> Refused | None:
+        """The last recent refusal of a token from this address."""
+        tables = (self._recent.get(reason, OrderedDict()) for reason in REASONS)
+        found = [table[address] for table in tables if address in table]
+        return max(found)[1] if found else None
+
+    def summarize(self) -> list[RefusalStatus]:
+        """One row for each recent reason, the latest first."""
+        rows = []
+        for reason, by_address in self._recent.items():
+            if entries := [*reversed(by_address.values())]:
+                subjects = dict.fromkeys(each.subject for _, each in entries if each.subject)
+                row = RefusalStatus(
+                    reason=reason,
+                    addresses=len(by_address.keys() - {""}),
+                    subjects=[*subjects][:SUBJECTS_SHOWN],
+                    age_s=round(time.monotonic() - entries[0][0]),
+                )
+                rows.append(row)
+        return sorted(rows, key=lambda row: row["age_s"])
+
+    def _write(self, refused: Refused) -> None:
+        claimed = name_subject(refused.claims)
+        stranger = f"a client that claims to be {claimed}" if claimed else "a client"
+        where = self._log.addresses.show(refused.address)
+        is_proven = refused.subject or refused.is_misaddressed
+        source = claimed if is_proven else hash(refused.address) % UNPROVEN_LINES
+        self._log.write(
+            journal.TOKEN,
+            f"refused {refused.subject or stranger} at {where}: {refused.explain()}",
+            source=f"{refused.reason} {source}",
+            fields={"subject": claimed, "address": where, "reason": refused.reason},
+        )
 
 
-def log_refusal(
-    log: Journal, verdict: str, claims: str, address: str, remedy: str = "", *, cause: str = ""
-) -> bool:
-    """Returns False, and logs nothing, if the verdict is not about a token.
-
-    cause: replaces the verdict's usual reason
-    """
-    if verdict not in REASONS:
-        return False
+def name_subject(claims: str) -> str:
+    """ISSUER:SUBJECT, or "" if the claims are malformed."""
     try:
-        issuer, name, expires_s = tokens.read_claims(claims)
-        subject = f"{issuer}:{name}"
+        issuer, name, _ = tokens.read_claims(claims)
     except ValueError:
-        subject = ""
-        expires_s = 0
-    is_proven = verdict not in ("token_missing", "token_invalid")
-    if is_proven:
-        who = subject
-    elif subject:
-        who = f"a client that claims to be {subject}"
-    else:
-        who = "a client"
-    where = log.addresses.show(address)
-    reason = cause or REASONS[verdict].format(_describe(time.time() - expires_s))
-    source = subject if is_proven or cause else hash(address) % UNPROVEN_LINES
-    log.write(
-        journal.TOKEN,
-        f"refused {who} at {where}: {reason}{remedy}",
-        source=f"{verdict} {source}",
-        fields={"subject": subject, "address": where, "reason": verdict},
-    )
-    return True
+        return ""
+    return f"{issuer}:{name}"
 
 
 def _describe(age_s: float) -> str:

@@ -13,6 +13,7 @@ from srpnode.config.values import ID_PATTERN
 from srpnode.core import tokens
 from srpnode.core.access_settings import Issuer
 from srpnode.errors import OperatorError
+from srpnode.process.exchange import Time
 from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
 
@@ -29,16 +30,16 @@ class Blocks:
         self._file = StateFile(os.path.join(state_dir, "blocks.json"), "blocks", log)
         self._blocks: dict[str, float] = {}
         try:
-            for what, until_s in (self._file.read() or {}).items():
-                self._blocks[canonical(what)] = float(until_s)
-        except (AttributeError, TypeError, ValueError, OperatorError):
+            for what, until_s in (self._file.load(dict[str, Time]) or {}).items():
+                self._blocks[canonical(what)] = until_s
+        except OperatorError:
             self._blocks = {}
             self._file.put_aside()
 
-    def add(self, what: str, duration_s: float) -> dict[str, Any]:
+    def add(self, what: str, duration_s: object) -> dict[str, Any]:
         """Blocks an IP address, prefix or cluster. Returns its row. Raises OperatorError."""
         what = canonical(what)
-        if not 0 < duration_s <= DURATION_MAX_S:
+        if not isinstance(duration_s, int | float) or not 0 < duration_s <= DURATION_MAX_S:
             raise OperatorError(f"a block lasts up to {DURATION_MAX_S:.0f} seconds")
         self._check_capacity(what)
         self.expire()

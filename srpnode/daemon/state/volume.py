@@ -1,12 +1,14 @@
 """Counts the traffic of the calendar month (UTC) over restarts, and compares it with the quota."""
 
-import contextlib
 import os
 import time
-from typing import NamedTuple
+from collections import Counter
+from typing import NamedTuple, NotRequired, TypedDict
 
 from srpnode.config.schema import Limits
+from srpnode.daemon.state.traffic_record import Month, SavedRecord, TrafficRecord
 from srpnode.process import journal
+from srpnode.process.exchange import Count
 from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
 
@@ -22,6 +24,13 @@ class Reading(NamedTuple):
     total_bytes: int
 
 
+class _Saved(TypedDict):
+    month: Month
+    used: Count
+    readings: NotRequired[dict[str, tuple[float, Count]]]  # those processes may outlive us
+    record: NotRequired[SavedRecord]  # since 0.19.0
+
+
 class Volume:
     """Bytes that node, gateway and HTTP service received and sent this month."""
 
@@ -29,22 +38,14 @@ class Volume:
         self._file = StateFile(os.path.join(state_dir, "volume.json"), "volume", log)
         self._log = log
         self.month = _month()
-        self.used = 0
         self._seen = 0
-        self._readings: dict[str, Reading] = {}  # saved, because those processes may outlive us
         self._warned = False
         self.exceeded = False
-        saved = self._file.read()
-        match saved:
-            case {"month": str(month), "used": int(used)} if used >= 0:
-                self.used = used if month == self.month else 0
-                with contextlib.suppress(TypeError, ValueError, AttributeError):
-                    for name, (started_s, total) in saved.get("readings", {}).items():
-                        self._readings[name] = Reading(float(started_s), int(total))
-            case None:
-                pass
-            case _:
-                self._file.put_aside()
+        saved = self._file.load(_Saved) or _Saved(month=self.month, used=0)
+        self.used = saved["used"] if saved["month"] == self.month else 0
+        self._readings = {name: Reading(*at) for name, at in saved.get("readings", {}).items()}
+        earlier = {saved["month"]: saved["used"]} if saved["used"] else {}
+        self.record = TrafficRecord(saved.get("record"), earlier)
 
     def add_reading(self, process: str, reading: Reading) -> None:
         """Adds what another process has carried since its last reading."""
@@ -89,14 +90,24 @@ class Volume:
         return self._file.failed
 
     def save(self) -> None:
-        """Writes the sum to the state directory."""
-        self._file.write({"month": self.month, "used": self.used, "readings": self._readings})
+        """Writes the sum and the record to the state directory."""
+        volume = {"month": self.month, "used": self.used, "readings": self._readings}
+        self._file.write({**volume, "record": self.record.saved})
 
 
-def volume_of(counters: dict[str, int]) -> int:
+def volume_of(counters: Counter[str]) -> int:
     """The bytes that a core has added to the volume."""
     headers = HEADER_BYTES * (counters["in_datagrams"] + counters["out_datagrams"])
     return counters["in_bytes"] + counters["out_bytes"] + headers - counters["exempt_bytes"]
+
+
+def carried_by(counters: Counter[str]) -> tuple[int, int]:
+    """The bytes that cores have received and sent, except to each other."""
+    inner = counters["sibling_bytes"] + HEADER_BYTES * counters["sibling_datagrams"]
+    return (
+        counters["in_bytes"] + HEADER_BYTES * counters["in_datagrams"] - inner,
+        counters["out_bytes"] + HEADER_BYTES * counters["out_datagrams"] - inner,
+    )
 
 
 def _month() -> str:

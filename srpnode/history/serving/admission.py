@@ -1,7 +1,11 @@
 """What the log asks of the server around it: who may connect, and how fast it may send."""
 
 import math
-from typing import NamedTuple
+from collections import Counter
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+SHARED_TOKENS = 8  # that the status reports
 
 
 class Applicant(NamedTuple):
@@ -12,6 +16,7 @@ class Applicant(NamedTuple):
     claims: str  # empty without an access token
     proof: bytes
     context: bytes
+    is_review: bool = False  # of a connection that was admitted earlier
 
 
 class Grant(NamedTuple):
@@ -20,6 +25,14 @@ class Grant(NamedTuple):
     applicant: Applicant
     revision: int
     expires_s: float = math.inf  # Unix time
+
+
+def count_tokens(grants: Iterable[Grant]) -> dict[str, Any]:
+    """For the status file, which everybody can read. So it names no subject."""
+    shown = Counter((each.expires_s, each.applicant.claims) for each in grants)
+    ignored = sum(n for (expires_s, claims), n in shown.items() if claims and expires_s == math.inf)
+    valid = [(expires_s, n) for (expires_s, _), n in shown.most_common() if expires_s != math.inf]
+    return {"ignored_tokens": ignored, "shared_tokens": valid[:SHARED_TOKENS]}
 
 
 class Admission:

@@ -16,7 +16,7 @@ from srpnode.core import logwire
 from srpnode.history import identity
 from srpnode.history.engine import UNLIMITED, Engine, EngineError
 from srpnode.history.engines import create_engine, engine_name, location
-from srpnode.history.serving.admission import Admission, Grant
+from srpnode.history.serving.admission import Admission, Grant, count_tokens
 from srpnode.history.serving.connection import Connection
 from srpnode.history.serving.followers import Groups
 from srpnode.history.serving.keeper import Keeper
@@ -143,6 +143,7 @@ class History:
             "loss": _if_recent(store.loss, LOSS_S),
             "connections": len(self._connections),
             "open_rooms": len(store.rooms),
+            **count_tokens(grant for grant, _ in self.clients()),
             "events": store.events,
             "refusals": store.refusals,
             "crowded": list(self._describe_budgets()),
