@@ -27,7 +27,7 @@ def text(report: Report) -> Group:
         remarks.append("That month's earlier traffic counts only in its total.")
     if forecast := report["forecast"]:
         months = [*months, {**forecast, "date": "forecast"}]
-        remarks.append(f"The forecast for {forecast['date']} continues the rate of the last week.")
+        remarks.append(f"The forecast for {forecast['date']} uses the rate of up to a week.")
     else:
         remarks.append("A forecast needs a minute of traffic.")
     return Group(_list("day (UTC)", report["days"]), "", _list("month", months), "", *remarks)

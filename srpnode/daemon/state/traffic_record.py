@@ -75,6 +75,9 @@ class TrafficRecord:
         for month in self.saved["earlier"].keys() - self.saved["months"].keys():
             del self.saved["earlier"][month]
 
+    def total_of(self, month: str) -> int:
+        return self._describe(month, self.saved["months"].get(month, (0, 0)))["total_bytes"]
+
     def report(self) -> Report:
         """The oldest periods come first."""
         return {
