@@ -444,9 +444,9 @@ def test_a_new_token_goes_to_the_node_that_refused_and_another_refusal_is_report
     [
         ("admitted", 0, []),
         ("admitted", CHECKS | ADMITTED, ["checks_tokens"]),
-        ("admitted", CHECKS, ["checks_tokens", "pending"]),
-        ("quota", CHECKS, ["checks_tokens", "pending"]),
-        ("token_expired", CHECKS, ["checks_tokens"]),
+        ("admitted", CHECKS, ["pending"]),
+        ("quota", CHECKS, ["pending"]),
+        ("token_expired", CHECKS, []),
         ("token_expired", CHECKS | ADMITTED, ["checks_tokens", "admitted"]),
         ("quota", 0, ["admitted"]),
     ],
@@ -456,7 +456,7 @@ def test_the_mark_in_a_pong_makes_up_for_a_lost_verdict(before, mark, events):
     ping = only(world.tick(), codec.PING)[-1]
     tell(world, before)
     world.node.app_events()
-    packet_id = bytes(20) + b"srp1\x10" + bytes([mark]) + START_MS.to_bytes(6)
+    packet_id = 20 * b"x" + b"srp1\x10" + bytes([mark]) + START_MS.to_bytes(6)
     message = codec.decode(NODE.pong(ping))["message"]
 
     for _ in range(2):

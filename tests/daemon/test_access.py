@@ -151,9 +151,10 @@ async def test_a_ticket_admits_its_guest_until_the_host_is_revoked(make_node, tm
     assert tokens.read(sender.ticket.token).expires_s <= time.time() + 86_400
 
 
+@pytest.mark.parametrize("lines", [(), ('[[issuer]]\nname = "node"',)], ids=["plain", "issuer"])
 @asynchronous
-async def test_a_ticket_for_an_open_node_carries_no_token_of_another(make_node, tmp_path):
-    node, token = start(make_node), tokens.derive(bytes(32), "other:4000000000:ann").text
+async def test_a_ticket_for_an_open_node_carries_no_token_of_another(make_node, tmp_path, lines):
+    node, token = start(make_node, *lines), tokens.derive(bytes(32), "other:4000000000:ann").text
     async with offer(tmp_path, peers=node.via, token=token) as sender:
         assert not sender.ticket.token
 

@@ -234,10 +234,16 @@ cdef inline void note(State *s, srp.Peer *node, uint8_t code) noexcept nogil:
         if code == ADMITTED and s.is_client and s.reflection.ready:
             subscriptions.join_again(s)
 
+cdef inline void note_subject(State *s, srp.Peer *node, const Packet *pong) noexcept nogil:
+    """A node that names our subject has verified our token. An open one ignores a foreign token."""
+    cdef const uint8_t *packet_id = pong.data + pong.frame.field[srp.PACKET_ID].at
+    if mark_of(pong) & MARK_ADMITTED and not s.access.is_checked \
+            and srp.load64(packet_id + SUBJECT_AT) != 0:
+        s.access.is_checked = events.tell_verdict(s, node, CHECKS_TOKENS, NULL)
+
 cdef inline void note_mark(State *s, srp.Peer *node, const Packet *pong) noexcept nogil:
     """Reads the mark in a valid pong of a client's bootstrap node."""
-    if mark_of(pong) & MARK_CHECKS and not s.access.is_checked:
-        s.access.is_checked = events.tell_verdict(s, node, CHECKS_TOKENS, NULL)
+    note_subject(s, node, pong)
     if mark_of(pong) & (MARK_CHECKS | MARK_ADMITTED) != MARK_CHECKS:
         note(s, node, ADMITTED)
     elif node.verdict == ADMITTED or node.verdict == QUOTA:
@@ -254,6 +260,7 @@ cdef inline void on_verdict(State *s, const Packet *packet) noexcept nogil:
             or not is_authentic(s, packet):
         state.drop(s, counters.DROP_PONG_UNASKED)
     elif code < CLUSTER:
+        note_subject(s, node, packet)
         note(s, node, code)
     elif code == CLONED:
         events.tell_verdict(s, node, code, NULL)

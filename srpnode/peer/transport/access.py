@@ -57,7 +57,7 @@ class Access:
         self._served: set[bytes] = set()  # rooms
         self._may_renew = False  # a new token may still undo a refusal unnoticed
         self._history_refuses = False  # the token
-        self._is_checked = False  # a node has said that it checks tokens
+        self._is_checked = False  # a node has verified our token
         self._renew_s = 0.0  # wall clock, which also runs during a suspend
         self._failure: Exception | None = None  # of the last call of the token function
         self._refused_s = -math.inf
@@ -108,9 +108,10 @@ class Access:
         return self.token
 
     async def token_for_guests(self) -> Token | None:
-        """None if the nodes check no tokens: ours is then for another node."""
+        """None if the nodes admit us without our token: it is then for another node."""
         token = await self.current_token()
-        return token if self._is_checked or not self._bootstrap.answering else None
+        is_ignored = self._bootstrap.answering and self.is_admitted and not self._is_checked
+        return None if is_ignored else token
 
     async def wait_for_renewal(self, old: Token | None, timeout_s: float | None) -> bool:
         return await self._waiters.wait(lambda: self.token != old, timeout_s)
