@@ -9,6 +9,7 @@ PACKET_BYTES = 733
 MESSAGE_BYTES = 554
 FULL_CACHE_BYTES = 800_000  # fills up during the warm-up
 WARM_UP_S, MEASURED_S = 600, 1200
+REPAIR_S = 120
 
 
 class Traffic(NamedTuple):
