@@ -1,10 +1,8 @@
 /** Bytes and text. */
 
-export {
-  bytesToHex as toHex,
-  concatBytes as concat,
-  hexToBytes as fromHex
-} from '@noble/hashes/utils.js'
+import { bytesToHex, concatBytes } from '@noble/hashes/utils.js'
+
+export { hexToBytes as fromHex } from '@noble/hashes/utils.js'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
@@ -16,8 +14,9 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 export const kindOf = value => Object.prototype.toString.call(value).slice('[object '.length, -1)
 
 /**
- * Turns a Uint8Array of another realm into one of ours, as libsodium takes no other. Under jsdom,
- * that concerns each Buffer and each result of TextEncoder. Other values stay as they are.
+ * Turns a Uint8Array of another realm into one of ours, as libsodium takes no other, and noble no
+ * such Buffer. Under jsdom, that concerns each Buffer and each result of TextEncoder. Other values
+ * stay as they are.
  * @template T
  * @param {T} value
  * @returns {T | Uint8Array<any>}
@@ -27,6 +26,12 @@ export function adoptBytes(value) {
   const { buffer, byteOffset, length } = /** @type {Uint8Array} */ (value)
   return new Uint8Array(buffer, byteOffset, length)
 }
+
+/** @param {Uint8Array} bytes */
+export const toHex = bytes => bytesToHex(adoptBytes(bytes))
+
+/** @param {Uint8Array[]} parts */
+export const concat = (...parts) => concatBytes(...parts.map(adoptBytes))
 
 /** @param {string} text */
 export const toBytes = text => adoptBytes(encoder.encode(text))
