@@ -70,13 +70,11 @@ test('a document with a writer does not open without history', async t => {
   await lab.expect(() => errors[0]?.code === 'no_history')
 })
 
-test('a forgotten writer is an error, and SrpProvider honours one with a warning', async t => {
+test('a forgotten writer is an error, and SrpProvider honours one', async t => {
   const { lab, readers } = await start(t)
   const options = { network: readers[0].host.net }
-  const warnings = () => console.warn.mock.calls.filter(call => /0\.3\.0/.test(call.arguments))
 
   assert.throws(() => new ProtectedProvider('draft', new Y.Doc(), options), TypeError)
-  assert.equal(warnings().length, 0)
   const provider = new SrpProvider('draft', new Y.Doc(), {
     ...options,
     public: true,
@@ -84,5 +82,4 @@ test('a forgotten writer is an error, and SrpProvider honours one with a warning
   })
 
   await lab.expect(() => `${provider.doc.getText()}` === 'the text')
-  assert.equal(warnings().length, 1)
 })
