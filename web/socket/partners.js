@@ -88,6 +88,15 @@ export class Partners {
     return Object.getPrototypeOf(partner).write.apply(partner, message)
   }
 
+  /**
+   * The partner keeps its path, on which it may return after a sleep.
+   * @type {(relay: Entry, partner: Partner, message: unknown[]) => Promise<Decoded[]>}
+   */
+  writeThrough(relay, partner, message) {
+    const detour = { ...partner, proxy: this.#relays.choose(partner.peerId, relay) }
+    return Object.getPrototypeOf(partner).write.apply(detour, message)
+  }
+
   /** @param {number} heardMs */
   #isOverdue(heardMs) {
     return Date.now() - heardMs > DEAD_PATH_HEARTBEATS * this.#core.config.keepalive
