@@ -8,7 +8,7 @@ A peer without cookies gets no verdict on a join, so the mark also says why its 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport strlen
 
-from srpnode.core cimport counters, dedup, output, srp, state
+from srpnode.core cimport counters, dedup, output, peers, srp, state
 from srpnode.core.access cimport rate
 from srpnode.core.client cimport subscriptions
 from srpnode.core.contact cimport traits, validation
@@ -127,7 +127,7 @@ cdef inline void reply(State *s, Verdict *v, Packet *cause) noexcept nogil:
 cdef inline void send(State *s, Verdict *v, srp.Peer *p) noexcept nogil:
     v.w.draft.clock = validation.cookie_for(s, p.endpoint)
     srp.memcpy(<uint8_t *>v.w.id + SUBJECT_AT, &p.subject, sizeof(p.subject))
-    if (p.traits & traits.READS_VERDICTS or p.issuer != 0
+    if (p.traits & traits.READS_VERDICTS or p.issuer != 0 or p.verdict != ADMITTED
             or (s.access.checks_tokens and state.is_browser(s, p.endpoint.addr))) \
             and output.write(s, &v.w):
         output.send(s, p, v.w.data, v.w.size, output.URGENT)
@@ -153,15 +153,13 @@ cdef inline void refuse_pong(State *s, Packet *pong, uint8_t code) noexcept nogi
 cdef inline void report_clone(State *s, Packet *pong) noexcept nogil:
     """Tells a client whose name was refused if another running process holds that name.
 
-    A holder that has moved or restarted answers no more. One process on two paths of one address
-    family has one cookie.
+    One process on two paths of one address family has one cookie.
     """
     cdef const srp.Peer *p = pong.sender
     cdef const srp.Peer *holder = srp.peer_named(&s.peers, pong.message.responder_peer_id)
     cdef Verdict v
     if s.is_client or holder == NULL or p.flags & srp.PEER_NAMED \
-            or holder.last_proof_us <= p.added_us or holder.cookie == p.cookie \
-            or srp.is_ipv6(holder.endpoint.addr) != srp.is_ipv6(p.endpoint.addr):
+            or not peers.is_rival(holder, p) or holder.cookie == p.cookie:
         return
     start(s, &v, CLONED, pong.message.responder_peer_id, p.cookie)
     send(s, &v, pong.sender)
@@ -236,10 +234,16 @@ cdef inline void note(State *s, srp.Peer *node, uint8_t code) noexcept nogil:
         if code == ADMITTED and s.is_client and s.reflection.ready:
             subscriptions.join_again(s)
 
+cdef inline void note_subject(State *s, srp.Peer *node, const Packet *pong) noexcept nogil:
+    """A node that names our subject has verified our token. An open one ignores a foreign token."""
+    cdef const uint8_t *packet_id = pong.data + pong.frame.field[srp.PACKET_ID].at
+    if mark_of(pong) & MARK_ADMITTED and not s.access.is_checked \
+            and srp.load64(packet_id + SUBJECT_AT) != 0:
+        s.access.is_checked = events.tell_verdict(s, node, CHECKS_TOKENS, NULL)
+
 cdef inline void note_mark(State *s, srp.Peer *node, const Packet *pong) noexcept nogil:
     """Reads the mark in a valid pong of a client's bootstrap node."""
-    if mark_of(pong) & MARK_CHECKS and not s.access.is_checked:
-        s.access.is_checked = events.tell_verdict(s, node, CHECKS_TOKENS, NULL)
+    note_subject(s, node, pong)
     if mark_of(pong) & (MARK_CHECKS | MARK_ADMITTED) != MARK_CHECKS:
         note(s, node, ADMITTED)
     elif node.verdict == ADMITTED or node.verdict == QUOTA:
@@ -256,6 +260,7 @@ cdef inline void on_verdict(State *s, const Packet *packet) noexcept nogil:
             or not is_authentic(s, packet):
         state.drop(s, counters.DROP_PONG_UNASKED)
     elif code < CLUSTER:
+        note_subject(s, node, packet)
         note(s, node, code)
     elif code == CLONED:
         events.tell_verdict(s, node, code, NULL)
