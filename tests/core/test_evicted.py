@@ -181,7 +181,7 @@ def test_servers_that_evict_in_different_orders_forget_the_same_ids():
     draws = random.Random(1)
 
     for _ in range(1700):
-        user = draws.randrange(40)
+        user = draws.randrange(10)
         room = named(str(user))
         net.publish(servers[user % 2].endpoints, size=554, sender=user, subcluster_id=room)
         net.run(0.2)

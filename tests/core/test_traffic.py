@@ -67,7 +67,7 @@ def test_a_publish_counts_once_for_each_copy_and_a_duplicate_not_at_all():
 
 @pytest.mark.parametrize("way", ["join", "join with cookie", "page", "query", "summary"])
 def test_cached_packets_count_for_their_receiver(way):
-    world = World()
+    world = World(separate_rooms=way != "summary")
     source = world.prove(Peer("192.0.2.1", subcluster=SUB))
     for number in range(5):
         world.send(source, source.publish(bytes([number]) * 900))

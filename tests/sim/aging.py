@@ -12,7 +12,7 @@ EVENT_BYTES = 733
 PACKET_ID = "packet_id"
 CACHE_IDS = 65_536  # as in the Python client
 START_US = 1_000_000  # of the simulated hosts
-SAVE_US = 120_000_000  # seldom, but before a packet is evicted
+SAVE_US = 60_000_000  # seldom, but before a packet is evicted
 
 
 class Talk:
@@ -63,7 +63,7 @@ class Talk:
         if self.internet.world.now_us >= self._save_us:
             self._save_us = self.internet.world.now_us + SAVE_US
             for disk in self.disks:
-                disk.file.save_all()
+                disk.step()
         for member in self.members:
             for event in node.unpack_events(self.internet.world.take_events(member.host)):
                 if event[0] == "packet":

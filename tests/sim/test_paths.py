@@ -198,7 +198,7 @@ def test_a_silent_relayed_room_of_ten_costs_at_most_30_megabytes_a_day():
 
 @pytest.mark.parametrize(("metered", "copies"), [(False, 1), (True, 0)])
 def test_a_packet_of_another_application_arrives_at_most_once(metered, copies):
-    internet = Internet()
+    internet = Internet(separate_rooms=False)
     alone, busy = internet.peer(metered=metered), internet.peer(cluster=bytes(range(32)))
     internet.wait(5)
     for _ in range(60):  # a peer's first sync fetches a whole cache, once

@@ -227,11 +227,11 @@ def packets(Node node):
 def ids(Node node):
     """The ids in the summaries: those of cached packets, and those of removed packets."""
     cdef const srp.Store *store = &node.state.cache
-    cdef uint32_t e = store.seen_oldest
-    result = set(packets(node))
-    while e != srp.NONE:
-        result.add(<bytes>(<char *>store.entry[e].id)[:32])
-        e = store.entry[e].newer
+    cdef uint32_t e
+    result = set()
+    for e in range(store.high):
+        if store.entry[e].kind != 0 and store.entry[e].phase < srp.RETAINED:
+            result.add(<bytes>(<char *>store.entry[e].id)[:32])
     return list(result)
 
 
