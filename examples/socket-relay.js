@@ -3740,7 +3740,7 @@ class Verdict {
     return this.#believed === DENIED
   }
 
-  /** @returns {string | undefined} its code. Servers up to 0.14.0 seldom tell that of a denial. */
+  /** @returns {string | undefined} its code, or a general one if the server has told none */
   get refusal() {
     return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
   }

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.base.needs import ROOT
 from tests.support.clients.release import RELEASED
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import Cores, Model
 from tests.support.wire.reference import VERSIONS
@@ -43,7 +43,7 @@ def test_a_node_without_pages_brings_the_events_of_an_absence(version, kind):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
 
     with Model(version) as model, subprocess.Popen(command, **pipes) as process:
-        habit = NOTE_REQUESTS + WATCH_MEMBERS
+        habit = NOTE_REQUESTS + AS_ADVISED
         run = model.run(population, 1, module=True, habit=habit, cores=ReleasedCores(process))
 
     device, partner = run.journals

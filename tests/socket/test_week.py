@@ -22,7 +22,7 @@ from tests.socket.scenes import (
     list_codes,
     list_notes,
 )
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.populations import PORT, Leap, Member, Outage, Population
 from tests.support.lab.model.runner import RELEASE, Cores, Model
 from tests.support.lab.model.users import make_users
@@ -65,7 +65,7 @@ def play_absence(
         leaps=[Leap(LEAP_S, away_s)],
     )
     ann = f"if ({IS_ANN}) setTimeout(async () => {{ {emit} }}, {1000 * EMITS_S})"
-    habit = f"{{{ann}\n{habit}\n}}{WATCH_MEMBERS}"
+    habit = f"{{{ann}\n{habit}\n}}{AS_ADVISED}"
     run = model.run(replace(population, **changes), 1, module=MODULE, habit=habit, cores=cores)
     return run.journals[1], run
 
@@ -375,7 +375,8 @@ def test_a_packet_that_never_arrives_holds_no_other_back_and_comes_at_the_next_s
     habit = """
     if (device.starts === 2) {
       const { _onPublish } = core
-      core._onPublish = (packet, ...rest) => packet.message.length > 500 || _onPublish(packet, ...rest)
+      const isLarge = packet => packet.message.length > 500
+      core._onPublish = (packet, ...rest) => isLarge(packet) || _onPublish(packet, ...rest)
     }"""
     emit = f"await room.emit('said', 'x'.repeat(600))\n{EMIT_TEN}"
     bob = replace(SAVER, start=STARTS + FROM_SAVED_STATE)
@@ -391,7 +392,7 @@ def test_at_a_loss_of_20_percent_each_event_that_the_server_has_arrives(model):
     talk = Population([PHONE] * 4, every_s=2, turns_per_publish=1, length_s=100, loss=0.2)
     cores = AgedServers(AccessSettings(), {})
 
-    run = model.run(replace(talk, rest_s=120), 1, module=MODULE, habit=WATCH_MEMBERS, cores=cores)
+    run = model.run(replace(talk, rest_s=120), 1, module=MODULE, habit=AS_ADVISED, cores=cores)
 
     assert len(run.stays) > 180
     assert [run.stays.keys() - set(each.received) for each in run.journals] == [set()] * 4
@@ -449,7 +450,7 @@ def test_a_program_that_is_there_gets_no_notice_of_evictions_or_a_lost_cache(mod
     talk = Population([PHONE] * 2, every_s=0.5, turns_per_publish=1, arrival_s=1, length_s=100)
     cores = AgedServers(AccessSettings(), {70: RESTART}, 16_384)
 
-    run = model.run(talk, 1, module=MODULE, habit=WATCH_MEMBERS, cores=cores)
+    run = model.run(talk, 1, module=MODULE, habit=AS_ADVISED, cores=cores)
 
     assert list_codes(run) == [[], []]
 
@@ -471,7 +472,7 @@ def test_an_idle_room_costs_a_device_about_one_more_megabyte_a_day(model):
     def measure_mb(module):
         members = [Member(PORT, [f"room {number}" for number in range(10)])] * 2
         idle = Population(members, arrival_s=1, is_idle=True, length_s=360, metered_s=300)
-        run = model.run(idle, 1, module=module, habit=WATCH_MEMBERS)
+        run = model.run(idle, 1, module=module, habit=AS_ADVISED)
         return run.journals[0].bytes_per_day / 1e6
 
     assert measure_mb(MODULE) - measure_mb(RELEASE) < 10 * 1.1

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.days import NATS, START, AgedServers, name_servers, shrink_cache
 from tests.socket.scenes import DRAW_ID, FROM_SAVED_STATE, MODULE, RESTART, disrupt
-from tests.support.lab.model.habits import WATCH_MEMBERS
+from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import Run
 from tests.support.lab.model.populations import Leap, Member, Population
 from tests.support.lab.model.runner import Model
@@ -59,7 +59,7 @@ class Week:
         changes = {UPTIME_S + at_s: RESTART for at_s in self.restarts_s}
         cores = AgedServers(AccessSettings(), changes, self.server_bytes, keeps_cache=True)
         cores.crashes = self.crashes
-        habit = shrink_cache(self.device_packets) + WATCH_MEMBERS
+        habit = shrink_cache(self.device_packets) + AS_ADVISED
         return model.run(self.population, self.seed, module=MODULE, habit=habit, cores=cores)
 
     def list_steps(self) -> Iterator[str]:
