@@ -1,11 +1,10 @@
 """Events cross an outage of the device, in virtual time."""
 
-import itertools
 import json
 
 import pytest
 
-from tests.socket.scenes import ANN, BOB, PHONE, Servers, disrupt, list_notes, play
+from tests.socket.scenes import ANN, BOB, Servers, disrupt, list_notes, play
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import SYMMETRIC, Member
 
@@ -129,22 +128,14 @@ def test_an_old_program_fetches_what_it_missed_while_all_entries_were_silent(mod
         assert max(arrived_s - emitted_s for emitted_s, arrived_s in arrivals) < 45 + 35
 
 
-def test_a_line_that_comes_and_goes_causes_at_most_one_fetch_a_minute(model):
+def test_a_line_that_comes_and_goes_loses_no_event_and_compares_no_caches(model):
     brief = [disrupt("cut", at_s, 8) for at_s in range(20, 100, 15)]
     long = [disrupt("cut", at_s, 45) for at_s in range(120, 300, 55)]
 
     run = play(model, "\n" + NOTE_FETCHES, servers=2, disruptions=brief + long, length_s=360)
 
-    times_ms = [at_ms for at_ms, _ in run.journals[0].notes]
-    assert len(times_ms) > 1
-    assert min(later - earlier for earlier, later in itertools.pairwise(times_ms)) >= 59_000
-    assert count([run]).lost_publishes == 0
-
-
-def test_a_program_without_an_outage_fetches_nothing(model):
-    run = play(model, NOTE_FETCHES, members=[PHONE], is_idle=True, length_s=200)
-
     assert run.journals[0].notes == []
+    assert count([run]).lost_publishes == 0
 
 
 def test_a_laptop_that_wakes_gets_its_missed_events_within_four_seconds(model):
