@@ -64,6 +64,7 @@ CLAIM = Kind("claim", "bfac3c15b4774b208a1f04e1ea95ab1d", Level.WARNING, limited
 REFUSAL = Kind("refusal", "d1cb9ed190974366bfd19ee8c5b8f22b", Level.DEBUG, limited=True)
 TOKEN = Kind("token", "6c1f0b7e52d94a38b4e7a90d3f85c216", Level.INFO, limited=True)
 NO_HISTORY = Kind("no-history", "9d2f6b1c7a4e48d3b5f08c61e2a7d94b", Level.INFO, limited=True)
+HOST = Kind("host", "5b7c0e94a1d2468f93c6e8b04f27d1a5", Level.WARNING, limited=True)
 PROXY = Kind("proxy", "e3a85d19c4b7406f8d2a61f7b09c53e4", Level.WARNING, limited=True)
 BLOCK = Kind("block", "29796c82c5104c7886f3b9ac1304200a", Level.NOTICE)
 DROPS = Kind("drops", "69aa7b50aff54bc7a9a1cde3bb29f5bc", Level.INFO)

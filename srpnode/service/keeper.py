@@ -3,13 +3,14 @@
 import os
 from typing import Any
 
+from srpnode import parse
 from srpnode.config.schema import Http
 from srpnode.history.serving.keeper import Keeper
 from srpnode.process import journal
 from srpnode.process.journal import Journal
 from srpnode.process.state_files import StateFile
 
-UNKNOWN_LINES = 16  # a minute, because anybody can invent clusters
+UNKNOWN_LINES = 16  # a minute, because anybody can invent clusters and hosts
 
 
 class ServiceKeeper(Keeper):
@@ -40,6 +41,13 @@ class ServiceKeeper(Keeper):
             f"a client asked for the history of {text}",
             source=name or str(hash(cluster) % UNKNOWN_LINES),
         )
+
+    def log_unknown_host(self, host: str) -> None:
+        text = (
+            f"history refused a client that dialled {parse.show(host)}: if that name is yours, "
+            "add it to history.hosts and reload"
+        )
+        self._log.write(journal.HOST, text, source=str(hash(host) % UNKNOWN_LINES))
 
     def show_address(self, address: str) -> str:
         return self._log.addresses.show(address)

@@ -77,6 +77,9 @@ class Server:
 
     def _read_entries(self) -> None:
         self.listing = service.read_listing(self.config) or self.listing
+        own = self.listing.own if self.listing else []
+        addresses = (entry.get(key) for entry in own for key in ("address", "address6"))
+        self.history.hosts.advertised = {str(each) for each in addresses if each}
         status = gateway.read_status(self.config.web)
         self._web = status["entry"] if status else None
 

@@ -50,6 +50,7 @@ def test_events_need_no_gateway_session_and_calls_work_through_one_port(laborato
         server = internet.server
         server.namespace.ip(f"addr add {PRIVATE}/32 dev lo")
         server.namespace.nft(FIREWALL)
+        settings = settings.replace("app.example.org", server.address)
         server.hide(PRIVATE, f'{settings}[[application]]\nname = "chat"\nhistory = "7d"\n')
         url, secret = f"http://{server.address}:{port}", create_secret()
         page = Evaluator(internet.page("chromium", PAGE), url=url, secret=secret, name="page")

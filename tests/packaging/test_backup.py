@@ -359,7 +359,7 @@ def test_running_clients_lose_and_repeat_nothing_in_a_move(tmp_path):
         install(old)
         install(new)
         old.run("sh", "-ec", SECRET)
-        configure(old, PUBLIC)
+        configure(old, f'{PUBLIC}[history]\nhosts = ["{NAME}"]\n')
         systemctl(old, "restart", "srpnode")
         before = json.loads(old.run("srpnode", "info", "--json").stdout)
         programs = (sys.executable, "-m", "tests.packaging.mover"), (node(), MOVER)

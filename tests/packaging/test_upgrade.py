@@ -48,9 +48,10 @@ def running(debian, tmp_path):
 def upgrade(machine):
     """dpkg fails if it has a question."""
     pid = wait_active(machine)
-    apt(machine, "--with-new-pkgs", "upgrade")
+    done = apt(machine, "--with-new-pkgs", "upgrade")
     wait_active(machine, other_than=pid)
     assert package().name.split("_")[1] in machine.run("dpkg", "-s", "srpnode-web").stdout
+    return done.stdout
 
 
 @pytest.mark.parametrize("debian", [MAIN, pytest.param(OTHER, marks=pytest.mark.long)])
@@ -70,8 +71,9 @@ def test_an_upgrade_keeps_edited_files_and_all_state(debian, tmp_path):
         if is_gateway_disabled:
             machine.run("systemctl", "disable", "--now", "srpnode-web")
 
-        upgrade(machine)
+        printed = upgrade(machine)
 
+        assert 'hosts = ["node.example.org"]' in printed
         assert (conf.read_text(), profile.read_text()) == (edited, own_profile)
         assert [*map(bool, process_ids(machine))] == [True, not is_gateway_disabled, True]
         if is_gateway_disabled:

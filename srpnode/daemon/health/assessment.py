@@ -10,6 +10,11 @@ from srpnode.process.follower import TITLES
 from srpnode.process.service import history_of
 from srpnode.process.units import count
 
+DEFAULT_HOSTS = (
+    "history accepts only this machine's own names and addresses; if clients use another, as "
+    'behind a proxy, add under [history]: hosts = ["node.example.org"]'
+)
+
 
 class Assessment(NamedTuple):
     """Whether the server is well."""

@@ -14,7 +14,7 @@ from srpnode import parse
 from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
-from srpnode.daemon.health import conditions, sandbox
+from srpnode.daemon.health import assessment, conditions, sandbox
 from srpnode.daemon.state import blocks, identity, issuers, server_files
 from srpnode.errors import OperatorError
 from srpnode.process import gateway, machine, own_names, service, state_dir
@@ -59,10 +59,7 @@ def find_advice(config: Config) -> list[str]:
     advice = [f"{text}; {conditions.MEMORY_REMEDY}" for _, text, *_ in shortages]
     has_history = any(application.history != "off" for application in config.application)
     if has_history and not config.history.hosts:
-        advice.append(
-            "history.hosts: it is empty, so another server that a client contacts can open that "
-            "client's rooms here, and erase those that it owns; list this server's host names"
-        )
+        advice.append(f"history.hosts: it is empty, so {assessment.DEFAULT_HOSTS}")
     return advice
 
 

@@ -18,6 +18,9 @@ class Keeper:
     def log_no_history(self, cluster: bytes, name: str | None) -> None:
         """Records a client of an application without history. `name` is known if configured."""
 
+    def log_unknown_host(self, host: str) -> None:
+        """Records a client that has dialled a host which history does not accept."""
+
     def show_address(self, address: str) -> str:
         """A client's address, as far as the operator wants it shown."""
         return address

@@ -9,7 +9,6 @@ from typing import Any
 
 from aiohttp import WSMsgType
 
-from srpnode import parse
 from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Config
 from srpnode.core import logwire
@@ -19,6 +18,7 @@ from srpnode.history.engines import create_engine, engine_name, location
 from srpnode.history.serving.admission import Admission, Grant, count_tokens
 from srpnode.history.serving.connection import Connection
 from srpnode.history.serving.followers import Groups
+from srpnode.history.serving.hosts import Hosts
 from srpnode.history.serving.keeper import Keeper
 from srpnode.history.serving.outlet import Socket
 from srpnode.history.serving.quota import LOW_PERCENT, Quota, address_of
@@ -60,6 +60,8 @@ class History:
         self._names: dict[bytes, str] = {}  # of all configured applications, by cluster
         self._trimming = asyncio.Lock()
         self._store = Store(self._retention.now_ms, memory_bytes)
+        self.hosts = Hosts()
+        self._store.hosts = self.hosts
         self._groups: Groups = {}
         self._engine: Engine | None = None
         self._error = ""
@@ -103,7 +105,7 @@ class History:
         self._names = {bytes.fromhex(cluster_id(each)): each.name for each in config.application}
         given_up = (each for each in config.application if each.has_given_up_history)
         self._store.given_up = {bytes.fromhex(cluster_id(each)) for each in given_up}
-        self._store.hosts = {parse.ascii_host(parse.endpoint(at)[0]) for at in config.history.hosts}
+        self.hosts.configure(config)
         kept = {key for key, quota in quotas.items() if quota.terms() == old_terms.get(key)}
         for connection in self._connections:
             if connection.cluster and connection.cluster not in kept:
@@ -172,6 +174,7 @@ class History:
         connection = Connection(self._store, self._groups, self._admission, address, socket)
         connection.is_receiving = is_receiving
         connection.on_no_history = self._report_no_history
+        connection.on_unknown_host = self._keeper.log_unknown_host
         try:
             async with asyncio.timeout(None) as self._connections[connection]:
                 await connection.greet()

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 
 from srpnode.core import logwire
@@ -152,7 +152,7 @@ class Store:
         self.engine: Engine | None = None
         self.quotas: dict[bytes, Quota] = {}  # by cluster
         self.given_up: set[bytes] = set()  # clusters whose history is explicitly off
-        self.hosts: set[str] = set()
+        self.hosts: Container[str] = ()
         self.rooms: dict[Room, RoomLog] = {}
         self.buffers = Budget(
             BUFFER_BYTES, half_bytes, "transfers in progress", LARGEST_UPLOAD_BYTES

@@ -92,6 +92,6 @@ def running(kind, upstream=3516, *, without=(), edit=str, host="127.0.0.1", name
 def _make_certificate(folder, host):
     command = (
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test "
-        f"-keyout key.pem -out cert.pem -addext subjectAltName=DNS:localhost,IP:{host}"
+        f"-keyout key.pem -out cert.pem -addext subjectAltName=DNS:localhost,DNS:node.test,IP:{host}"
     )
     subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
