@@ -195,8 +195,10 @@ def _record_converter(shape: Any) -> Converter:
 
 
 def _convert_scalar(kind: type, value: Any) -> Any:
-    """`object` stands for a setting: any scalar, or a list of strings."""
+    """`object` stands for any scalar, a list of strings, or the empty `clusters` of an entry."""
     if kind is object:
+        if value == {}:
+            return {}
         if isinstance(value, list):
             return [_expect(str, item) for item in value]
         return value if isinstance(value, str | int) else _convert_scalar(float, value)
