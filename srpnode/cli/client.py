@@ -139,7 +139,7 @@ async def member(
         opened(options.via, clock, cluster_id, lan=options.lan, token=token, **more) as net,
         nullcontext() if options.lan else _until_refused(net),
     ):
-        flags = {name: getattr(options, name, False) for name in ROOM_FLAGS}
+        flags: dict[str, Any] = {name: getattr(options, name, False) for name in ROOM_FLAGS}
         yield net, await net.subcluster(key, latest=latest, **flags)
 
 
