@@ -3,8 +3,10 @@
 import pytest
 
 from tests.compat.historians import APPLICATION, drivers, hear_all
+from tests.support.base.waiting import eventually
 from tests.support.clients.members import Room
 from tests.support.clients.release import RELEASED, TODAY
+from tests.support.servers.command import srpnode
 from tests.support.servers.site import Site
 
 __all__ = ["drivers"]
@@ -37,6 +39,21 @@ def test_every_member_gets_each_committed_event_once(drivers, is_old, gossip):
         for name, driver in drivers.items():
             assert hear_all(room.join(driver), everything) == everything, name
             assert driver.errors() == []
+
+
+def test_a_node_reads_the_status_of_a_released_service_and_gateway():
+    RELEASED.require()
+    site = RELEASED.runs(Site(*APPLICATION))
+    site.node.command = lambda *words: [*TODAY.srpnode, *words]
+
+    def sees_both():
+        status = site.node.query("status")
+        return status["web"] and status["http"] and status["http"]["history"]["ready"]
+
+    with site:
+        eventually(sees_both, "the status of both processes")
+
+        assert "sqlite, 0 B" in srpnode("status", "-c", str(site.node.file), check=True).stdout
 
 
 def test_a_released_server_is_upgraded_under_running_clients_without_loss(drivers):
