@@ -34,7 +34,7 @@ def run_days(set_day, days):
     record = TrafficRecord(None, {})
     for day in range(1, days + 1):
         set_day(day - 0.5)
-        record.add("node", Carried(1, 100 * day, 1000 * day))
+        record.add("node", Carried(APRIL_S, 100 * day, 1000 * day))
     set_day(days)
     return record
 
@@ -62,12 +62,23 @@ def test_the_record_keeps_62_days_and_12_months(set_day):
 def test_a_new_record_forecasts_from_the_time_that_it_covers(set_day):
     set_day(20.5)
     record = TrafficRecord(None, {})
-    record.add("node", Carried(1, 10, 20))
+    record.add("node", Carried(time.time(), 10, 20))
     assert record.report()["forecast"] is None
 
     set_day(21)
 
     assert record.report()["forecast"] == period("2027-04", 190, 380)
+
+
+def test_a_process_that_is_older_than_the_record_adds_only_its_new_traffic(set_day):
+    set_day(20)
+    record = TrafficRecord(None, {"2027-04": 5000})
+    record.add("web", Carried(APRIL_S - 90 * DAY_S, 10**9, 10**9))
+    set_day(20.5)
+    record.add("web", Carried(APRIL_S - 90 * DAY_S, 10**9 + 10, 10**9 + 20))
+
+    assert record.report()["days"] == [period("2027-04-21", 10, 20)]
+    assert record.total_of("2027-04") == 5030
 
 
 @pytest.mark.parametrize("wrong_day", [-20_000, 20_000])
@@ -76,7 +87,7 @@ def test_a_wrong_clock_erases_no_recent_period(set_day, wrong_day):
     before = record.report()
 
     set_day(wrong_day)
-    record.add("node", Carried(1, 4000, 40_000))
+    record.add("node", Carried(APRIL_S, 4000, 40_000))
     set_day(33)
 
     assert all(each in record.report()["days"] for each in before["days"])
@@ -87,7 +98,7 @@ def test_each_byte_of_the_three_processes_counts_once_over_restarts(tmp_path, se
     web, http = str(tmp_path / "web"), str(tmp_path / "http")
     config = Config(web=Web(status_file=web), http=Http(status_file=http))
     settings = {"settings": {}, "source": [], "pending": [], "loaded": 0, "error": ""}
-    common = {"time": 0, "pid": 1, "volume": [5, 0], "configuration": settings}
+    common = {"time": 0, "pid": 1, "volume": [APRIL_S + 0.1 * DAY_S, 0], "configuration": settings}
     pages = {"bypass_in_bytes": 1000, "from_pages": 1, "bypass_out_bytes": 2000, "to_pages": 2}
     tcp = {"in_bytes": 1458, "out_bytes": 2916, "tunnel_bytes": 30, "tunnel_in_bytes": 10}
     exchange.publish(web, {**common, "counters": pages})

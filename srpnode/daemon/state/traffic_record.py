@@ -61,10 +61,14 @@ class TrafficRecord:
             self.saved["months"].setdefault(month, (0, 0))
 
     def add(self, process: str, carried: Carried) -> None:
-        """Adds what a process has carried since its last reading."""
+        """Adds what a process has carried since its last reading.
+
+        A process that is older than the record may have run for months, so it counts from now on.
+        """
         last = Carried(*self.saved["readings"].get(process, (0, 0, 0)))
         if last.started_s != carried.started_s:
-            last = Carried(carried.started_s, 0, 0)
+            is_older = carried.started_s < self.saved["since"]
+            last = carried if is_older else Carried(carried.started_s, 0, 0)
         new_in = max(carried.in_bytes - last.in_bytes, 0)
         new_out = max(carried.out_bytes - last.out_bytes, 0)
         reading = carried.started_s, last.in_bytes + new_in, last.out_bytes + new_out
