@@ -461,7 +461,7 @@ def test_a_huge_member_is_refused_before_it_is_read(name, old, new, file):
     peak_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
 
-    assert "larger than any" in refusal
+    assert "the backup is too large" in refusal
     assert peak_bytes < 5_000_000
 
 

@@ -36,7 +36,10 @@ HEADER_BYTES_MAX = 1_000_000  # below 1 MiB, because a newer tarfile reads in pi
 CHUNK_BYTES = 1 << 20
 RELEASE = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})[\w.+~-]{0,32}", re.ASCII)
 DAMAGED = "the backup is damaged or incomplete; copy it again, or use an earlier one"
-TOO_LARGE = "a file in it is larger than any that `srpnode backup` writes; use another backup"
+TOO_LARGE = (
+    "the backup is too large: its files besides history may have 8 MB together, and about.json "
+    "1 MB; use another backup, or take out single files with tar"
+)
 NO_BACKUP = (
     "this is not a file of `srpnode backup`; "
     "restore the archive and the export of 0.7.0 with tar and `srpnode history import`"
