@@ -50,7 +50,8 @@ def machine() -> dict[str, Any]:
         "python": platform.python_version(),
         "date": datetime.now(UTC).isoformat(timespec="seconds"),
         "commit": done.stdout.strip(),
-        "raised": [f"limits.{key} = 0 (unlimited)" for key in UNLIMITED],
+        "raised": [f"limits.{key} = 0 (unlimited)" for key in UNLIMITED]
+        + ["limits.separate_rooms = false"],
     }
 
 

@@ -206,6 +206,7 @@ def config(
         lines += [f"probe_port = {port + 1000}", f'advertise = "{ADDRESS}"']
     lines += ["[cache]", f"max_bytes = {cache_bytes or 16_000_000}"]  # the same on every machine
     lines += ["[limits]", *(f"{key} = 0" for key in UNLIMITED)]
+    lines.append("separate_rooms = false")  # the load has no rooms, and needs receivers
     if peers is not None:
         lines.append(f"peers = {peers}")
     lines += ["[metrics]", f'listen = "{ADDRESS}:{ports[0] + 2000}"']

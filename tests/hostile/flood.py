@@ -96,6 +96,7 @@ UNLIMITED: Final = tuple(
     )
 )
 NO_FILTER: Final = 'kernel_filter="off"'
+STRANGERS: Final = "separate_rooms = false"  # the load has no rooms, and needs receivers
 ENOUGH: Final = 0.99  # of the events
 
 
@@ -256,7 +257,9 @@ def cost_us(
 def measure_capacity(result: Run, net: str) -> None:
     """What a node that refuses nothing would serve in a second."""
     node = sut.SrpNode(
-        (f"{net}.0.6", f"{net}.0.7"), f"{net}.0.8", sut.Settings(limits=(*UNLIMITED, NO_FILTER))
+        (f"{net}.0.6", f"{net}.0.7"),
+        f"{net}.0.8",
+        sut.Settings(limits=(*UNLIMITED, NO_FILTER, STRANGERS)),
     )
     try:
         with machine.share(node.pid, result.share):

@@ -84,7 +84,8 @@ class Scene:
     def _build(self, clients: int) -> None:
         kind = sut.ReferenceIntroducers if self.reference else sut.SrpNode
         pair, pinger = (f"{self.net}.0.2", f"{self.net}.0.3"), f"{self.net}.0.4"
-        self.node = kind(pair, pinger, sut.Settings())
+        # Strangers give an attacker the most to work with.
+        self.node = kind(pair, pinger, sut.Settings(limits=("separate_rooms = false",)))
         self.stack.callback(self.node.close)
         self.entries: list[Entry] = self.node.entries
         self.forger = Forger()

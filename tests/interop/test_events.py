@@ -7,7 +7,7 @@ import os
 import pytest
 
 from tests.support.base.waiting import settled
-from tests.support.servers.fixtures import Clients, NewRaw
+from tests.support.servers.fixtures import Clients, NewRaw, StartNode
 from tests.support.servers.sut import Introducer
 from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet
@@ -117,8 +117,9 @@ def test_query_for_a_packet_that_only_the_node_holds(
 
 # The reference multicasts an answer on its way back instead of following the return route.
 @pytest.mark.reference_fails("answers do not follow the return route")
-def test_an_answer_finds_its_way_back(node: Introducer, clients: Clients, raw: NewRaw) -> None:
+def test_an_answer_finds_its_way_back(start_node: StartNode, clients: Clients, raw: NewRaw) -> None:
     """What only another client holds is answered through the node, to the asker and to nobody else."""
+    node = start_node(limits=("separate_rooms = false",))  # these peers share no room
     ((wanted,),) = packed(clients, b"in one client's cache")
     packet = datagram.decode(wanted)
     assert packet is not None

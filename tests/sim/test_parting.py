@@ -122,7 +122,7 @@ def test_a_peer_that_uses_us_as_its_node_stays_connected(theirs, keep_alive):
 
 @pytest.mark.parametrize("had_room", [False, True])
 def test_a_client_without_a_room_is_introduced_to_nobody(had_room):
-    internet = Internet()
+    internet = Internet(separate_rooms=False)
     hidden = internet.peer()
     internet.wait(5 if had_room else 0)
     hidden.command(node.LEAVE, CLUSTER + SUB)
