@@ -6,7 +6,7 @@ import shutil
 import textwrap
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from srpnode import __version__, parse
 from srpnode.config.schema import DEFAULT_FILE
@@ -58,6 +58,7 @@ def age(text: str) -> float:
     return float(TOKEN_TIME(text))
 
 
+@reader
 def endpoint(text: str) -> tuple[str, int]:
     """(host, port) of HOST[:PORT]."""
     host, port = parse.endpoint(text)
@@ -444,7 +445,13 @@ def _format_examples(lines: list[str]) -> str:
     return "\n  ".join(["\nExamples:", *lines]) + "\n" if lines else ""
 
 
-class _Root(argparse.ArgumentParser):
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        """argparse quotes a misplaced argument, which may be a URL with a password."""
+        super().error(" ".join(map(parse.hide_password, message.split(" "))))
+
+
+class _Root(_Parser):
     """argparse can neither group subcommands nor keep examples on their own lines."""
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
@@ -464,7 +471,7 @@ class _Root(argparse.ArgumentParser):
         return "\n".join([*lines, examples, "srpnode COMMAND --help lists its options.", UNITS, ""])
 
 
-class _Command(argparse.ArgumentParser):
+class _Command(_Parser):
     def format_help(self) -> str:
         return super().format_help() + _format_examples(list_examples(self.prog.split()[-1]))
 

@@ -59,7 +59,7 @@ async def room(options: argparse.Namespace) -> int:
 async def _join(options: argparse.Namespace, secret: str) -> Room:
     try:
         return await join(
-            options.server.split(","),
+            options.server,
             options.application,
             secret,
             public=options.public,

@@ -59,6 +59,10 @@ def test_run_with_web_ignores_a_package_in_the_working_directory(make_node, tmp_
         "nat --via ann:sesame@127.0.0.1",
         "nat https://ann:sesame@127.0.0.1",
         "room read said --application a --server http://sesame@127.0.0.1",
+        "room read said --application a --server http://ann:sesame,x@127.0.0.1",
+        "ping http://ann:sesame@127.0.0.1",
+        "history nats://ann:sesame@127.0.0.1",
+        "http://ann:sesame@127.0.0.1",
     ],
 )
 def test_no_error_has_a_password(words, monkeypatch):
