@@ -62,6 +62,7 @@ async def main(team: str, name: str, *peers: str) -> None:
         room = await net.subcluster(Encryption.create_shared_key(team))
         room.on("state", presence.heard)
         room.on("#leave", presence.left)
+        room.on("#undelivered", lambda _: None)  # in an outage states expire, and later ones follow
 
         @room.on("#join")
         def joined(peer: Peer) -> None:

@@ -105,7 +105,7 @@ async function visit(work) {
     await wait(SETTLE_MS) // nodes take events of peers that they have validated
     return await work(catalog)
   } finally {
-    net.close()
+    net.close().catch(() => {}) // the next visit finds out whether everything has arrived
   }
 }
 
