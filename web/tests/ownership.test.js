@@ -110,6 +110,7 @@ test('a hosted application is refused every restriction', async t => {
   await assert.rejects(net.subcluster({ sharedKey: key, writer: owner.publicKey }), refusal)
   await assert.rejects(net.subcluster({ key, socketPeers: true }), refusal)
   await assert.rejects(net.inbox(owner.publicKey), refusal)
+  await assert.rejects(hosted.network({ clusterId: cluster, stat: 'notes' }), /no option 'stat'/)
 })
 
 /** Two members at a service without gossip, each in one more room with these options. */
