@@ -77,7 +77,8 @@ def test_only_a_start_accepts_an_unclear_retention(text, seconds, readings):
 
 
 @pytest.mark.parametrize(
-    ("text", "doubts"), [("30 ", 1), ("1.5 m", 1), ("1y 6m", 1), ("1h 30m", 0), ("6min", 0)]
+    ("text", "doubts"),
+    [("30 ", 1), ("1.5 m", 1), ("1y 6m", 1), ("1h 30m", 0), ("1day 30m", 0), ("6min", 0)],
 )
 def test_other_spellings_of_an_unclear_unit_are_found(tmp_path, text, doubts):
     stage = Stage(tmp_path)
