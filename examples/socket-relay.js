@@ -1881,12 +1881,15 @@ class Members {
     this.#endArrivals(presence)
   }
 
-  /** @type {(room: Bus, peerId: string, hello: {asks: boolean}) => Promise<void>} */
-  async #sayHello(room, peerId, { asks }) {
+  /** @type {(room: Bus, peerId: string, hello: {asks: boolean, relay?: Entry}) => Promise<void>} */
+  async #sayHello(room, peerId, { asks, relay }) {
     await Promise.resolve() // partners.js and the reader of a hello finish first
     const { id, itsId: echo } = this.#present.get(peerId) ?? {}
     const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
-    await this.#partners.find(peerId)?.write(room.sharedKey, fields)
+    const partner = this.#partners.find(peerId)
+    if (partner && relay)
+      await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
+    else await partner?.write(room.sharedKey, fields)
   }
 
   /** @type {Wrapper} */
@@ -2041,11 +2044,7 @@ class Members {
     const [room] = arrivals.keys()
     const overdueTicks = silentTicks - allowedTicks(presence)
     const isDue = overdueTicks >= 0 && overdueTicks % QUESTION_EVERY_TICKS === 0
-    if (itsId && room && isDue) {
-      const partner = this.#partners.find(peerId)
-      if (partner) this.#partners.updatePath(partner, { isBroken: true })
-      this.#sayHello(room, peerId, { asks: true })
-    }
+    if (itsId && room && isDue) this.#sayHello(room, peerId, { asks: true, relay: server })
     if (overdueTicks < RESPONSE_TICKS) return
     const isOurFault = Date.now() - server.lastUpdate > RESPONSE_TICKS * TICK_MS
     if (isOurFault) presence.silentTicks = 0
@@ -2825,6 +2824,15 @@ class Partners {
     const entry = findAt(this.#entries, partner.proxy ?? partner)
     if (entry && Date.now() - entry.lastUpdate > TICK_MS) this.#probe(entry)
     return Object.getPrototypeOf(partner).write.apply(partner, message)
+  }
+
+  /**
+   * The partner keeps its path, on which it may return after a sleep.
+   * @type {(relay: Entry, partner: Partner, message: unknown[]) => Promise<Decoded[]>}
+   */
+  writeThrough(relay, partner, message) {
+    const detour = { ...partner, proxy: this.#relays.choose(partner.peerId, relay) }
+    return Object.getPrototypeOf(partner).write.apply(detour, message)
   }
 
   /** @param {number} heardMs */
