@@ -111,6 +111,8 @@ test('a hosted application is refused every restriction', async t => {
   await assert.rejects(net.subcluster({ key, socketPeers: true }), refusal)
   await assert.rejects(net.inbox(owner.publicKey), refusal)
   await assert.rejects(hosted.network({ clusterId: cluster, stat: 'notes' }), /no option 'stat'/)
+  const unset = await Encryption.createSharedKey('undefined')
+  await assert.rejects(net.subcluster({ sharedKey: unset }), /anybody can join it/)
 })
 
 /** Two members at a service without gossip, each in one more room with these options. */
