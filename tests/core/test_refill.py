@@ -744,7 +744,7 @@ def test_the_wait_for_summaries_ends_when_few_packets_arrive(per_second, has_end
 
 def test_a_server_that_lists_us_late_is_fetched_then():
     net = Network()
-    a, b = net.add_server(), net.add_server()
+    a, b = net.add_server(separate_rooms=False), net.add_server()  # b is a stranger to a at first
     ids = net.fill([a], 3000)
     b.link(a)
     net.run(10)

@@ -392,7 +392,7 @@ def test_a_smaller_reservation_keeps_the_current_packets():
 
 
 def test_retained_packets_go_first_even_if_a_current_one_is_older():
-    host = Host(WEEK)
+    host = Host(WEEK, separate_rooms=False)  # or else the copy is an upload, which renews nothing
     (renewed,) = publish(host, 1)
     for number in range(200):
         host.publisher = Peer(f"198.18.{number}.1", cluster=None)
