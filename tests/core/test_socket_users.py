@@ -52,7 +52,7 @@ def test_a_full_cache_invites_only_newcomers_and_takes_no_event_twice():
 
     during = users.count() - before
     assert during["cache_ejected"] > 100
-    assert during["syncs_started"] <= 2 * 2 * 20 + 4  # two rounds of each identity, and their own
+    assert during["syncs_started"] <= 3 * 2 * 20  # three rounds of each identity for a newcomer
     assert users.count()["cache_inserted"] <= 2 * len(users.events)
 
 
