@@ -5,6 +5,7 @@ from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually_async
 
 HISTORY = '[[application]]\nname = "test"\nhistory = "1d"'
+STRANGERS = "[limits]\nseparate_rooms = false\n"
 
 
 def other_clients(net):
@@ -13,7 +14,7 @@ def other_clients(net):
 
 @asynchronous
 async def test_a_joiner_is_introduced_only_to_clients_in_rooms_with_presence():
-    async with private_node(HISTORY) as node:
+    async with private_node(STRANGERS + HISTORY) as node:
         hidden, visible, curious = [await node.network() for _ in range(3)]
         await hidden.subcluster(bytes(32), presence=False)
         await visible.subcluster(bytes([1]) * 32)
