@@ -1,0 +1,47 @@
+"""An outbox keeps an event until the server has it on the disk, and waits for that calmly."""
+
+import pytest
+
+from srpnode.core import codec
+from tests.socket.scenes import MODULE, SENDER, list_notes, list_received, play
+from tests.support.lab.model.runner import RELEASE
+from tests.support.lab.model.watched import Watched, read_type
+
+pytestmark = pytest.mark.full
+
+EMIT_TEN = f"""{SENDER}
+at(12, () => emitMany('note', 10))
+for (const second of [18, 60]) at(second, () => note(countWaiting()))
+"""
+
+
+class Server(Watched):
+    keeps_cache = True
+
+    def __init__(self, is_stalled):
+        super().__init__({})
+        self.is_stalled = is_stalled
+        self.copies = 0  # that the sender has sent
+
+    def start(self, *arguments):
+        super().start(*arguments)
+        if self.is_stalled:
+            for disk in self._disks:
+                disk.step = lambda: None
+
+    def step(self, identity, mono_us, wall_ms, datagram):
+        if datagram and datagram[1] == "198.18.100.100":
+            self.copies += read_type(datagram[0]) == codec.PUBLISH
+        return super().step(identity, mono_us, wall_ms, datagram)
+
+
+@pytest.mark.parametrize("is_stalled", [True, False], ids=["stalled", "working"])
+@pytest.mark.parametrize("module", [MODULE, RELEASE], ids=["current", "released"])
+def test_the_wait_for_the_disk_causes_no_warning_and_few_copies(model, module, is_stalled):
+    server = Server(is_stalled)
+
+    run = play(model, EMIT_TEN, cores=server, module=module, is_idle=True, length_s=100)
+
+    assert list_notes(run.journals[0]) == [10 * is_stalled, 0]
+    assert (len(list_received(run, "note")), run.warnings) == (10, [])
+    assert server.copies <= 4 * 10  # the peer sends up to three, and the outbox one
