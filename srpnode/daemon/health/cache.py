@@ -18,7 +18,8 @@ UNSAVED_REMEDY = "make room on that disk, and check its owner; or set cache.on_d
 def find_short_reach(status: Facts, config: Config) -> Found:
     """Expired packets give way without counting as evictions, so no limit reports this."""
     wanted_s = config.cache.retention if config.cache.ttl >= Cache().ttl else 0
-    reach_s = min(item["gauges"].get("cache_reach_s", wanted_s) for item in status["identities"])
+    gauges = (item["gauges"] for item in status["identities"])
+    reach_s = min((each.get("cache_reach_s", wanted_s) for each in gauges), default=wanted_s)
     if reach_s < LOW_PART * wanted_s:
         text = f"the cache reaches back only {duration(reach_s)} of {duration(wanted_s)}"
         yield "cache_full", f"{text}, so programs that stay away longer miss events", SHORT_REMEDY
