@@ -11,6 +11,9 @@ PROGRAM = """
 import { Encryption } from 'socket:network'
 import { connect, sent } from './socket-relay.js'
 
+const today = Date.now
+Date.now = () => today() + LATER_MS
+
 async function main() {
   const peer = await connect({
     peerId: await Encryption.createId(),
@@ -27,8 +30,10 @@ LISTEN = "room.on('said', value => console.log(`heard ${value}`))"
 
 
 def write_program(machine, action):
+    """The listener runs a day later, like its server."""
     entries = json.loads(machine.run("srpnode", "info", "--json").stdout)
-    return PROGRAM.replace("NODES", json.dumps(entries)).replace("ACTION", action)
+    source = PROGRAM.replace("LATER_MS", str(1000 * DAY_S if action == LISTEN else 0))
+    return source.replace("NODES", json.dumps(entries)).replace("ACTION", action)
 
 
 def reboot_a_day_later(machine):

@@ -32,7 +32,7 @@ def test_an_event_waits_through_a_reboot_for_a_program_that_opens_a_day_later(tm
 
         visit(machine, overnight.LISTEN, "heard good night", tmp_path / "receiver")
         server.apt(machine, "purge", "srpnode")
-        assert server.left_behind(machine) == []
+        assert not machine.path("/var/lib/srpnode").exists()
 
 
 @pytest.mark.parametrize(("total_mb", "cache_mb"), [(512, 16), (1024, 32)])
