@@ -1,6 +1,7 @@
-/** Checks keys and IDs. It needs no cryptography, so hosted applications can use it. */
+/** Checks keys and IDs. It needs no libsodium, so hosted applications can use it. */
 
-import { adoptBytes } from './bytes.js'
+import { blake2b } from '@noble/hashes/blake2.js'
+import { adoptBytes, isEqual, toBytes } from './bytes.js'
 import { KeyLengthError } from './errors.js'
 
 /** @type {Record<string, string>} */
@@ -12,6 +13,7 @@ const REMEDIES = {
 }
 const TEXT_KEY = "decode it first, in Node.js for example with Buffer.from(text, 'hex')"
 const OTHER_KEY = 'use the keys of await Encryption.createKeyPair()'
+const UNSET = ['', 'undefined', 'null', 'None'] // what an unset variable becomes as text
 
 /** @param {unknown} value */
 function describe(value) {
@@ -31,6 +33,19 @@ export function checkLength(given, size, name) {
     throw new KeyLengthError(`${name} must be ${size} bytes, not ${describe(value)}: ${remedy}`)
   }
   return value
+}
+
+/**
+ * Throws RangeError for the key that an unset variable yields.
+ * @param {Uint8Array} key
+ */
+export function checkSharedKey(key) {
+  const secret = UNSET.find(text => isEqual(blake2b(toBytes(text), { dkLen: 32 }), key))
+  if (secret === undefined) return
+  throw new RangeError(
+    `this room's secret is '${secret}', so anybody can join it: check that its variable is set. ` +
+      'To open a room that anybody may read, pass `public: true`'
+  )
 }
 
 /** @param {import('../wire/crypto.js').KeyPair} keys  perhaps of another realm */

@@ -34,7 +34,6 @@ const INSPECT = Symbol.for('nodejs.util.inspect.custom')
 const PERSON = toBytes('srpnode event'.padEnd(16, '\0'))
 const MASKED = 0x80 // in the last byte of a signature; Ed25519 never sets this bit
 const CODE_BYTES = 24
-const UNSET = ['', 'undefined', 'null', 'None'] // what an unset variable becomes as text
 const UNDEFINED_SECRET =
   "createSharedKey(undefined) makes a random key, which no other client has: check that the secret's " +
   'variable is set. For a random key, pass no argument'
@@ -321,18 +320,4 @@ export function keyPairOf(seed) {
 /** @param {Seed} [seed] */
 function deriveKey(seed) {
   return seed === undefined ? randomBytes(32) : blake2b(seedBytes(seed), { dkLen: 32 })
-}
-
-/**
- * Throws RangeError for the key that an unset variable yields.
- * @param {Uint8Array} key
- * @internal
- */
-export function checkSharedKey(key) {
-  const secret = UNSET.find(text => deriveKey(text).every((byte, i) => byte === key[i]))
-  if (secret === undefined) return
-  throw new RangeError(
-    `this room's secret is '${secret}', so anybody can join it: check that its variable is set. ` +
-      'To open a room that anybody may read, pass `public: true`'
-  )
 }
