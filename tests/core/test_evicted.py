@@ -45,6 +45,25 @@ def test_a_resupply_follows_the_vectors(row):
     assert sorted(int(item.frame["message"]) for item in sent) == row["sent"]
 
 
+def test_each_resupply_repeats_its_offer_a_few_times():
+    """A busy node drops summaries, and nothing else brings it the packets below them."""
+    server = Server("203.0.113.1", 3511, traits=SERVES_ROOMS)
+    member = Peer("198.51.100.7", subcluster=SUB)
+    world = client(siblings=(server,))
+    world.advance(60)
+    world.send(world.prove(member), member.publish(b"news"))
+    offers = []
+
+    for _ in range(4):
+        before = world.count("syncs_started")
+        for s in range(0, 600, 10):
+            server.uptime_ms = 1000 * s  # it restarts
+            world.advance(10)
+        offers.append(world.count("syncs_started") - before)
+
+    assert offers[1:] == [5, 5, 5]
+
+
 @pytest.mark.parametrize(
     ("packets", "traits", "fullness"),
     [(50, SERVES_ROOMS, "00"), (300, SERVES_ROOMS, "0000030e00000064"), (300, None, "00")],

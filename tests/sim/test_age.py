@@ -86,7 +86,7 @@ def test_a_rebooted_node_gets_the_events_of_a_quiet_room_back_although_it_is_ful
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_a_full_node_gets_the_events_that_members_confirmed_in_an_outage(is_restarted):
     """The outage lasts longer than the node keeps an event."""
-    talk = aged(seed=2)
+    talk = aged()
     room = talk.rooms[0]
     talk.cut_off(room)
     first = len(talk.published)

@@ -225,7 +225,7 @@ cdef inline int64_t send_joins(State *s) noexcept nogil:
             send_join(s, own)
             if own.joins == 0:
                 catchup.restart(s, own)
-            elif own.joins == 1:
+            else:
                 sync.offer_to_nodes(s)
             own.joins += 1
             own.due_us = s.now.us + until_next_join(s, own)
