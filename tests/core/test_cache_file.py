@@ -29,10 +29,14 @@ class Server:
     def __init__(self, *applications, cache_bytes=300_000):
         self.applications = applications
         self.cache_bytes = cache_bytes
-        self.disk = Disk(lambda: (self.host.wall_ms, self.host.mono_us), cache_bytes)
+        self.lag_s = 0  # of the core's clocks
+        self.disk = Disk(self.read_time, cache_bytes)
         self.path = Path(self.disk.path)
         self.starts = 0
         self.start(START_MS)
+
+    def read_time(self):
+        return self.host.wall_ms + 1000 * self.lag_s, self.host.mono_us + MB * self.lag_s
 
     def start(self, wall_ms):
         published = self.host.published if self.starts else 0
@@ -179,6 +183,32 @@ def test_a_clock_that_is_behind_at_the_start_loses_nothing_and_renews_nothing():
     assert server.held() == ids
     server.wait(700)
     assert server.held() == []
+
+
+def test_a_clock_that_is_behind_at_the_start_brings_back_no_expired_packet():
+    server = Server()
+    server.publish(ttl=60_000)
+    server.wait(HOUR_S)
+
+    server.reboot(-DAY_S)
+
+    assert server.held() == []
+
+
+def test_a_slow_start_with_a_clock_that_is_behind_makes_no_spare_packet_current():
+    """The core counts from its creation, and the file's clocks are read later."""
+    server = Server()
+    ids = server.publish()
+    server.reboot(2 * DAY_S)
+    server.disk.step()
+    server.disk.stop()
+    server.lag_s = 3
+
+    server.start(server.host.wall_ms - DAY_S * 1000)
+
+    (record,) = unpack(*export(server.host.node))
+    assert server.held() == ids
+    assert record.expires_s <= server.host.mono_us // MB
 
 
 def test_a_step_of_the_clock_while_the_node_runs_ages_no_packet():
@@ -386,6 +416,23 @@ def test_a_foreign_file_is_replaced(make):
     assert server.held() == ids
 
 
+@pytest.mark.parametrize(
+    ("kind", "lag_s"),
+    [(chunk_file.PURGE, 0), (chunk_file.RECORDS, 0), (chunk_file.RECORDS, 2**31 + 9), (b"?", 0)],
+)
+def test_a_chunk_with_a_sound_checksum_and_wrong_contents_is_skipped(kind, lag_s):
+    server = Server()
+    ids = server.publish()
+    server.lag_s = lag_s
+    server.disk.file.add(kind, b"nonsense")
+    server.lag_s = 0
+    ids += server.publish()
+
+    server.crash()
+
+    assert server.held() == ids
+
+
 def test_a_file_that_the_operator_deletes_is_written_again():
     server = Server()
     ids = server.publish(3)
@@ -414,6 +461,17 @@ def test_a_full_disk_keeps_the_file_and_the_node_confirms_from_memory_until_ther
     assert server.held() == ids
 
 
+def test_a_reboot_after_a_night_with_a_full_disk_keeps_the_confirmed_packets(space):
+    server = Server()
+    ids = server.publish(3)
+    space.total = 0
+    server.wait(12 * HOUR_S)
+
+    server.reboot()
+
+    assert server.held() == ids
+
+
 def test_a_failed_write_is_repeated_and_leaves_no_damage(monkeypatch):
     def fail(_):
         raise OSError(errno.EIO, os.strerror(errno.EIO))
@@ -430,7 +488,7 @@ def test_a_failed_write_is_repeated_and_leaves_no_damage(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "remove", [lambda server: server.purge("chat"), lambda server: server.wait(HOUR_S)]
+    "remove", [lambda server: server.purge("chat"), lambda server: server.wait(DAY_S)]
 )
 def test_a_full_disk_keeps_no_packet_beyond_a_purge_or_its_time(space, remove):
     server = Server()

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import signal
 from contextlib import closing
 
@@ -101,11 +102,12 @@ def test_the_node_starts_with_a_foreign_file_and_deletes_only_its_own_when_turne
     assert count_cached(node)[0] == 1
     node.end()
 
+    shutil.copy(second, f"{second}.new")  # as after a crash during a rewrite
     node.write("[cache]", "on_disk = false")
     node.start()
     publish(node)
     node.end()
-    assert list_files(node) == [other]
+    assert list(node.directory.glob("state/*.cache*")) == [other]
 
 
 @pytest.mark.full

@@ -14,7 +14,7 @@ from srpnode.config.load import has_history
 from srpnode.config.schema import Config
 from srpnode.daemon.node.worker import Worker
 from srpnode.daemon.state import cache_replay, chunk_file, handover
-from srpnode.daemon.state.cache_file import REPLAYED_MAX, SUFFIX, CacheFile
+from srpnode.daemon.state.cache_file import REPLAYED_MAX, REWRITE_SUFFIX, SUFFIX, CacheFile
 from srpnode.daemon.state.chunk_file import ChunkFile
 from srpnode.errors import OperatorError
 from srpnode.process import journal, systemd
@@ -113,7 +113,9 @@ class CacheKeeper:
 
 def _delete_other_files(state_dir: str, kept: Iterable[str]) -> None:
     """Nothing else would end the packets of a removed identity, or of a cache without a file."""
-    for path in set(Path(state_dir).glob(f"*{SUFFIX}")) - set(map(Path, kept)):
+    folder = Path(state_dir)
+    found = {*folder.glob(f"*{SUFFIX}"), *folder.glob(f"*{SUFFIX}{REWRITE_SUFFIX}")}
+    for path in found - set(map(Path, kept)):
         with contextlib.suppress(OSError, ValueError):  # not a file of ours
             ChunkFile.open(str(path)).close()
             path.unlink()

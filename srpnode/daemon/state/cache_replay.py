@@ -1,6 +1,7 @@
 """Fills a new core's cache from the file that an earlier process has written."""
 
 import contextlib
+import struct
 from collections.abc import Callable
 
 from srpnode.core import node
@@ -17,6 +18,7 @@ GAP = CacheRecord(0, b"").pack()  # the newest packets may be missing
 
 def replay(file: ChunkFile, ask: Ask, now: Clocks, most_bytes: int) -> int:
     """Reads the newest `most_bytes`. Returns the number of packets that the cache then holds."""
+    last_boot_s = _read_last_boot_s(file)
     offset = max(file.size - most_bytes, chunk_file.START)
     is_complete = False
     while offset < file.size:
@@ -26,8 +28,8 @@ def replay(file: ChunkFile, ask: Ask, now: Clocks, most_bytes: int) -> int:
             chunks, offset = [], offset + chunk_file.BLOCK_BYTES
             file.damaged_bytes += chunk_file.BLOCK_BYTES
         for chunk in chunks:
-            with contextlib.suppress(OperatorError):  # a record of a later release
-                _apply(chunk, ask, now)
+            with contextlib.suppress(OperatorError, OverflowError, struct.error):  # not ours
+                _apply(chunk, ask, now, _find_elapsed_s(chunk.written, now, last_boot_s))
             is_complete = chunk.kind == chunk_file.END
     return ask(node.IMPORT_CACHE, b"" if is_complete and not file.damaged_bytes else GAP)[0]
 
@@ -40,9 +42,21 @@ def forget(ask: Ask, question: bytes) -> int:
     return int(FORGETTING.unpack(question)[-1])
 
 
-def _apply(chunk: Chunk, ask: Ask, now: Clocks) -> None:
-    """Only the wall clock spans a reboot. If it is behind, the packets keep the age they had."""
-    elapsed_s = min(max(now.wall_s - chunk.written.wall_s, 0), AGE_MAX_S)
+def _read_last_boot_s(file: ChunkFile) -> int:
+    """The machine's uptime at the last write, or 0."""
+    chunks: list[Chunk] = []
+    with contextlib.suppress(OSError):
+        chunks, _ = file.read(max(file.size - chunk_file.BLOCK_BYTES + 1, chunk_file.START))
+    file.damaged_bytes = 0  # this read may have begun inside a chunk
+    return chunks[-1].written.boot_s if chunks else 0
+
+
+def _find_elapsed_s(written: Clocks, now: Clocks, last_boot_s: int) -> int:
+    """Only the wall clock spans a reboot. If it is behind, time counts up to the last write."""
+    return min(max(now.wall_s - written.wall_s, last_boot_s - written.boot_s, 0), AGE_MAX_S)
+
+
+def _apply(chunk: Chunk, ask: Ask, now: Clocks, elapsed_s: int) -> None:
     if chunk.kind == chunk_file.RECORDS:
         shift_s = now.boot_s - elapsed_s - chunk.written.boot_s
         ask(node.IMPORT_SHIFTED, shift_s.to_bytes(4, signed=True) + chunk.data)
