@@ -382,8 +382,8 @@ class Users:
             self._respond_to_ping(user, identity, dict(codec.read_message(data)))
         elif kind == codec.PUBLISH:
             self._cache_event(user, identity, data)
-        elif kind == codec.PONG:
-            user.cookies[identity] = codec.decode(data)["clock"] or user.cookies[identity]
+        elif kind == codec.PONG and not codec.read_message(data).get("isConnection"):
+            user.cookies[identity] = codec.decode(data)["clock"]
         elif kind == codec.SYNC:
             frame = codec.decode(data)
             if frame["usr1"] == LISTING_LABEL:
