@@ -13,8 +13,10 @@ PART = {"state": "running", "refusal": "", "reloading": False}
 
 
 def remedy_of(**usage):
-    application = {"bytes": 0, "max_bytes": 10_000, **usage}
-    history = {"error": "", "warning": "", "applications": {"my chat": application}}
+    unset = "bypassed_room", "uncached_room", "damaged_room", "held", "clock_lag_s"
+    application = dict.fromkeys(unset) | {"bytes": 0, "max_bytes": 10_000, "crowded": [], **usage}
+    history = dict.fromkeys(("error", "warning", "loss", "defect"), "")
+    history |= {"crowded": [], "applications": {"my chat": application}}
     status = {
         "uptime": 1,
         "identities": [],
