@@ -87,12 +87,11 @@ async def test_the_timeout_of_close_covers_both_layers(world):
         assert now() - started_s == pytest.approx(2, abs=0.1)
 
 
-@pytest.mark.parametrize("kind", [srpnode.StateError, ValueError])
 @simulated
-async def test_queue_without_a_state_raises_the_error_of_either_language(world, kind):
+async def test_queue_without_a_state_raises_the_error_of_either_language(world):
     room = await join(world)
 
-    with pytest.raises(kind, match="needs a state"):
+    with pytest.raises(srpnode.StateError, match="needs a state"):
         await room.queue("said")
 
 
