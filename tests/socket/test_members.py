@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.socket.scenes import PHONE, assert_no_loss, disrupt, list_notes, play
+from tests.socket.scenes import FROM_SAVED_STATE, PHONE, assert_no_loss, disrupt, list_notes, play
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import ADDRESS, PORT, SYMMETRIC, Member, Outage
 from tests.support.lab.model.runner import RELEASE
@@ -80,6 +80,24 @@ def test_a_restart_is_a_leave_and_then_a_join(model, members, pause_s):
     restarted, other = run.journals
     assert [list_turns(other, restarted, room) for room in "ab"] == [["join", "leave", "join"]] * 2
     assert count_greetings(run) == [4, 4]
+
+
+@pytest.mark.parametrize("member", [HOME, PHONE], ids=["home", "phone"])
+def test_after_a_restart_a_member_joins_a_room_only_when_it_opens_it(model, member):
+    """A saved state keeps the ports, so the server still has the rooms of the last start."""
+    members = [replace(member, start=f"device.sockets.clear(){FROM_SAVED_STATE}"), member]
+    habit = f"""
+    const opensS = device.hasStarted ? 150 : 0
+    device.hasStarted = true
+    setTimeout(async () => {{
+      const room = await peer.subcluster({{ sharedKey: await Encryption.createSharedKey('b') }})
+      {GREET}
+    }}, 1000 * opensS)"""
+    restart = disrupt("restart", 20, 5)
+
+    run = play(model, habit, members=members, disruptions=[restart], is_idle=True, length_s=190)
+
+    assert count_greetings(run) == [2, 2]
 
 
 @pytest.mark.parametrize("members", [[HOME] * 3, [PHONE] * 3])

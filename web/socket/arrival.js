@@ -5,10 +5,14 @@
 //    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
 // 3. The first direct messages go out again at the two ticks after the echo. A member that echoes
 //    drops such copies.
+//
+// A server also introduces a member in the rooms that it had before a restart. So one that sends
+// hellos in other rooms must show itself in this room, or its arrival ends without any event.
 
 import { wrap } from './base.js'
 
 const ECHO_TICKS = 3
+const DOUBT_TICKS = 10
 const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
 const GREETING_COPIES = 2
 const GREETING_PACKETS = 64
@@ -16,11 +20,13 @@ const GREETING_PACKETS = 64
 export class Arrival {
   /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
   introductions = new Map()
+  hasShownItself = false // with a hello or a message in this room
   #member
   #fire
   #isHeard
   #ticks = 0
   #isEchoed = false
+  #isInDoubt = false
   #hasFired = false
   #copiesLeft = GREETING_COPIES
   #greeting = []
@@ -47,10 +53,15 @@ export class Arrival {
     return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
   }
 
-  /** @returns {Decoded[]} the packets to send again */
-  tick() {
+  get isMistaken() {
+    return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
+  }
+
+  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  tick(sendsHellos) {
     this.#ticks += 1
-    if (this.#isEchoed || this.#ticks >= ECHO_TICKS) this.#announce()
+    this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
+    if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
     if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
     if (this.#copiesLeft === 0) this.#greeting = []
     if (!this.#isEchoed || this.#copiesLeft === 0) return []
@@ -77,6 +88,7 @@ export class Arrival {
   }
 
   end() {
+    if (this.#isInDoubt && !this.#hasFired) return
     this.#announce()
     this.#fire('#leave')
   }

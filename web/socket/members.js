@@ -182,7 +182,9 @@ export class Members {
     if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
     const presence = this.#present.get(partner.peerId)
     if (presence) presence.signingKey = packet.usr2
-    return presence?.arrivals.get(room)
+    const arrival = presence?.arrivals.get(room)
+    if (arrival) arrival.hasShownItself = true
+    return arrival
   }
 
   /** @type {(packet: Decoded) => Bus | undefined} */
@@ -265,13 +267,20 @@ export class Members {
   check() {
     const server = findLive(this.#core, this.#entries)
     for (const presence of this.#present.values()) {
-      for (const [room, arrival] of presence.arrivals) {
-        for (const packet of arrival.tick()) this.#sendAgain(presence.peerId, packet)
-        if (arrival.needsHello) this.#sayHello(room, presence.peerId, { asks: true })
-      }
+      for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
       presence.silentTicks = server ? presence.silentTicks + 1 : 0
       this.#checkSilence(presence, server)
     }
+  }
+
+  /** @type {(presence: Presence, room: Bus) => void} */
+  #checkArrival({ peerId, itsId, arrivals }, room) {
+    const arrival = arrivals.get(room)
+    for (const packet of arrival.tick(Boolean(itsId))) this.#sendAgain(peerId, packet)
+    if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
+    if (!arrival.isMistaken) return
+    arrivals.delete(room)
+    room.peers.delete(peerId)
   }
 
   /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
