@@ -27,7 +27,6 @@ const ABSENCE_MS = 180_000 // without a listing
 export class Walk {
   #core
   #catchUp
-  #room
   #visits
   #times
   #firstSinceS
@@ -53,7 +52,7 @@ export class Walk {
   constructor(core, catchUp, visits, room, key) {
     this.#core = core
     this.#catchUp = catchUp
-    this.#room = room
+    this.room = room
     this.#visits = visits
     this.#times = visits.open(key)
     this.#firstSinceS = this.#times.sinceS
@@ -89,7 +88,7 @@ export class Walk {
     const place = this.#findPlace()
     const sinceS = Math.max(place.sinceS, this.#times.floorS)
     const request = { token, cursor: place.cursor, wanted, cookie, sinceS }
-    this.#core.send(await encodeRequest(this.#room, request), server.port, server.address)
+    this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
   }
 
   /** @returns {Place} ours at the current source */
