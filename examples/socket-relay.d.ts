@@ -44,7 +44,8 @@ export declare function setToken(peer: Peer, token: Token): void;
  * waiting through an outage, and takes about a second otherwise.
  *
  * @param {Peer} peer the result of `connect()`
- * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up
+ * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up, and
+ *   with `closed` if the peer closes first
  */
 export declare function sent(peer: Peer): Promise<void>;
 /**

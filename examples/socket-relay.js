@@ -2,9 +2,9 @@
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
 /*! From srpnode 0.19.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
-// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
-// wrapMethods() replaces its methods, readPacket() sees each packet first, and startChecks() starts
-// the periodic checks, except that of pool.js. These are all the parts of the peer that we change:
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Four functions below meet the peer:
+// wrapMethods() and wrapMessages() replace its methods, readPacket() sees each packet first, and
+// startChecks() starts the periodic checks, except that of pool.js. We change these parts of it:
 //
 // what we change         in              the fault behind it
 // ---------------------  --------------  ----------------------------------------------------------
@@ -16,9 +16,11 @@
 // config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
 // Encryption.createId    readers.js      Nothing tells whether a peer ID outlasts the program.
 // getMetrics             index.js        rc.8 has this method only with its worker.
-// the limit of listeners index.js        Ours, or one for each room, cause a warning about a leak.
+// the limit of listeners index.js,       Ours, or one for each room, cause a warning about a leak.
+//                        members.js
+// close                  outbox.js       sent() would wait for ever.
 //
-// In wrapMethods():
+// In wrapMethods() and wrapMessages():
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
 //                        outbox.js       One user's event would leave under the next one's token.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
@@ -34,14 +36,15 @@
 //                        moves.js        Only the next heartbeat shows a new endpoint.
 //                        fragments.js    Large messages of one size and millisecond share an ID.
 //                        signatures.js   A clear signature confirms guesses of the payload.
-//                        hellos.js       The peer cannot tell that a member has met it or restarted.
+//                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        members.js      A greeting may come before the member can receive it.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
-// subcluster             members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
-//                                        event once more for each member.
+// subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
+//   emit, _emit, peers                   event once more for each member.
+// a member's on          arrival.js      The listener is added too late for the first message.
 // streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
@@ -74,6 +77,8 @@
 // socketPool and its     pool.js         The runtime does not read from these sockets. The peer
 //   sockets                              never closes them, and ignores their errors.
 // gate                   retries.js      The peer does not remember a failed punch.
+//                        members.js      It forgets a greeting before the last copy arrives.
+// unpublished            outbox.js       The peer would send an event whose ttl has passed.
 // peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
 //   write and proxy                      peer drops the messages of a member that it has removed.
 // a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
@@ -87,6 +92,10 @@ import { Cache, Encryption, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 const FURTHER_LISTENERS = 16 // of one event
+const SENT_ERRORS = {
+  unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
+  closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
+}
 
 const credentials = new WeakMap() // by peer, and by core
 const outboxes = new WeakMap() // by peer
@@ -140,6 +149,7 @@ export async function connect(options, nodes, settings) {
 export function setToken(peer, token) {
   const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
   if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
+  outboxes.get(peer)?.endSession()
   credential.use(token, 'end')
   credential.renewIfDue(false)
 }
@@ -149,14 +159,14 @@ export function setToken(peer, token) {
  * waiting through an outage, and takes about a second otherwise.
  *
  * @param {Peer} peer the result of `connect()`
- * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up
+ * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up, and
+ *   with `closed` if the peer closes first
  */
 export async function sent(peer) {
   const outbox = outboxes.get(peer)
   if (!outbox) throw new TypeError('sent() needs the peer that `await connect()` returns')
-  if (await outbox.awaitConfirmations()) return
-  const error = new Error('No server has confirmed an event, so it may be lost. Emit it again.')
-  throw Object.assign(error, { code: 'unconfirmed' })
+  const code = await outbox.awaitConfirmations()
+  if (code !== 'confirmed') throw Object.assign(new Error(SENT_ERRORS[code]), { code })
 }
 
 /**
@@ -198,11 +208,11 @@ function reuseFirstPeer(peer, options, token) {
 function attachParts(peer, core, entries, signing, credential, hasState) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
-  const outbox = new Outbox(core, credential)
-  outboxes.set(peer, outbox)
-  const confirmations = new Confirmations(core, entries, outbox, probe)
   const visits = new Visits(core, credential, hasState)
   const eviction = new Eviction(core, visits, hasState)
+  const outbox = new Outbox(core, credential, eviction)
+  outboxes.set(peer, outbox)
+  const confirmations = new Confirmations(core, entries, outbox, probe)
   const catchUp = new CatchUp(core, eviction, visits)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
@@ -238,7 +248,8 @@ function attachParts(peer, core, entries, signing, credential, hasState) {
  * @param {Parts} parts
  */
 function wrapMethods(parts) {
-  const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } = parts
+  const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
+    parts
   const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
   wrap(core, 'send', queuePunchesApart(core), skipOtherUsers(outbox), proveAndRoute(core, prover))
   wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, confirmations, catchUp))
@@ -439,8 +450,12 @@ function reportRefusals(core, entries, credential) {
 //    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
 // 3. The first direct messages go out again at the two ticks after the echo. A member that echoes
 //    drops such copies.
+//
+// A server also introduces a member in the rooms that it had before a restart. So one that sends
+// hellos in other rooms must show itself in this room, or its arrival ends without any event.
 
 const ECHO_TICKS = 3
+const DOUBT_TICKS = 10
 const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
 const GREETING_COPIES = 2
 const GREETING_PACKETS = 64
@@ -448,11 +463,13 @@ const GREETING_PACKETS = 64
 class Arrival {
   /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
   introductions = new Map()
+  hasShownItself = false // with a hello or a message in this room
   #member
   #fire
   #isHeard
   #ticks = 0
   #isEchoed = false
+  #isInDoubt = false
   #hasFired = false
   #copiesLeft = GREETING_COPIES
   #greeting = []
@@ -479,10 +496,15 @@ class Arrival {
     return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
   }
 
-  /** @returns {Decoded[]} the packets to send again */
-  tick() {
+  get isMistaken() {
+    return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
+  }
+
+  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  tick(sendsHellos) {
     this.#ticks += 1
-    if (this.#isEchoed || this.#ticks >= ECHO_TICKS) this.#announce()
+    this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
+    if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
     if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
     if (this.#copiesLeft === 0) this.#greeting = []
     if (!this.#isEchoed || this.#copiesLeft === 0) return []
@@ -509,6 +531,7 @@ class Arrival {
   }
 
   end() {
+    if (this.#isInDoubt && !this.#hasFired) return
     this.#announce()
     this.#fire('#leave')
   }
@@ -654,16 +677,23 @@ class CatchUp {
     this.#visits = visits
   }
 
-  /** @param {Decoded} join our own */
+  /** @param {RoomIds} join our own */
   begin({ clusterId, subclusterId }) {
-    const hasOtherUser = this.#visits.followUser()
-    if (hasOtherUser) this.#walks.clear()
+    this.#followUser()
     const key = nameRoom({ clusterId, subclusterId })
     if (!this.#walks.has(key)) {
       const room = { clusterId, subclusterId }
       this.#walks.set(key, new Walk(this.#core, this, this.#visits, room, key))
     }
     this.#walks.get(key).begin()
+  }
+
+  /** Each user has times of their own, so a new one begins all walks anew. */
+  #followUser() {
+    if (!this.#visits.followUser()) return
+    const rooms = [...this.#walks.values()].map(each => each.room)
+    this.#walks.clear()
+    for (const room of rooms) this.begin(room)
   }
 
   /**
@@ -682,6 +712,8 @@ class CatchUp {
 
   /** @type {(listing: Listing, from: Endpoint) => void} */
   readListing(listing, from) {
+    if (this.#visits.awaitsUser) return
+    this.#followUser()
     const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
     if (!walk) return
     // The peer may take only 512 packets a minute from a sender, but we have asked for these.
@@ -799,7 +831,7 @@ function restrictTo(other, core, gossip) {
 // Brings each packet of the outbox to a server, and gets its confirmation.
 //
 // 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
-// 2. The server responds with its own summary. If that lacks the packet, we send it. It stays silent
+// 2. The server responds with its own summary. If that lacks the packet, we send it. It is silent
 //    while it writes the packet to its disk, so we ask up to three times.
 // 3. Without a response, the next server that sends a pong gets a copy.
 // 4. After the first copy we ask again, with growing pauses, and give up after a minute.
@@ -1751,6 +1783,43 @@ function readHello(core, { message, subclusterId, usr4 }) {
   }
 }
 
+// --- items.js ---
+// Reads and writes localStorage, which may be missing, forbidden or full.
+
+/** @type {<T>(action: (storage: Storage) => T) => T | undefined} undefined if it fails */
+function useStorage(action) {
+  try {
+    return action(globalThis.localStorage)
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(key: string, text: string) => boolean} whether it has worked */
+function writeItem(key, text) {
+  const hasWorked = useStorage(storage => {
+    storage.setItem(key, text)
+    return true
+  })
+  return hasWorked ?? false
+}
+
+/** @param {string} key */
+function removeItem(key) {
+  useStorage(storage => storage.removeItem(key))
+}
+
+/** @type {(key: string) => string | undefined} */
+function readItem(key) {
+  return useStorage(storage => storage.getItem(key)) ?? undefined
+}
+
+/** @type {(prefix: string) => string[]} */
+function listKeys(prefix) {
+  const list = storage => Array.from({ length: storage.length }, (_, at) => storage.key(at))
+  return (useStorage(list) ?? []).filter(key => key?.startsWith(prefix))
+}
+
 // --- leftovers.js ---
 // Deletes what the peer would keep for ever.
 
@@ -1939,7 +2008,9 @@ class Members {
     if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
     const presence = this.#present.get(partner.peerId)
     if (presence) presence.signingKey = packet.usr2
-    return presence?.arrivals.get(room)
+    const arrival = presence?.arrivals.get(room)
+    if (arrival) arrival.hasShownItself = true
+    return arrival
   }
 
   /** @type {(packet: Decoded) => Bus | undefined} */
@@ -2022,13 +2093,20 @@ class Members {
   check() {
     const server = findLive(this.#core, this.#entries)
     for (const presence of this.#present.values()) {
-      for (const [room, arrival] of presence.arrivals) {
-        for (const packet of arrival.tick()) this.#sendAgain(presence.peerId, packet)
-        if (arrival.needsHello) this.#sayHello(room, presence.peerId, { asks: true })
-      }
+      for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
       presence.silentTicks = server ? presence.silentTicks + 1 : 0
       this.#checkSilence(presence, server)
     }
+  }
+
+  /** @type {(presence: Presence, room: Bus) => void} */
+  #checkArrival({ peerId, itsId, arrivals }, room) {
+    const arrival = arrivals.get(room)
+    for (const packet of arrival.tick(Boolean(itsId))) this.#sendAgain(peerId, packet)
+    if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
+    if (!arrival.isMistaken) return
+    arrivals.delete(room)
+    room.peers.delete(peerId)
   }
 
   /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
@@ -2392,7 +2470,9 @@ function noticeOutages(core, entries) {
 // * A packet that waits here is also in localStorage (storage.js), and in the saved state as
 //   `config.srpOutbox`. Any window may send it, and the first confirmation removes it.
 // * A packet leaves only under the token of the user who has emitted it. One that was emitted
-//   without a token belongs to the next user.
+//   without a token belongs to the next user. If a token function has not responded by the next
+//   login, logout or start, as in an outage, its packets belong to the last user of the device.
+// * A packet with a ttl of its own waits no longer than that.
 // * We also carry what a partner has just emitted, because it may quit before a server responds.
 //   Such packets have a limit of their own, stay out of localStorage, and nobody waits for them.
 //
@@ -2416,6 +2496,7 @@ class Outbox {
   #carried = new Map()
   #core
   #credential
+  #eviction
   #storage
   #additions = new Set()
   #hasUntoldLoss = false
@@ -2424,19 +2505,25 @@ class Outbox {
   /**
    * @param {Core} core
    * @param {TokenSupply} credential
+   * @param {Eviction} eviction
    */
-  constructor(core, credential) {
+  constructor(core, credential, eviction) {
     this.#core = core
     this.#credential = credential
+    this.#eviction = eviction
     this.#storage = new OutboxStorage(Buffer.from(core.clusterId ?? '').toString('hex'))
-    // Until a token function has responded, as after a start offline, the last user is the likeliest.
     if (credential.user === undefined) this.#adopt()
     else this.#noteUser()
     credential.onUser = () => this.#noteUser()
+    wrap(core, 'close', close => {
+      for (const each of this.#own.values()) each.settle('closed')
+      return close()
+    })
 
-    for (const saved of core.config.srpOutbox ?? []) this.#restoreSaved(saved)
-    const unpublished = Object.keys(core.unpublished).map(id => core.cache.get(id))
-    this.add(Promise.resolve(unpublished.filter(Boolean)))
+    const listUnsent = () => Object.keys(core.unpublished).flatMap(id => core.cache.get(id) ?? [])
+    const unsentIds = new Set(listUnsent().map(shortenId))
+    for (const saved of core.config.srpOutbox ?? []) this.#restoreSaved(saved, unsentIds)
+    this.add(Promise.resolve(listUnsent()))
     const list = () => [...this.#own.values(), ...this.#carried.values()]
     addToSavedState(core, 'srpOutbox', () => list().map(each => this.#describe(each)))
   }
@@ -2508,7 +2595,7 @@ class Outbox {
   /** @param {Waiting} waiting */
   confirm(waiting) {
     this.#remove(waiting)
-    waiting.settle?.(true)
+    waiting.settle?.('confirmed')
   }
 
   /** @type {(waiting: Waiting, warning: string) => void} */
@@ -2516,7 +2603,7 @@ class Outbox {
     this.#remove(waiting)
     if (waiting.isCarried) return
     this.#hasUntoldLoss = true
-    waiting.settle(false)
+    waiting.settle('unconfirmed')
     warnOnce(warning)
   }
 
@@ -2526,25 +2613,36 @@ class Outbox {
     if (this.#own.delete(id)) this.#storage.remove(id)
   }
 
-  /** @returns {Promise<boolean>} false if an event was given up, even before this call */
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
   async awaitConfirmations() {
-    await waitOneTick(this.#core) // for an emit() that the program has not awaited
+    const core = this.#core
+    await waitOneTick(core) // for an emit() that the program has not awaited
     await Promise.allSettled(this.#additions)
-    const { user } = this.#credential
-    const isAwaited = each => !each.user || (user ?? each.user) === each.user
-    const awaited = [...this.#own.values()].filter(isAwaited)
+    const earlier = [...this.#own.values()]
+    // The events of another user would wait for ever, so we must know who is logged in.
+    const isInDoubt = each => each.user && this.#credential.user === undefined && this.find(each.id)
+    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
+    const isAwaited = each => !each.user || (this.#credential.user ?? each.user) === each.user
+    const awaited = earlier.filter(isAwaited)
+    if (core.closing && awaited.length > 0) return 'closed'
     const outcomes = await Promise.all(awaited.map(each => each.outcome))
-    const isComplete = outcomes.every(Boolean) && !this.#hasUntoldLoss
+    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
     this.#hasUntoldLoss = false
-    return isComplete
+    return outcomes.find(outcome => outcome !== 'confirmed') ?? 'confirmed'
   }
 
   /** Runs once a tick. */
   check() {
     // A server that has got such a packet from its sender may have forgotten it by now.
     for (const each of this.#carried.values()) if (hasExpired(each)) this.#remove(each)
+    for (const each of this.#own.values()) if (isTooLate(each)) this.#discard(each)
     this.#ticks += 1
     if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
+  }
+
+  /** Runs before a login or a logout. */
+  endSession() {
+    for (const each of this.#own.values()) each.user ??= this.#storage.lastUser
   }
 
   #noteUser() {
@@ -2569,11 +2667,13 @@ class Outbox {
   /**
    * A program often saves its state just before the confirmation. Hours later, a server might take
    * such a packet for new. If it had no confirmation after all, localStorage has it.
-   * @param {SavedPacket} saved
+   * @type {(saved: SavedPacket, unsentIds: Set<string>) => void}
    */
-  #restoreSaved(saved) {
-    const isDue = saved.isOverdue || Date.now() < saved.addedMs + Packet.ttl
-    if (saved.isCarried) this.carry(Buffer.from(saved.datagram, 'base64'), saved.addedMs)
+  #restoreSaved(saved, unsentIds) {
+    const data = Buffer.from(saved.datagram, 'base64')
+    const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
+    const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
+    if (saved.isCarried) this.carry(data, saved.addedMs)
     else if (isDue) this.#restore(saved)
     else if (!this.#storage.exists) {
       warnOnce('the state was saved before a server confirmed an event, which has now expired.')
@@ -2585,15 +2685,18 @@ class Outbox {
     const data = Buffer.from(datagram, 'base64')
     const restored = makeWaiting(data, addedMs)
     if (this.#own.has(restored.id)) return
-    const hasOwnTtl = restored.ttlMs < Packet.ttl
-    if (hasOwnTtl && hasExpired(restored)) this.#discard(Packet.decode(data))
+    if (isTooLate(restored)) this.#discard(restored)
     else this.#keep(data, addedMs, user || this.#credential.user)
   }
 
-  /** @param {Decoded} packet one that the peer must not send from its saved cache either */
-  #discard(packet) {
+  /** @param {Waiting} waiting one that the peer must not send from its cache either */
+  #discard(waiting) {
+    this.#own.delete(waiting.id)
+    this.#storage.remove(waiting.id)
+    waiting.settle?.('unconfirmed')
+    const packet = Packet.decode(waiting.data)
     const id = packet.packetId.toString('hex')
-    this.#storage.remove(shortenId(packet))
+    this.#eviction.remember(packet) // a member may send it back
     this.#core.cache.data.delete(id)
     delete this.#core.unpublished[id]
   }
@@ -2620,6 +2723,11 @@ function makeWaiting(data, addedMs) {
 /** @type {(waiting: Waiting) => boolean} */
 function hasExpired({ addedMs, ttlMs }) {
   return Date.now() > addedMs + Math.min(ttlMs, Packet.ttl)
+}
+
+/** @type {(waiting: Waiting) => boolean} even a short ttl leaves the time for a confirmation */
+function isTooLate({ addedMs, ttlMs }) {
+  return ttlMs < Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
 }
 
 /**
@@ -2743,8 +2851,8 @@ function decodeListing({ message }) {
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 
-// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the event
-// once more for each.
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the
+// event once more for each.
 const IS_EVENT = Symbol('event')
 
 class Partners {
@@ -3164,14 +3272,12 @@ function nameReader(peerId, user = '') {
  * @type {(keys: string[]) => Record<string, Times> | undefined}
  */
 function loadReader(keys) {
-  const storage = globalThis.localStorage
-  const all = Array.from({ length: storage?.length ?? 0 }, (_, at) => storage.key(at))
-  const readers = all.filter(key => key?.startsWith(READER_KEY)).map(parseReader)
+  const readers = listKeys(READER_KEY).map(parseReader)
   readers.sort((one, other) => other.lastS - one.lastS)
   for (const [rank, { key, lastS, owner }] of readers.entries()) {
     const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
     const isOurCopy = owner === keys[0]
-    if ((isStale || isOurCopy) && !keys.includes(key)) storage.removeItem(key)
+    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
   }
   return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
 }
@@ -3179,7 +3285,7 @@ function loadReader(keys) {
 /** @type {(key: string) => {key: string, lastS: number, owner?: string, rooms?: any}} */
 function parseReader(key) {
   try {
-    const { lastS, owner, rooms } = JSON.parse(globalThis.localStorage.getItem(key))
+    const { lastS, owner, rooms } = JSON.parse(readItem(key))
     return { key, lastS: Number(lastS) || 0, owner, rooms }
   } catch {
     return { key, lastS: 0 } // a damaged value makes a first visit
@@ -3189,9 +3295,8 @@ function parseReader(key) {
 /** @type {(keys: string[], reader: {lastS: number, rooms: Record<string, Times>}) => void} */
 function storeReader(keys, reader) {
   const text = JSON.stringify({ ...reader, owner: keys[0] })
-  try {
-    for (const key of keys) globalThis.localStorage?.setItem(key, text)
-  } catch {} // The storage is full, so the next start gets more events again.
+  // If the storage is full, the next start gets more events again.
+  for (const key of keys) writeItem(key, text)
 }
 
 // --- relays.js ---
@@ -3622,8 +3727,7 @@ const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the 
 const UNSTORED = 'localStorage cannot take an event, which is lost if the program closes too soon.'
 
 class OutboxStorage {
-  /** @type {Storage | undefined} Node.js has none */
-  #storage = globalThis.localStorage
+  exists = useStorage(Boolean) // Node.js has none
   #prefix
   #userKey
   #characters = 0
@@ -3633,52 +3737,47 @@ class OutboxStorage {
     this.#prefix = `${PACKET_KEY}${cluster} `
     this.#userKey = `srpUser ${cluster}`
     /** @type {string | undefined} */
-    this.lastUser = this.#storage?.getItem(this.#userKey) ?? undefined
-  }
-
-  get exists() {
-    return Boolean(this.#storage)
+    this.lastUser = readItem(this.#userKey)
   }
 
   /** @param {string | undefined} user */
   noteUser(user) {
     this.lastUser = user
-    this.#storage?.removeItem(this.#userKey)
-    if (user) this.#write(this.#userKey, user)
+    removeItem(this.#userKey)
+    if (user) writeItem(this.#userKey, user)
   }
 
   /** @type {(id: string, saved: SavedPacket) => void} */
   put(id, saved) {
-    if (!this.#storage) return
+    if (!this.exists) return
     this.remove(id)
     const text = JSON.stringify(saved)
     const fits = this.#characters + text.length <= STORED_CHARACTERS
-    if (fits && this.#write(this.#prefix + id, text)) this.#characters += text.length
+    if (fits && writeItem(this.#prefix + id, text)) this.#characters += text.length
     else warnOnce(UNSTORED)
   }
 
   /** @param {string} id */
   remove(id) {
-    this.#characters -= this.#storage?.getItem(this.#prefix + id)?.length ?? 0
-    this.#storage?.removeItem(this.#prefix + id)
+    this.#characters -= readItem(this.#prefix + id)?.length ?? 0
+    removeItem(this.#prefix + id)
   }
 
   /**
-   * Returns the wanted packets, oldest first. It also deletes the aged ones of every cluster.
+   * Returns the wanted packets, oldest first. It also deletes the aged and the damaged ones.
    * @type {(isWanted: (id: string) => boolean) => SavedPacket[]}
    */
   list(isWanted) {
-    const storage = this.#storage
-    const keys = Array.from({ length: storage?.length ?? 0 }, (_, at) => storage.key(at))
     const wanted = []
     this.#characters = 0
-    for (const key of keys.filter(each => each?.startsWith(PACKET_KEY))) {
-      const text = storage.getItem(key)
-      if (text === null) continue // another window has just had its confirmation
-      const saved = JSON.parse(text)
-      if (Date.now() - saved.addedMs > KEPT_DAYS * DAY_MS) {
-        storage.removeItem(key)
-        warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
+    for (const key of listKeys(PACKET_KEY)) {
+      const text = readItem(key)
+      if (text === undefined) continue // another window has just had its confirmation
+      const saved = parsePacket(key, text)
+      if (!saved || Date.now() - saved.addedMs > KEPT_DAYS * DAY_MS) {
+        removeItem(key)
+        const reason = saved ? `has waited for ${KEPT_DAYS} days` : 'in localStorage is damaged'
+        warnOnce(`an event ${reason}, and is given up.`)
         continue
       }
       this.#characters += text.length
@@ -3687,15 +3786,16 @@ class OutboxStorage {
     }
     return wanted.sort((one, other) => one.addedMs - other.addedMs)
   }
+}
 
-  /** @type {(key: string, text: string) => boolean} false if the storage is full */
-  #write(key, text) {
-    try {
-      this.#storage?.setItem(key, text)
-      return true
-    } catch {
-      return false
-    }
+/** @type {(key: string, text: string) => SavedPacket | undefined} none if it is damaged */
+function parsePacket(key, text) {
+  try {
+    const saved = JSON.parse(text)
+    const id = shortenId(Packet.decode(Buffer.from(saved.datagram, 'base64')))
+    return key.endsWith(` ${id}`) && Number.isFinite(saved.addedMs) ? saved : undefined
+  } catch {
+    return undefined
   }
 }
 
@@ -3860,6 +3960,11 @@ class Visits {
     addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
   }
 
+  /** Until a token function has responded, we do not know whose times apply. */
+  get awaitsUser() {
+    return !this.#hasState && this.#credential.user === undefined && this.#credential.isAwaited
+  }
+
   /** Loads the times of the current user. Returns whether that is another one than before. */
   followUser() {
     const keys = nameReader(this.#core.peerId, this.#credential.token?.user)
@@ -3939,7 +4044,6 @@ const ABSENCE_MS = 180_000 // without a listing
 class Walk {
   #core
   #catchUp
-  #room
   #visits
   #times
   #firstSinceS
@@ -3965,7 +4069,7 @@ class Walk {
   constructor(core, catchUp, visits, room, key) {
     this.#core = core
     this.#catchUp = catchUp
-    this.#room = room
+    this.room = room
     this.#visits = visits
     this.#times = visits.open(key)
     this.#firstSinceS = this.#times.sinceS
@@ -4001,7 +4105,7 @@ class Walk {
     const place = this.#findPlace()
     const sinceS = Math.max(place.sinceS, this.#times.floorS)
     const request = { token, cursor: place.cursor, wanted, cookie, sinceS }
-    this.#core.send(await encodeRequest(this.#room, request), server.port, server.address)
+    this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
   }
 
   /** @returns {Place} ours at the current source */

@@ -20,6 +20,7 @@ ANN = "return mint('ann', 3600)"
 BOB = "return mint('bob', 3600)"
 RESTART, NEW_KEYS = "restart", "new keys"
 DRAW_ID = "options.peerId = await Encryption.createId()\n"  # as Socket's sample does at each start
+FORBID_STORAGE = "Object.defineProperty(device, 'storage', { get() { throw new Error('denied') } })"
 # The `start` of a member that saves its state when it is closed.
 FROM_SAVED_STATE = """
 if (!earlier) return connect(options, entries)

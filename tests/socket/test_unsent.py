@@ -6,6 +6,7 @@ import pytest
 
 from tests.socket.scenes import (
     ANN,
+    FORBID_STORAGE,
     FROM_SAVED_STATE,
     PHONE,
     SENDER,
@@ -83,6 +84,30 @@ def test_a_command_whose_ttl_has_passed_is_not_sent_at_the_next_start(model, sta
     assert list_received(run, "command") == ["command in time"]
 
 
+def test_a_command_whose_ttl_passes_in_an_outage_is_not_sent_by_the_running_program(model):
+    habit = """
+    at(12, () => room.emit('said', 'command late', { ttl: 10_000 }))
+    at(12, () => room.emit('said', 'command in time', { ttl: 600_000 }))
+    at(12, () => sent(peer).catch(error => note(error.code)))"""
+
+    run = emit_and_close(model, habit, [disrupt("disconnect", 5, 25)])
+
+    assert list_received(run, "command") == ["command in time"]
+    assert list_notes(run.journals[0]) == ["unconfirmed"]
+
+
+def test_events_arrive_in_a_room_that_the_next_start_does_not_open(model):
+    start = "if (earlier) Encryption.createSharedKey = other\nreturn connect(options, entries)"
+    other = """
+    const { createSharedKey } = Encryption
+    const other = () => (Encryption.createSharedKey = createSharedKey)('another room')
+    """
+
+    run = emit_and_close(model, members=[replace(PHONE, start=other + start), PHONE])
+
+    assert (sorted(list_received(run, "note")), run.warnings) == (TEN, [])
+
+
 def test_an_open_window_sends_the_events_of_one_that_has_closed(model):
     """The third member is a window of the sender's device."""
     share = """
@@ -98,9 +123,11 @@ def test_an_open_window_sends_the_events_of_one_that_has_closed(model):
 
 
 @pytest.mark.parametrize(
-    ("storage", "warnings"), [("device.storage = undefined", 0), ("device.storage.quota = 9", 1)]
+    ("storage", "warnings"),
+    [("device.storage = undefined", 0), (FORBID_STORAGE, 0), ("device.storage.quota = 9", 1)],
+    ids=["missing", "forbidden", "full"],
 )
-def test_events_wait_in_memory_if_the_storage_is_missing_or_full(model, storage, warnings):
+def test_events_wait_in_memory_if_the_storage_is_useless(model, storage, warnings):
     start = f"{storage}; return connect(options, entries)"
     members = [replace(PHONE, start=start), PHONE]
 
@@ -108,6 +135,22 @@ def test_events_wait_in_memory_if_the_storage_is_missing_or_full(model, storage,
 
     assert sorted(list_received(run, "note")) == TEN
     assert ["localStorage" in warning for warning in run.warnings] == [True] * warnings
+
+
+def test_damaged_items_in_the_storage_are_deleted_and_the_others_sent(model):
+    habit = """
+    at(14, () => {
+      const key = listKeys().find(each => each.startsWith('srpOutbox'))
+      const noPacket = JSON.stringify({ datagram: 'AAAA', addedMs: Date.now() })
+      const texts = ['{', 'null', '{}', noPacket, localStorage.getItem(key)]
+      texts.forEach((text, number) => localStorage.setItem(`${key}${number}`, text))
+    })
+    if (isSender && !isFirstStart) setTimeout(() => note(countStored()), 15_000)"""
+
+    run = emit_and_close(model, habit)
+
+    assert (sorted(list_received(run, "note")), list_notes(run.journals[0])) == (TEN, [0])
+    assert ["damaged" in warning for warning in run.warnings] == [True]
 
 
 def test_the_outbox_leaves_half_of_the_storage_to_the_program(model):
@@ -182,6 +225,53 @@ def test_events_of_a_start_without_a_token_belong_to_the_last_user(model, next_u
     assert sorted(list_received(run, "note")) == received
 
 
+def test_a_login_does_not_take_over_the_events_of_a_start_without_a_token(model):
+    """The second start is offline, so its token function fails."""
+    token = "if (device.hasStarted) throw new Error('offline')\nreturn mint('ann', 3600)"
+    habit = """
+    if (isSender && !isFirstStart) {
+      setTimeout(() => emitMany('note', 10), 1000)
+      setTimeout(() => setToken(peer, null), 5000)
+      setTimeout(() => setToken(peer, () => mint('bob', 3600)), 20_000)
+      setTimeout(() => setToken(peer, () => mint('ann', 3600)), 90_000)
+    }"""
+    mishaps = [disrupt("disconnect", 5, 20), disrupt("restart", 12)]
+
+    run = play(model, SENDER + habit, disruptions=mishaps, is_idle=True, **as_users(token=token))
+
+    assert measure_arrival_s(run) > 100
+
+
+def test_an_old_state_that_was_saved_right_after_an_event_keeps_its_user(model):
+    start = FROM_SAVED_STATE.replace("entries)", "entries, { token })")
+    start = start.replace("(earlier.getState ?? earlier.state)()", "device.state")
+    habit = """
+    at(14, async () => {
+      const { config, data, unpublished } = await (peer.getState ?? peer.state)()
+      device.state = structuredClone({ config, data, unpublished })
+      for (const each of device.state.config.srpOutbox) each.addedMs -= 86_400_000
+      device.user = 'bob'
+    })"""
+
+    run = emit_and_close(model, habit, **as_users(start=start))
+
+    assert list_received(run, "note") == []
+
+
+def test_sent_does_not_wait_for_the_earlier_user_during_a_slow_login(model):
+    habit = """
+    at(15, async () => {
+      setToken(peer, () => sleep(3).then(() => mint('bob', 3600)))
+      room.emit('said', 'of bob')
+      await sent(peer)
+      note('sent')
+    })"""
+
+    run = emit_and_close(model, habit, [disrupt("disconnect", 5, 20)], **as_users())
+
+    assert (list_notes(run.journals[0]), run.journals[1].received) == (["sent"], ["of bob"])
+
+
 def time_sent(model, emit, **changes):
     """Returns the seconds that sent() takes, or the code of its error."""
     habit = f"""
@@ -218,6 +308,13 @@ def test_sent_rejects_if_an_event_is_given_up(model, pause):
     {pause}"""
 
     assert time_sent(model, emit) == "unconfirmed"
+
+
+@pytest.mark.parametrize("closes_s", [0.5, 5])
+def test_sent_rejects_if_the_peer_closes(model, closes_s):
+    emit = f"room.emit('said', 'x'); sleep({closes_s}).then(() => core.close())"
+
+    assert time_sent(model, emit, disruptions=[disrupt("cut", 5, 25)]) == "closed"
 
 
 HOMES = [Member(PORT), Member(PORT), PHONE]

@@ -13,6 +13,7 @@ from srpnode.core.access_settings import AccessSettings
 from tests.socket.days import AgedServers
 from tests.socket.scenes import (
     DRAW_ID,
+    FORBID_STORAGE,
     FROM_SAVED_STATE,
     MODULE,
     PHONE,
@@ -206,6 +207,15 @@ def test_each_user_of_a_window_gets_the_week_once(model, login, user):
     assert Counter(journal.received) == dict.fromkeys(TEN, 2)
 
 
+def test_a_slow_token_function_brings_no_old_event_again(model):
+    token = "if (device.starts === 3) await sleep(5)\nreturn mint('bob', 3600)"
+    bob = replace(PHONE, start=STARTS + CONNECT, token=token)
+
+    journal, _ = play_absence(model, DAY_S, bob, further=[disrupt("restart", 40, 1)], length_s=60)
+
+    assert sorted(journal.received) == TEN
+
+
 def test_a_second_user_gets_the_week_if_the_program_draws_an_id_for_each_and_keeps_it(model):
     login = f"options.peerId = (device.ids ??= {{}})[{USER}] ??= await Encryption.createId()\n"
     bob = replace(PHONE, start=STARTS + login + CONNECT)
@@ -259,13 +269,14 @@ def test_the_storage_keeps_few_readers_and_none_for_long(model):
     "damage",
     [
         "device.storage = undefined",
+        f"if (!earlier) {FORBID_STORAGE}",
         "device.storage.quota = 0",
         *(
             f"device.storage.setItem(`srpVisits ${{options.peerId}}`, {json.dumps(text)})"
             for text in ("{", '{"rooms": {"room": null, "other": {"completeS": "x"}}}')
         ),
     ],
-    ids=["missing", "full", "no JSON", "no times"],
+    ids=["missing", "forbidden", "full", "no JSON", "no times"],
 )
 def test_a_program_with_a_useless_storage_gets_the_week(model, damage):
     journal, _ = play_absence(model, 9 * HOUR_S, replace(PHONE, start=f"{damage}\n{CONNECT}"))

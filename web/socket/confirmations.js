@@ -1,7 +1,7 @@
 // Brings each packet of the outbox to a server, and gets its confirmation.
 //
 // 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
-// 2. The server responds with its own summary. If that lacks the packet, we send it. It stays silent
+// 2. The server responds with its own summary. If that lacks the packet, we send it. It is silent
 //    while it writes the packet to its disk, so we ask up to three times.
 // 3. Without a response, the next server that sends a pong gets a copy.
 // 4. After the first copy we ask again, with growing pauses, and give up after a minute.

@@ -5,8 +5,8 @@ import { findLive, isLost, isMemberOfRoom } from './servers.js'
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
 
-// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the event
-// once more for each.
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the
+// event once more for each.
 export const IS_EVENT = Symbol('event')
 
 export class Partners {

@@ -12,6 +12,7 @@
 
 import { Encryption } from 'socket:network'
 import { setNewest, wrap } from './base.js'
+import { listKeys, readItem, removeItem, writeItem } from './items.js'
 
 export const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READER_KEY = 'srpVisits '
@@ -42,14 +43,12 @@ export function nameReader(peerId, user = '') {
  * @type {(keys: string[]) => Record<string, Times> | undefined}
  */
 export function loadReader(keys) {
-  const storage = globalThis.localStorage
-  const all = Array.from({ length: storage?.length ?? 0 }, (_, at) => storage.key(at))
-  const readers = all.filter(key => key?.startsWith(READER_KEY)).map(parseReader)
+  const readers = listKeys(READER_KEY).map(parseReader)
   readers.sort((one, other) => other.lastS - one.lastS)
   for (const [rank, { key, lastS, owner }] of readers.entries()) {
     const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
     const isOurCopy = owner === keys[0]
-    if ((isStale || isOurCopy) && !keys.includes(key)) storage.removeItem(key)
+    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
   }
   return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
 }
@@ -57,7 +56,7 @@ export function loadReader(keys) {
 /** @type {(key: string) => {key: string, lastS: number, owner?: string, rooms?: any}} */
 function parseReader(key) {
   try {
-    const { lastS, owner, rooms } = JSON.parse(globalThis.localStorage.getItem(key))
+    const { lastS, owner, rooms } = JSON.parse(readItem(key))
     return { key, lastS: Number(lastS) || 0, owner, rooms }
   } catch {
     return { key, lastS: 0 } // a damaged value makes a first visit
@@ -67,7 +66,6 @@ function parseReader(key) {
 /** @type {(keys: string[], reader: {lastS: number, rooms: Record<string, Times>}) => void} */
 export function storeReader(keys, reader) {
   const text = JSON.stringify({ ...reader, owner: keys[0] })
-  try {
-    for (const key of keys) globalThis.localStorage?.setItem(key, text)
-  } catch {} // The storage is full, so the next start gets more events again.
+  // If the storage is full, the next start gets more events again.
+  for (const key of keys) writeItem(key, text)
 }

@@ -3,7 +3,11 @@
 //   srpOutbox CLUSTER ID   a packet that waits for a server, as JSON; outbox.js lists its fields
 //   srpUser CLUSTER        the user of the last token, until a logout
 
+import { Buffer } from 'socket:buffer'
+import { Packet } from 'socket:network'
 import { warnOnce } from './base.js'
+import { listKeys, readItem, removeItem, useStorage, writeItem } from './items.js'
+import { shortenId } from './saved.js'
 
 const PACKET_KEY = 'srpOutbox '
 const KEPT_DAYS = 30
@@ -12,8 +16,7 @@ const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the 
 const UNSTORED = 'localStorage cannot take an event, which is lost if the program closes too soon.'
 
 export class OutboxStorage {
-  /** @type {Storage | undefined} Node.js has none */
-  #storage = globalThis.localStorage
+  exists = useStorage(Boolean) // Node.js has none
   #prefix
   #userKey
   #characters = 0
@@ -23,52 +26,47 @@ export class OutboxStorage {
     this.#prefix = `${PACKET_KEY}${cluster} `
     this.#userKey = `srpUser ${cluster}`
     /** @type {string | undefined} */
-    this.lastUser = this.#storage?.getItem(this.#userKey) ?? undefined
-  }
-
-  get exists() {
-    return Boolean(this.#storage)
+    this.lastUser = readItem(this.#userKey)
   }
 
   /** @param {string | undefined} user */
   noteUser(user) {
     this.lastUser = user
-    this.#storage?.removeItem(this.#userKey)
-    if (user) this.#write(this.#userKey, user)
+    removeItem(this.#userKey)
+    if (user) writeItem(this.#userKey, user)
   }
 
   /** @type {(id: string, saved: SavedPacket) => void} */
   put(id, saved) {
-    if (!this.#storage) return
+    if (!this.exists) return
     this.remove(id)
     const text = JSON.stringify(saved)
     const fits = this.#characters + text.length <= STORED_CHARACTERS
-    if (fits && this.#write(this.#prefix + id, text)) this.#characters += text.length
+    if (fits && writeItem(this.#prefix + id, text)) this.#characters += text.length
     else warnOnce(UNSTORED)
   }
 
   /** @param {string} id */
   remove(id) {
-    this.#characters -= this.#storage?.getItem(this.#prefix + id)?.length ?? 0
-    this.#storage?.removeItem(this.#prefix + id)
+    this.#characters -= readItem(this.#prefix + id)?.length ?? 0
+    removeItem(this.#prefix + id)
   }
 
   /**
-   * Returns the wanted packets, oldest first. It also deletes the aged ones of every cluster.
+   * Returns the wanted packets, oldest first. It also deletes the aged and the damaged ones.
    * @type {(isWanted: (id: string) => boolean) => SavedPacket[]}
    */
   list(isWanted) {
-    const storage = this.#storage
-    const keys = Array.from({ length: storage?.length ?? 0 }, (_, at) => storage.key(at))
     const wanted = []
     this.#characters = 0
-    for (const key of keys.filter(each => each?.startsWith(PACKET_KEY))) {
-      const text = storage.getItem(key)
-      if (text === null) continue // another window has just had its confirmation
-      const saved = JSON.parse(text)
-      if (Date.now() - saved.addedMs > KEPT_DAYS * DAY_MS) {
-        storage.removeItem(key)
-        warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
+    for (const key of listKeys(PACKET_KEY)) {
+      const text = readItem(key)
+      if (text === undefined) continue // another window has just had its confirmation
+      const saved = parsePacket(key, text)
+      if (!saved || Date.now() - saved.addedMs > KEPT_DAYS * DAY_MS) {
+        removeItem(key)
+        const reason = saved ? `has waited for ${KEPT_DAYS} days` : 'in localStorage is damaged'
+        warnOnce(`an event ${reason}, and is given up.`)
         continue
       }
       this.#characters += text.length
@@ -77,14 +75,15 @@ export class OutboxStorage {
     }
     return wanted.sort((one, other) => one.addedMs - other.addedMs)
   }
+}
 
-  /** @type {(key: string, text: string) => boolean} false if the storage is full */
-  #write(key, text) {
-    try {
-      this.#storage?.setItem(key, text)
-      return true
-    } catch {
-      return false
-    }
+/** @type {(key: string, text: string) => SavedPacket | undefined} none if it is damaged */
+function parsePacket(key, text) {
+  try {
+    const saved = JSON.parse(text)
+    const id = shortenId(Packet.decode(Buffer.from(saved.datagram, 'base64')))
+    return key.endsWith(` ${id}`) && Number.isFinite(saved.addedMs) ? saved : undefined
+  } catch {
+    return undefined
   }
 }
