@@ -133,7 +133,7 @@ export async function connect(options, nodes, settings) {
     credentials.set(peer, credential)
     const { publicKey } = /** @type {any} */ (options).signingKeys
     const signing = { key: publicKey, isClear: settings?.clearSignatures }
-    attachParts(peer, core, entries, signing, credential, 'data' in options)
+    attachParts(peer, core, entries, credential, { signing, hasState: 'data' in options })
   } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
   }
@@ -201,11 +201,10 @@ function reuseFirstPeer(peer, options, token) {
  * @param {Bus} peer
  * @param {Core} core
  * @param {Entry[]} entries
- * @param {Signing} signing
  * @param {TokenSupply} credential
- * @param {boolean} hasState whether the options are a saved state
+ * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
  */
-function attachParts(peer, core, entries, signing, credential, hasState) {
+function attachParts(peer, core, entries, credential, { signing, hasState }) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
   const visits = new Visits(core, credential, hasState)
@@ -1542,8 +1541,12 @@ function escapeJson(value) {
 function unescapeJson(value) {
   if (typeof value?.srpJson !== 'string') return value
   const { srpJson, ...added } = value
-  const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
-  return Array.isArray(content) ? content : { ...added, ...content }
+  try {
+    const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+    return Array.isArray(content) ? content : { ...added, ...content }
+  } catch {
+    return value // anybody can send such a field
+  }
 }
 
 /** @type {Wrapper} */
@@ -3945,7 +3948,7 @@ class Visits {
   #keys = []
   /** @type {Record<string, Times>} */
   #rooms = {}
-  #timer
+  #isStoreDue = false
 
   /**
    * @param {Core} core
@@ -3988,12 +3991,13 @@ class Visits {
   advance(times, { hasMore, completeS, sinceS }) {
     if (hasMore && completeS < times.completeS) return
     Object.assign(times, { completeS, sinceS, floorS: Math.min(times.floorS, completeS) })
-    // One write serves all rooms of a heartbeat.
-    if (!this.#hasState) this.#timer ??= this.#core._setTimeout(() => this.#store(), TICK_MS)
+    if (this.#hasState || this.#isStoreDue) return
+    this.#isStoreDue = true
+    this.#core._setTimeout(() => this.#store(), TICK_MS) // once for all rooms of a heartbeat
   }
 
   #store() {
-    this.#timer = undefined
+    this.#isStoreDue = false
     const rooms = selectRecent(this.#rooms)
     const [newest] = Object.values(rooms)
     if (newest) storeReader(this.#keys, { lastS: newest.completeS, rooms })

@@ -62,6 +62,16 @@ def test_a_query_that_is_not_ascii_arrives(model):
     assert [list_notes(each) for each in run.journals] == [["Zoë"]] * 2
 
 
+def test_a_query_that_only_seems_escaped_arrives_unchanged(model):
+    habit = """
+    peer.on('#query', query => note(query.srpJson))
+    room.on('#join', () => peer.query({ srpJson: 'no JSON', from: core.peerId }))"""
+
+    run = play(model, habit, is_idle=True, length_s=5)
+
+    assert [list_notes(each) for each in run.journals] == [["no JSON"]] * 2
+
+
 def test_queries_reach_plain_peers_in_separate_rooms(model):
     assert_only_roommates_exchange(model, module=False, cores=Cores({"separate_rooms": True}))
 

@@ -41,8 +41,12 @@ export function escapeJson(value) {
 export function unescapeJson(value) {
   if (typeof value?.srpJson !== 'string') return value
   const { srpJson, ...added } = value
-  const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
-  return Array.isArray(content) ? content : { ...added, ...content }
+  try {
+    const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+    return Array.isArray(content) ? content : { ...added, ...content }
+  } catch {
+    return value // anybody can send such a field
+  }
 }
 
 /** @type {Wrapper} */
