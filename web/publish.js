@@ -21,7 +21,7 @@ const TRIES = 3
 
 const USAGE = `node web/publish.js PAGE.html NAME VERSION [--peers URL] [--key FILE] [--cluster NAME]
 
-  --peers    a node's URL, or a JSON file with peers; by default peers.json beside the page
+  --peers    a node's URL, or the path or URL of a peers.json; by default the one beside the page
   --key      your secret key, made at the first time; by default author.key
   --cluster  where host pages look: by default "srpnode applications"`
 
@@ -63,6 +63,11 @@ async function loadKeys(file) {
 }
 
 async function readPeers(source) {
+  if (/^https?:.*\.json$/.test(source)) {
+    const response = await fetch(source)
+    if (!response.ok) throw new Error(`${source} has status ${response.status}: pass a node's URL`)
+    return response.json()
+  }
   if (source.includes('://')) return source
   if (!existsSync(source)) throw new Error(`${source} is missing: pass a node's URL with --peers`)
   return JSON.parse(String(await readFile(source)))

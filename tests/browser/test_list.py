@@ -67,8 +67,8 @@ class Tab:
             error.add_note(f"the tab shows {self.read()}")
             raise
 
-    def forget_own_list(self, front):
-        self.page.request("store", item=f"shopping list of {front.origin}{PATH}/", value="")
+    def set_own_list(self, front, secret):
+        self.page.request("store", item=f"shopping list of {front.origin}{PATH}/", value=secret)
 
     def visit_until(self, secret, selector):
         """Each visit runs the files that the one before it has fetched."""
@@ -107,12 +107,12 @@ class User:
             page.wait(lambda at=page: at.events(at.name, "loaded"), lambda: "a tab", DEADLINE_S)
 
     def reopen(self, secret):
-        """Ends the browser abruptly. The link is needed, because localStorage is saved late."""
+        """Ends the browser abruptly. It saves localStorage late, so the own list is set again."""
         self.browser.stop()
         self._make_tabs()
         self.browser.start()
         self._await_tabs()
-        self.tab.forget_own_list(self._front)
+        self.tab.set_own_list(self._front, secret)
         self.tab.open(secret)
 
 
@@ -258,7 +258,7 @@ def test_the_link_of_a_friend_leaves_the_own_list_in_place(stage, front, user, s
     friends = create_secret()
     write(stage.site, secret, "milk")
     write(stage.site, friends, "beer")
-    user.tab.forget_own_list(front)
+    user.tab.set_own_list(front, secret)
     user.tab.install(secret)
 
     user.tab.open(friends)
@@ -270,6 +270,46 @@ def test_the_link_of_a_friend_leaves_the_own_list_in_place(stage, front, user, s
     user.tab.shows("milk")
     user.tab.page.request("click", selector=f'#lists [href="#{friends}"]')
     user.tab.shows("beer")
+
+
+def test_the_first_link_of_a_friend_does_not_become_the_own_list(stage, front, user, secret):
+    write(stage.site, secret, "beer")
+    user.tab.set_own_list(front, "")
+    user.tab.install(secret)
+
+    user.tab.open()
+    user.tab.is_current()
+    user.tab.add("a present")
+
+    user.tab.shows("a present")
+    user.tab.page.request("click", selector=f'#lists [href="#{secret}"]')
+    user.tab.shows("beer")
+
+
+def test_a_new_list_becomes_the_own_one_and_the_previous_one_stays(stage, front, user, secret):
+    write(stage.site, secret, "milk")
+    user.tab.set_own_list(front, secret)
+    user.tab.install(secret)
+
+    user.tab.page.request("click", selector="#new")
+
+    sees(user.tab.page, "The list is empty")
+    user.tab.add("שלום!")
+    assert user.tab.page.request("runsLeftward", selector="#items", text="שלום!")
+    user.tab.open()
+    user.tab.shows("שלום!")
+    user.tab.page.request("click", selector=f'#lists [href="#{secret}"]')
+    user.tab.shows("milk")
+
+
+def test_a_list_with_a_typed_link_opens_with_a_warning(stage, front, user):
+    with join(stage.site.url, "hello", "family", public=True) as room:
+        room.send("item", {"name": "milk", "status": "needed"})
+
+    user.tab.open("family")
+
+    user.tab.shows("milk")
+    sees(user.tab.page, "Anybody who guesses")
 
 
 def test_offline_edits_of_two_tabs_keep_their_order_after_a_reload(stage, front, user, secret):

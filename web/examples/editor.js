@@ -2,7 +2,7 @@
 
 import { standardKeymap } from '@codemirror/commands'
 import { EditorState } from '@codemirror/state'
-import { EditorView, keymap, placeholder } from '@codemirror/view'
+import { Decoration, EditorView, keymap, placeholder } from '@codemirror/view'
 import { Encryption } from 'srpnode'
 import { ProtectedProvider, SrpProvider } from 'srpnode/yjs'
 import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next'
@@ -95,6 +95,21 @@ if (isViewer) showReadOnly()
 $('protect').onclick = openProtectedCopy
 $('name').addEventListener('change', showCursor)
 
+// dir="auto" would also count the names at other people's cursors.
+const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaana}\p{sc=Nko}]/u
+const rightToLeft = Decoration.line({ attributes: { dir: 'rtl' } })
+
+/** @param {EditorView} view */
+function markDirections({ state, viewport }) {
+  const marks = []
+  for (let at = viewport.from; at <= viewport.to;) {
+    const line = state.doc.lineAt(at)
+    if (RIGHT_TO_LEFT.test(line.text)) marks.push(rightToLeft.range(line.from))
+    at = line.to + 1
+  }
+  return Decoration.set(marks)
+}
+
 new EditorView({
   doc: doc.getText().toString(),
   parent: $('text'),
@@ -105,6 +120,8 @@ new EditorView({
     EditorView.editable.of(!isViewer),
     placeholder(isViewer ? 'Nothing is written yet' : 'Write together'),
     EditorView.lineWrapping,
+    EditorView.perLineTextDirection.of(true),
+    EditorView.decorations.of(markDirections),
     EditorView.contentAttributes.of({ 'aria-label': 'Shared text', tabindex: '0' })
   ]
 }).focus()

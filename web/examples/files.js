@@ -1,13 +1,15 @@
 /** Files from page to page, and to examples/file_transfer.py in a terminal. */
 
 import { Encryption } from '../dist/srpnode.js'
-import { enter, visitor } from './room.js'
+import { enter, showNotice, visitor } from './room.js'
 
 const list = document.getElementById('files')
 const drop = document.getElementById('drop')
 const { room, nameOf } = await enter('srpnode files')
-const ours = new Map() // offers, by hash
-const theirs = new Map() // who offers each file, and its row, by hash
+const ours = new Map() // {offer, file, row}, by idOf()
+const theirs = new Map() // rows with their `senders`, by idOf()
+
+const idOf = ({ sha256, name }) => `${sha256} ${name}`
 
 const sizeOf = bytes =>
   bytes < 1e6 ? `${Math.ceil(bytes / 1e3)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
@@ -46,59 +48,99 @@ async function withProgress({ text }, size, readable, consume) {
 
 // --- giving ---
 
-async function give(file) {
-  const sha256 = await hashOf(file)
-  if (ours.has(sha256)) return
-  const row = addLine(file.name, file.size)
-  row.detail.append(' · offered to everybody here')
-  room.startServer(sha256, async ({ readable, writable, peer }) => {
+/** Files with equal contents share one server. */
+async function serve(sha256, { readable, writable, peer }) {
+  const copies = [...ours.values()].filter(({ offer }) => offer.sha256 === sha256)
+  const { file, row } = copies.at(-1)
+  let news = `the transfer to ${nameOf(peer)} was interrupted`
+  try {
     await withProgress(row, file.size, file.stream(), bytes => bytes.pipeTo(writable))
-    const isConfirmed = (await new Response(readable).text()) === 'ok'
-    if (isConfirmed) row.detail.append(` · ${nameOf(peer)} has the file`)
-  })
-  ours.set(sha256, { name: file.name, from: visitor.name, size: file.size, sha256 })
-  await room.stream('offer', ours.get(sha256))
+    if ((await new Response(readable).text()) === 'ok') news = `${nameOf(peer)} has the file`
+  } finally {
+    for (const copy of copies) copy.row.detail.append(` · ${news}`)
+  }
 }
 
-room.on('#join', peer => ours.forEach(offer => peer.emit('offer', offer)))
+async function give(file) {
+  const sha256 = await hashOf(file)
+  const offer = { name: file.name, from: visitor.name, size: file.size, sha256 }
+  if (ours.has(idOf(offer))) return
+  const isServed = [...ours.values()].some(each => each.offer.sha256 === sha256)
+  if (!isServed) room.startServer(sha256, stream => serve(sha256, stream))
+  const row = addLine(file.name, file.size)
+  row.detail.append(' · offered to everybody here')
+  ours.set(idOf(offer), { offer, file, row })
+  await room.stream('offer', offer)
+}
+
+room.on('#join', peer => ours.forEach(({ offer }) => peer.emit('offer', offer)))
 
 // --- taking ---
 
 room.on('offer', message => {
   const offer = message.json()
   const peer = room.peers.get(message.peerId)
-  if (!message.verified || !peer || theirs.has(offer.sha256)) return
+  if (!message.verified || !peer) return
+  if (!theirs.has(idOf(offer))) theirs.set(idOf(offer), addOffer(offer))
+  const row = theirs.get(idOf(offer))
+  row.senders.set(peer, offer.from ?? nameOf(peer))
+  showSenders(row)
+})
+
+room.on('#leave', peer => {
+  for (const row of theirs.values()) {
+    const name = row.senders.get(peer)
+    if (row.senders.delete(peer)) showSenders(row, name)
+  }
+})
+
+function addOffer(offer) {
   const button = document.createElement('button')
+  const [from, problem] = ['span', 'p'].map(tag => document.createElement(tag))
+  const row = { ...addLine(offer.name, offer.size, button), button, from, senders: new Map() }
+  row.detail.append(from)
+  row.text.append(problem)
+  problem.className = 'faint alarm'
   button.textContent = 'Get'
   button.ariaLabel = `Get ${offer.name}`
-  const row = addLine(offer.name, offer.size, button)
-  const sender = offer.from ?? nameOf(peer)
-  row.detail.append(` · from ${sender}`)
-  theirs.set(offer.sha256, { peer, sender, button, ...row })
-  button.onclick = () => {
+  button.onclick = async () => {
     button.remove()
-    take(peer, offer, row).catch(error => {
-      row.detail.textContent = error.message
-      row.line.append(button)
-    })
+    for (const [peer, name] of row.senders) {
+      problem.textContent = ''
+      try {
+        return await take(peer, offer, row)
+      } catch (error) {
+        problem.textContent = `The transfer from ${name} failed: ${error.message}`
+      }
+    }
+    row.line.append(button)
   }
-})
+  return row
+}
 
-room.on('#leave', left => {
-  for (const [sha256, { peer, sender, button, detail }] of theirs) {
-    if (peer !== left) continue
-    theirs.delete(sha256)
-    button.hidden = true
-    detail.append(` · ${sender} left`)
+function showSenders({ senders, from, button }, left) {
+  from.textContent = senders.size
+    ? ` · from ${[...senders.values()].join(', ')}`
+    : ` · ${left} left`
+  button.hidden = !senders.size
+}
+
+async function download(peer, offer, row) {
+  try {
+    const { readable, writable } = await peer.openConnection(offer.sha256)
+    const blob = await withProgress(row, offer.size, readable, bytes => new Response(bytes).blob())
+    return { whole: blob, writable }
+  } catch (cause) {
+    throw new Error('it was interrupted. Try again while the file is offered.', { cause })
   }
-})
+}
 
 async function take(peer, offer, row) {
-  const { readable, writable } = await peer.openConnection(offer.sha256)
-  const whole = await withProgress(row, offer.size, readable, bytes => new Response(bytes).blob())
+  const { whole, writable } = await download(peer, offer, row)
   const isRight = (await hashOf(whole)) === offer.sha256
-  await new Blob([isRight ? 'ok' : '']).stream().pipeTo(writable) // a terminal may end now
-  if (!isRight) throw new Error('the file that arrived is not the one that was offered')
+  // A terminal ends after this answer. The file is ours even if the sender has left already.
+  new Blob([isRight ? 'ok' : '']).stream().pipeTo(writable).catch(console.warn)
+  if (!isRight) throw new Error('the file that arrived is not the one that was offered.')
   const link = document.createElement('a')
   link.href = URL.createObjectURL(whole)
   link.download = offer.name
@@ -109,8 +151,17 @@ async function take(peer, offer, row) {
 
 // --- choosing ---
 
+function choose(file, isFolder) {
+  const refuse = reason => showNotice(`“${file.name}” is not offered: ${reason}`)
+  if (isFolder) refuse('it is a folder. Drop its files, or a ZIP archive of it.')
+  else give(file).catch(error => refuse(error.message))
+}
+
 drop.querySelector('input').focus()
-drop.querySelector('input').onchange = ({ target }) => [...target.files].forEach(give)
+drop.querySelector('input').onchange = ({ target }) => {
+  for (const file of target.files) choose(file)
+  target.value = ''
+}
 drop.ondragover = event => {
   event.preventDefault()
   drop.className = 'over'
@@ -121,5 +172,7 @@ drop.ondragleave = () => {
 drop.ondrop = event => {
   event.preventDefault()
   drop.className = ''
-  ;[...event.dataTransfer.files].forEach(give)
+  for (const item of event.dataTransfer.items) {
+    if (item.kind === 'file') choose(item.getAsFile(), item.webkitGetAsEntry()?.isDirectory)
+  }
 }

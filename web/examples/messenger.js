@@ -8,13 +8,14 @@ import { offerCopy } from './copy.js'
 import { FROM_LOG, toHex } from './group.js'
 import { keepAboveKeyboard } from './keyboard.js'
 import { Conversation, idOf } from './messenger/conversation.js'
-import { $, ask, attempt, showProblem } from './messenger/dom.js'
+import { $, ask, attempt, button, showProblem, watchUser } from './messenger/dom.js'
 import { sendInvitation, showInvitations } from './messenger/invitations.js'
 import * as people from './messenger/people.js'
 import { uploadPhoto } from './messenger/photos.js'
-import { describeOutage, findPeers, showError } from './room.js'
+import { describeOutage, findPeers, showError, showNotice } from './room.js'
 
 const { item, me, myName, nameOf, signingKeys } = people
+const PROMPT_MS = 3000
 const NO_HISTORY =
   'The messenger needs history. On the server, add an [[application]] with ' +
   'cluster = "srpnode messenger" and history = "forever".'
@@ -28,6 +29,8 @@ const listKey = await Encryption.createSharedKey(`list ${people.seed}`)
 
 /** @type {Map<string, Promise<Conversation>>} by idOf() */
 const conversations = new Map()
+/** @type {Map<string, string>} by idOf(), the person for whom we started a conversation */
+const invited = new Map()
 /** @type {Promise<unknown>} */
 let starting = Promise.resolve()
 
@@ -39,7 +42,12 @@ list.on('hidden', message => drop(String(message)))
 list.on('#synced', showState).on('#error', report)
 net.on('#offline', error => showError(new Error(describeOutage(net, error))))
 net.on('#ready', showState)
-await showInvitations(net, list, { has: address => conversations.has(idOf(address)), accept })
+await showInvitations(net, list, {
+  has: address => conversations.has(idOf(address)),
+  hasInvited: person => [...invited.values()].includes(person),
+  add,
+  open: address => openWhenReady(follow(address))
+})
 
 function showState() {
   if (!list.synced || !net.online) return
@@ -54,20 +62,39 @@ function follow(address) {
     return conversation
   }
   const id = idOf(address)
+  if (address.person) invited.set(id, address.person)
   if (!conversations.has(id)) conversations.set(id, Conversation.join(net, address).then(watch))
   return conversations.get(id)
 }
 
 async function drop(id) {
+  invited.delete(id)
   const conversation = await conversations.get(id)?.catch(() => {})
   conversations.delete(id)
   conversation?.leave()
 }
 
-async function accept(address) {
-  Conversation.open(await follow(address))
+async function add(address) {
+  await follow(address)
   await list.emit('added', address)
   await list.flush(Infinity)
+}
+
+/**
+ * A conversation that is late gets a button, because the next line would go to the wrong person.
+ * @param {Promise<Conversation>} preparing
+ */
+async function openWhenReady(preparing) {
+  const hasMovedOn = watchUser()
+  const askedMs = Date.now()
+  const conversation = await preparing
+  const open = () => Conversation.open(conversation.twins[0])
+  if (conversation.twins.includes(Conversation.current)) return
+  const isSurprise = Conversation.current && Date.now() - askedMs > PROMPT_MS
+  if (!hasMovedOn() && !isSurprise) return open()
+  const opener = button('Open', open, 'link')
+  const notice = showNotice(`The conversation with ${conversation.title} is ready. `, opener)
+  notice.onclick = () => notice.remove()
 }
 
 /** Our conversation with this person alone, if we have one. */
@@ -78,24 +105,26 @@ async function findConversation(person) {
   return all.find(({ group, others }) => group.isMember && others.join() === person)
 }
 
-async function writeTo({ person, name }) {
+async function findOrStart({ person, name }) {
   people.learnName(person, name)
   let conversation = await findConversation(person)
   if (!conversation) {
-    const address = { admin: me, key: toHex(await Encryption.createSharedKey()) }
+    const address = { admin: me, key: toHex(await Encryption.createSharedKey()), person }
     conversation = await follow(address)
     await conversation.group.invite(person)
     await list.emit('added', address)
   }
-  Conversation.open(conversation)
-  // Also for an old conversation, because the person may have declined or left it.
-  if (conversation.group.address.admin === me) await sendInvitation(conversation.group, person)
+  return conversation
 }
 
-/** In turns, so that a second click finds the conversation of the first. */
-function writeInTurn(link) {
-  starting = starting.catch(() => {}).then(() => writeTo(link))
-  return starting
+async function writeTo(link) {
+  // In turns, so that a second click finds the conversation of the first.
+  const preparing = starting.catch(() => {}).then(() => findOrStart(link))
+  starting = preparing
+  await openWhenReady(preparing)
+  const { group } = await preparing
+  // Also for an old conversation, because the person may have declined or left it.
+  if (group.address.admin === me) await sendInvitation(group, link.person)
 }
 
 /** The page was opened with a person's link. */
@@ -104,7 +133,7 @@ async function offerLink() {
   history.replaceState(null, '', pathname + search) // so that a reload does not ask again
   const link = people.readLink(hash)
   const question = `Write to ${nameOf(link.person, link.name)}?`
-  if (await ask(question, 'Write')) await attempt(() => writeInTurn(link))
+  if (await ask(question, 'Write')) await attempt(() => writeTo(link))
 }
 
 async function addMember({ group }, { person, name }) {
@@ -119,10 +148,11 @@ async function addMember({ group }, { person, name }) {
   await sendInvitation(group, person)
 }
 
-async function leave({ group }) {
+async function leave({ twins }) {
   const question =
     'You will no longer see this conversation or its new messages. The others are not told.'
-  if (await ask(question, 'Leave')) await list.emit('hidden', idOf(group.address))
+  if (!(await ask(question, 'Leave'))) return
+  for (const { group } of twins) await list.emit('hidden', idOf(group.address))
 }
 
 // --- controls ---
@@ -153,11 +183,11 @@ onpopstate = async ({ state }) => Conversation.show(await conversations.get(stat
 onstorage = change => conversations.forEach(async joining => (await joining).noteStored(change))
 keepAboveKeyboard($('scroller'))
 
-$('start').onsubmit = () => attempt(() => writeInTurn(takeLink($('start'))))
+$('start').onsubmit = () => attempt(() => writeTo(takeLink($('start'))))
 $('add').onsubmit = () => attempt(() => addMember(Conversation.current, takeLink($('add'))))
 $('leave').onclick = () => attempt(() => leave(Conversation.current))
 $('close').onclick = () => Conversation.open()
-$('older').onclick = () => attempt(() => Conversation.current.group.readOlder())
+$('older').onclick = () => attempt(() => Conversation.current.readOlder())
 $('say').onsubmit = () => {
   const text = $('say').line.value.trim()
   $('say').reset()

@@ -99,7 +99,7 @@ function keepKeyInAddress() {
 async function askForKey() {
   const door = Object.assign(document.createElement('form'), { id: 'door', action: 'javascript:' })
   door.innerHTML = `<label>Share this room key, or enter one that you were given
-    <input name="room" required autocomplete="off" /></label><button>Enter</button>`
+    <input name="room" dir="auto" required autocomplete="off" /></label><button>Enter</button>`
   door.room.value = createKey()
   $('room').hidden = true
   document.body.append(door)
@@ -141,7 +141,7 @@ export function halt(error) {
 export function showNotice(...content) {
   const notice = Object.assign(document.createElement('p'), { className: 'notice' })
   notice.append(...content)
-  $('notices').append(notice)
+  return $('notices').appendChild(notice)
 }
 
 /**
@@ -205,7 +205,9 @@ export function showMembers(net, room) {
   room.on('#leave', redraw)
   room.on('#join', greet)
   room.peers.forEach(greet)
-  $('name').addEventListener('change', () => room.stream('name', visitor.name))
+  const sendName = () => room.stream('name', visitor.name)
+  $('name').addEventListener('change', sendName)
+  net.on('#ready', sendName) // it may have changed during an outage
   if (net.isReady) redraw()
   return { nameOf, redraw }
 }

@@ -6,8 +6,9 @@
 import { join } from '../dist/srpnode.js'
 import { offerCopy } from './copy.js'
 import { keepAboveKeyboard } from './keyboard.js'
-import { $, arrange, attempt, button, element } from './messenger/dom.js'
+import { $, arrange, attempt, button, element, watchUser } from './messenger/dom.js'
 import { chooseRoom, halt, visitor } from './room.js'
+import { Unsent, createLine as createUnsent } from './unsent.js'
 
 const PAGE_LINES = 50
 const NEAR_PX = 100
@@ -37,10 +38,44 @@ room.onStatus(({ ok, code, message }) => {
 
 // --- the title ---
 
-room.onValue('title', value => {
-  document.title = textOf(value?.data).trim().slice(0, TITLE_LETTERS) || 'Team chat'
+// Unlike queue(), setValue() does not outlast the page, so the page keeps a new title itself.
+const unsentTitles = new Unsent(`title ${room.fingerprint}`)
+let savedTitle
+let newTitle // until the server has it
+let renaming = Promise.resolve()
+
+function showTitle() {
+  const text = textOf(newTitle?.text ?? savedTitle)
+  document.title = text.trim().slice(0, TITLE_LETTERS) || 'Team chat'
   $('title').textContent = document.title
+  $('unsaved').hidden = !newTitle
+}
+
+async function saveTitle(title) {
+  try {
+    if (title === newTitle) await room.setValue('title', title.text, { timeoutMs: Infinity })
+  } catch (error) {
+    if (error.name === 'UnknownOutcomeError') return await saveTitle(title)
+    throw error
+  } finally {
+    unsentTitles.forget(title.id)
+    if (title === newTitle) newTitle = undefined
+    showTitle()
+  }
+}
+
+function rename(title) {
+  newTitle = title
+  unsentTitles.keep(title)
+  showTitle()
+  renaming = renaming.then(() => attempt(() => saveTitle(title)))
+}
+
+room.onValue('title', value => {
+  savedTitle = value?.data
+  showTitle()
 })
+unsentTitles.list().forEach(rename)
 
 $('rename').onclick = () => {
   $('newTitle').value = $('title').textContent
@@ -48,7 +83,7 @@ $('rename').onclick = () => {
   $('newTitle').select()
 }
 $('keepTitle').onclick = () => $('dialog').close()
-$('renaming').onsubmit = () => attempt(() => room.setValue('title', $('newTitle').value))
+$('renaming').onsubmit = () => rename(createUnsent($('newTitle').value))
 
 // --- names and typing ---
 
@@ -130,8 +165,9 @@ async function sendLine() {
   try {
     if (text) await say({ text })
   } catch (error) {
-    if (error.name !== 'StillQueuedError') $('line').value = text + $('line').value
-    throw error
+    if (error.name === 'StillQueuedError') throw error
+    $('line').value ||= text // the user may be typing the next line
+    throw new Error(`“${text}” was not sent: ${error.message}`, { cause: error })
   }
 }
 
@@ -177,11 +213,12 @@ async function toImage(file) {
 /** Only those who ask download a photo. */
 function createPhoto(reference) {
   async function show() {
+    const hasMovedOn = watchUser()
     const { bar, onProgress } = createProgress()
     frame.append(bar)
     try {
       showButton.replaceWith(await toImage(await room.download(reference, { onProgress })))
-      frame.scrollIntoView({ block: 'nearest' })
+      if (!hasMovedOn()) frame.scrollIntoView({ block: 'nearest' })
     } catch (error) {
       if (error.code !== 'gone') throw error
       frame.replaceChildren('This photo has expired or was removed.')

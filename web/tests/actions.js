@@ -39,6 +39,33 @@ export function makeActions(findPage) {
         (row.querySelector('small').hidden ? '' : ' (not sent)')
       return { items: [...(findPage()?.querySelectorAll('#items li') ?? [])].map(describe) }
     },
+    /** Whether the last character of this text is drawn to the left of its first one. */
+    runsLeftward({ selector, text }) {
+      const walker = findPage().createTreeWalker(find(selector), NodeFilter.SHOW_TEXT)
+      while (walker.nextNode()) {
+        const start = walker.currentNode.data.indexOf(text)
+        if (start < 0) continue
+        const [first, last] = [start, start + text.length - 1].map(at => {
+          const range = findPage().createRange()
+          range.setStart(walker.currentNode, at)
+          range.setEnd(walker.currentNode, at + 1)
+          return range.getBoundingClientRect().x
+        })
+        return last < first
+      }
+      return false
+    },
+    /** Types without pressing Enter. */
+    fill({ selector, text }) {
+      find(selector).value += text
+      find(selector).dispatchEvent(new Event('input', { bubbles: true }))
+    },
+    /** A script cannot put a folder into a DataTransfer, so this imitates its item. */
+    dropFolder({ selector, folder }) {
+      const getAsFile = () => new File([], folder)
+      const items = [{ kind: 'file', getAsFile, webkitGetAsEntry: () => ({ isDirectory: true }) }]
+      find(selector).dispatchEvent(Object.assign(new Event('drop'), { dataTransfer: { items } }))
+    },
     store: ({ item, value }) => localStorage.setItem(item, value),
     scrollToTop({ selector }) {
       find(selector).scrollTop = 0

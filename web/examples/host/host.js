@@ -15,7 +15,9 @@ function halt(error) {
 const running = new Map() // frames, by name of the application
 const notes = new Map() // what went wrong, by id
 
-const peers = await (await fetch('../peers.json')).json()
+const peersUrl = new URL('../peers.json', location.href).href
+$('command').append(` --peers '${peersUrl.replaceAll("'", '%27')}'`)
+const peers = await (await fetch(peersUrl)).json()
 const clusterId = await Encryption.createClusterId('srpnode applications')
 const net = await network({ clusterId, peers }).catch(halt)
 await openStore().catch(halt)

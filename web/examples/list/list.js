@@ -2,9 +2,9 @@
 
 import { join } from '../../dist/srpnode.js'
 
-export async function openList(server, secret, show) {
+export async function openList(server, secret, show, options) {
   const state = `shopping list of ${server}` // servers on one origin must not share an outbox
-  const room = await join(server, 'hello', secret, { state, localFirst: true })
+  const room = await join(server, 'hello', secret, { state, localFirst: true, ...options })
   return { room, set: watchList(room, show) }
 }
 

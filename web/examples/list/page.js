@@ -8,7 +8,8 @@ import { openList } from './list.js'
 const SERVER = new URL('../../..', location.href).href // a proxy may add a path
 const OWN_LIST = `shopping list of ${SERVER}`
 const OTHER_LISTS = `other lists of ${SERVER}`
-const OTHER_LISTS_MAX = 5
+const OTHER_LISTS_MAX = 50
+const SECRET_LENGTH_MIN = 16
 const RETENTION = `retention of ${SERVER}`
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
@@ -26,18 +27,32 @@ function showProblem({ message }) {
 
 /** An installed application starts without the link, so it opens the user's own list. */
 function chooseSecret() {
-  const secret = location.hash.slice(1) || localStorage[OWN_LIST] || createSecret()
+  localStorage[OWN_LIST] ||= createSecret() // never from a link, whose sender can read the list
+  const secret = location.hash.slice(1) || localStorage[OWN_LIST]
   history.replaceState(null, '', `#${secret}`)
   addEventListener('hashchange', () => location.reload())
   return secret
 }
 
-/** The first list on this device is the user's own. The page links to it and to the latest others. */
+/** Returns the latest lists other than the user's own. */
 function rememberList(secret) {
-  const own = (localStorage[OWN_LIST] ||= secret)
   const opened = new Set([secret, ...JSON.parse(localStorage[OTHER_LISTS] ?? '[]')])
-  const others = [...opened].filter(each => each !== own).slice(0, OTHER_LISTS_MAX)
+  opened.delete(localStorage[OWN_LIST])
+  const others = [...opened].slice(0, OTHER_LISTS_MAX)
   localStorage[OTHER_LISTS] = JSON.stringify(others)
+  return others
+}
+
+/** The user's previous list becomes one of the others. */
+function startList() {
+  const previous = localStorage[OWN_LIST]
+  localStorage[OWN_LIST] = createSecret()
+  rememberList(previous)
+  location.hash = localStorage[OWN_LIST]
+}
+
+function showLists(secret, others) {
+  const own = localStorage[OWN_LIST]
   for (const each of [own, ...others.sort()]) {
     const link = Object.assign(document.createElement('a'), { href: `#${each}` })
     link.append(each === own ? 'My list' : `List ${each.slice(0, 4)}`)
@@ -134,9 +149,12 @@ async function keepFiles() {
 addEventListener('error', ({ error }) => error && showProblem(error))
 
 const secret = chooseSecret()
-const { room, set } = await openList(SERVER, secret, show)
+const isGuessable = secret.length < SECRET_LENGTH_MIN // somebody has typed the link
+$('guessable').hidden = !isGuessable
+$('new').onclick = startList
+showLists(secret, rememberList(secret))
+const { room, set } = await openList(SERVER, secret, show, { public: isGuessable })
 keepFiles().catch(error => showProblem({ message: `Cannot open offline: ${error.message}` }))
-rememberList(secret)
 
 room.onStatus(({ ok, code, message }) => {
   hasBeenOnline ||= ok

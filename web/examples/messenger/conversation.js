@@ -44,6 +44,11 @@ function dropRepeats(lines) {
 export class Conversation {
   /** @type {Conversation | undefined} */
   static current
+  /** @type {Conversation[]} the one that was open last comes first */
+  static #all = []
+  /** @type {Conversation[]} */
+  #drawnTwins = []
+  #isRead = false
   #row = element('li')
   #draft = ''
   /** @type {Map<string, HTMLElement>} by ID, our lines that the server has not confirmed */
@@ -62,7 +67,7 @@ export class Conversation {
     const hasCount = countItem(address) in localStorage // which refers to all lines
     const group = await Group.join(net, address, hasCount ? {} : { latest: LATEST_LINES })
     const conversation = new Conversation(group)
-    if (hasCount) conversation.#convertCount()
+    conversation.#catchUp()
     attempt(() => conversation.#resume())
     return conversation
   }
@@ -70,6 +75,7 @@ export class Conversation {
   /** @param {Group} group */
   constructor(group) {
     this.group = group
+    Conversation.#all.push(this)
     this.#unsent = new Unsent(item(idOf(group.address)))
     this.#row.append(this.#opener)
     $('chats').prepend(this.#row)
@@ -94,6 +100,7 @@ export class Conversation {
     const before = Conversation.current
     if (before) before.#draft = $('say').line.value
     Conversation.current = conversation
+    Conversation.#all.sort((one, other) => (other === conversation) - (one === conversation))
     $('say').line.value = conversation?.#draft ?? ''
     $('conversation').hidden = !conversation
     $('details').open = false
@@ -107,6 +114,7 @@ export class Conversation {
 
   leave() {
     if (this === Conversation.current) Conversation.open()
+    Conversation.#all = Conversation.#all.filter(each => each !== this)
     this.#row.remove()
     this.group.leave()
     this.#outgoing.clear()
@@ -119,6 +127,26 @@ export class Conversation {
   get others() {
     const { address, members } = this.group
     return [...new Set([address.admin, ...members])].filter(member => member !== me)
+  }
+
+  get title() {
+    return this.others.map(member => nameOf(member)).join(', ') || 'Only you'
+  }
+
+  /** The other person, in a conversation of two. */
+  get #partner() {
+    const [first, second] = this.others
+    return this.#isRead && this.group.isMember && !second ? first : undefined
+  }
+
+  /** Two people who invite each other have two groups. The first one shows the lines of both. */
+  get twins() {
+    const partner = this.#partner
+    return Conversation.#all.filter(each => each === this || (partner && each.#partner === partner))
+  }
+
+  async readOlder() {
+    for (const { group } of this.twins) await group.readOlder()
   }
 
   /**
@@ -178,13 +206,27 @@ export class Conversation {
 
   draw() {
     this.#timer = null
-    const lines = dropRepeats(
-      this.group.lines.map(line => this.#entries.get(line) ?? this.#take(line))
-    )
-    const title = this.others.map(member => nameOf(member)).join(', ') || 'Only you'
+    for (const each of new Set([...this.twins, ...this.#drawnTwins])) each.#drawWithTwins()
+  }
+
+  #listEntries() {
+    return dropRepeats(this.group.lines.map(line => this.#entries.get(line) ?? this.#take(line)))
+  }
+
+  #drawWithTwins() {
+    const { twins } = this
+    this.#drawnTwins = twins
+    this.#row.hidden = twins[0] !== this
+    if (this.#row.hidden) return
+    const lines = twins.flatMap(each => each.#listEntries())
+    if (twins.length > 1) lines.sort((one, other) => one.line.sentMs - other.line.sentMs)
+    const outgoing = twins.flatMap(each => [...each.#outgoing.values()])
+    const { title } = this
     const isOpen = this === Conversation.current
-    const unread = this.#countUnread(lines, isOpen && !document.hidden)
-    const preview = this.#outgoing.size ? 'A message is not sent' : (lines.at(-1)?.text ?? '')
+    const counts = twins.map(each => each.#countUnread(isOpen && !document.hidden))
+    const count = counts.reduce((sum, { unread }) => sum + unread, 0)
+    const unread = count ? `${count}${counts.some(each => each.mayBeMore) ? '+' : ''} unread` : ''
+    const preview = outgoing.length ? 'A message is not sent' : (lines.at(-1)?.text ?? '')
     this.#opener.ariaCurrent = String(isOpen)
     this.#opener.replaceChildren(
       element('b', {}, title),
@@ -196,7 +238,7 @@ export class Conversation {
     if (!isOpen) return
     $('title').textContent = title
     this.#drawMembers()
-    this.#drawLines(lines)
+    this.#drawLines(lines, outgoing)
   }
 
   /** @param {import('srpnode').Message} line */
@@ -223,30 +265,33 @@ export class Conversation {
     if (this.group.lines.some(({ cursor }) => cursor === newValue)) this.draw()
   }
 
-  #countUnread(lines, isInView) {
+  #countUnread(isInView) {
     const { address, hasOlder } = this.group
-    const theirs = lines.filter(({ author }) => author !== me)
+    const theirs = this.#listEntries().filter(({ author }) => author !== me)
     if (isInView && theirs.length) localStorage[seenItem(address)] = theirs.at(-1).line.cursor
     const seen = localStorage[seenItem(address)]
-    if (!seen && countItem(address) in localStorage) return ''
+    if (!seen && countItem(address) in localStorage) return { unread: 0 }
     const seenLines = 1 + theirs.findLastIndex(({ line }) => line.cursor === seen)
-    const unread = theirs.length - seenLines
-    const mayBeMore = !seenLines && hasOlder
-    return unread ? `${unread}${mayBeMore ? '+' : ''} unread` : ''
+    return { unread: theirs.length - seenLines, mayBeMore: !seenLines && hasOlder }
   }
 
-  async #convertCount() {
-    const { address } = this.group
+  async #catchUp() {
     try {
       await this.group.catchUp()
     } catch {
       return // the conversation was left
     }
+    this.#isRead = true
+    if (countItem(this.group.address) in localStorage) this.#convertCount()
+    this.draw()
+  }
+
+  #convertCount() {
+    const { address } = this.group
     const theirs = this.group.lines.filter(({ author }) => toHex(author) !== me)
     const last = theirs.slice(0, Number(localStorage[countItem(address)] ?? 0)).at(-1)
     if (last) localStorage[seenItem(address)] ??= last.cursor
     localStorage.removeItem(countItem(address))
-    this.draw()
   }
 
   #drawMembers() {
@@ -269,14 +314,14 @@ export class Conversation {
   }
 
   /** The view stays where it is when older lines appear, and follows new ones only at the end. */
-  #drawLines(lines) {
+  #drawLines(lines, outgoing) {
     const scroller = $('scroller')
     const belowPx = scroller.scrollHeight - scroller.scrollTop
     const isAtEnd = belowPx < scroller.clientHeight + NEAR_PX
     const first = $('talk').firstChild
     for (const entry of lines) entry.bubble ??= this.#createBubble(entry)
-    arrange($('talk'), [...lines.map(({ bubble }) => bubble), ...this.#outgoing.values()])
-    $('older').hidden = !this.group.hasOlder
+    arrange($('talk'), [...lines.map(({ bubble }) => bubble), ...outgoing])
+    $('older').hidden = !this.twins.some(({ group }) => group.hasOlder)
     if (isAtEnd || !first) scroller.scrollTop = scroller.scrollHeight
     else if (first !== $('talk').firstChild) scroller.scrollTop = scroller.scrollHeight - belowPx
   }

@@ -17,11 +17,24 @@ export function button(text, action, className = '') {
   return element('button', { className, onclick }, text)
 }
 
+const clearNotices = () => $('notices').replaceChildren()
+
 /** @param {Error} error  It replaces the previous one. */
 export function showProblem({ message }) {
-  const clear = () => $('notices').replaceChildren()
-  clear()
-  showNotice(`${message} `, button('Dismiss', clear, 'link'))
+  clearNotices()
+  showNotice(`${message} `, button('Dismiss', clearNotices, 'link'))
+}
+
+let inputs = 0
+for (const type of ['click', 'input']) addEventListener(type, () => inputs++, { capture: true })
+
+/**
+ * Returns a function that tells whether the user has clicked or typed since this call. A result
+ * that arrives after that must not move the view.
+ */
+export function watchUser() {
+  const before = inputs
+  return () => inputs > before
 }
 
 let unfinished = 0

@@ -10,10 +10,11 @@ import { isKey, learnName, myName, nameOf, toName } from './people.js'
 
 /** @typedef {import('../group.js').Address} Address */
 
-export async function sendInvitation({ net, address }, person) {
+export async function sendInvitation({ net, address, members }, person) {
+  const isPair = members.length === 2
   const share = (await net.inbox(fromHex(person))).share()
   try {
-    await share.room.emit('invitation', { key: address.key, name: myName() })
+    await share.room.emit('invitation', { key: address.key, name: myName(), isPair })
     await share.room.flush(Infinity)
   } finally {
     share.leave()
@@ -23,21 +24,25 @@ export async function sendInvitation({ net, address }, person) {
 /**
  * @param {import('srpnode').Network} net
  * @param {import('srpnode').Subcluster} list  the room that stores our conversations
- * @param {{has: (address: Address) => boolean, accept: (address: Address) => Promise<void>}} ours
+ * @param {object} ours
+ * @param {(address: Address) => boolean} ours.has
+ * @param {(person: string) => boolean} ours.hasInvited
+ * @param {(address: Address) => Promise<void>} ours.add
+ * @param {(address: Address) => Promise<void>} ours.open
  */
 export async function showInvitations(net, list, ours) {
-  /** @type {{address: Address, name: string, cursor: string}[]} */
+  /** @type {{address: Address, name: string, isPair: boolean, cursor: string}[]} */
   const waiting = []
   /** @type {Promise<unknown>} If it has failed, no later letter is erased either. */
   let accepting = Promise.resolve()
 
   function take(letter) {
-    const { key, name } = read(letter)
+    const { key, name, isPair } = read(letter)
     const { author, cursor } = letter
     const address = author && isKey(key) && { admin: toHex(author), key }
     const last = waiting.at(-1)
     if (address && !(last && idOf(last.address) === idOf(address))) {
-      waiting.push({ address, name: toName(name), cursor })
+      waiting.push({ address, name: toName(name), isPair: isPair === true, cursor })
     } else if (last) last.cursor = cursor
     else attempt(() => erase(cursor))
     draw()
@@ -53,12 +58,25 @@ export async function showInvitations(net, list, ours) {
     }
   }
 
+  function add(address) {
+    accepting = Promise.all([accepting, ours.add(address)])
+    return accepting
+  }
+
+  /** If two people invite each other, both have agreed already. */
+  function acceptMutual() {
+    for (const { address, isPair } of waiting) {
+      const isMutual = isPair && ours.hasInvited(address.admin)
+      if (isMutual && !ours.has(address)) attempt(() => add(address))
+    }
+  }
+
   async function accept() {
     const { address, name, cursor } = waiting.shift()
     learnName(address.admin, name)
-    accepting = Promise.all([accepting, ours.accept(address)])
+    add(address)
     draw()
-    await erase(cursor)
+    await Promise.all([ours.open(address), erase(cursor)])
   }
 
   async function decline(count) {
@@ -71,6 +89,7 @@ export async function showInvitations(net, list, ours) {
     const [first, second] = waiting
     $('invitations').hidden = !first || !list.synced
     if ($('invitations').hidden) return
+    acceptMutual()
     if (ours.has(first.address)) return void attempt(() => decline(1))
     const text = `${nameOf(first.address.admin, first.name)} invites you.`
     const row = element('li', {}, element('span', {}, text))

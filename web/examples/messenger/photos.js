@@ -2,7 +2,7 @@
 
 import { Encryption } from 'srpnode'
 import { fromHex, toHex } from '../group.js'
-import { button, element } from './dom.js'
+import { button, element, watchUser } from './dom.js'
 import { me } from './people.js'
 
 const PHOTO_BYTES_MAX = 8_000_000 // one event
@@ -31,6 +31,7 @@ export async function uploadPhoto(net, file) {
 /** The place of a photo in a line, with its buttons. */
 export function createFrame(net, key, author) {
   async function visit(erases) {
+    const hasMovedOn = watchUser()
     const share = await joinPhoto(net, key, author, erases ? { latest: 0 } : {})
     const { room } = share
     let image
@@ -39,7 +40,7 @@ export function createFrame(net, key, author) {
       image = element('img', { src, alt: 'The photo' })
       image.onload = () => {
         URL.revokeObjectURL(src)
-        frame.scrollIntoView({ block: 'nearest' })
+        if (!hasMovedOn()) frame.scrollIntoView({ block: 'nearest' })
       }
     })
     try {

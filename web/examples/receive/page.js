@@ -84,7 +84,8 @@ function list(entries) {
   if (entries.length > ROWS_MAX) rows.push([`and ${entries.length - ROWS_MAX} more`, ''])
   const items = rows.map(([path, textContent]) => {
     const item = document.createElement('li')
-    item.append(path, Object.assign(document.createElement('span'), { textContent }))
+    item.append(Object.assign(document.createElement('bdi'), { textContent: path }))
+    item.append(Object.assign(document.createElement('span'), { textContent }))
     return item
   })
   $('files').replaceChildren(...items)

@@ -1,0 +1,253 @@
+"""The example pages in outages, with people who act at once, and with right-to-left text."""
+
+import contextlib
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from srpnode import Encryption
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.internet import Internet
+from tests.support.clients.pages import PARTNER, poll
+from tests.support.clients.visiting import leave, sees, visit
+from tests.support.clients.visitors import start
+from tests.support.lab.fixtures import laboratory
+from tests.support.lab.nat import NatKind
+from tools.node import node, web_dir
+
+__all__ = ["laboratory"]
+
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("mishaps")]  # they share two browsers
+
+HEBREW = "שלום!"  # in a left-to-right layout, the "!" is at the wrong end
+
+
+@pytest.fixture(scope="module")
+def internet(laboratory):
+    with Internet() as made:
+        url = made.server.keep_history("hello", "srpnode messenger")
+        made.web.entries = lambda: url
+        yield made
+
+
+@pytest.fixture(scope="module")
+def browsers(internet):
+    return [internet.page(kind, "/tests/visitor.html") for kind in ("chromium", PARTNER)]
+
+
+@pytest.fixture
+def pages(browsers):
+    yield browsers
+    for page in browsers:
+        page.request("discard")
+
+
+@pytest.fixture
+def key():
+    return os.urandom(16).hex()
+
+
+@contextlib.contextmanager
+def outage(internet):
+    internet.server.kill()
+    try:
+        yield
+    finally:
+        internet.server.start()
+
+
+def read(page, selector, name="innerText"):
+    return page.request("property", selector=selector, name=name)
+
+
+def shows(page, selector, text):
+    poll(lambda: text in read(page, selector), f"{text!r} in {selector}")
+
+
+def press(page, line, button):
+    poll(lambda: page.request("press", line=line, button=button), button)
+
+
+def open_messenger(page, key, name):
+    """Returns the person's link."""
+    visit(page, f"/examples/messenger.html?person={key}", name)
+    sees(page, f"online as {name}")
+    return read(page, "#second", "hash")
+
+
+def has_two_conversations(page):
+    return page.request("has", selector="#chats li:not([hidden]) ~ li:not([hidden])")
+
+
+def test_a_late_conversation_does_not_take_over_a_line(internet, pages, key):
+    page = pages[0]
+    cleo, dora = (Encryption.create_key_pair().public_key.hex() for _ in range(2))
+    open_messenger(page, key, "alice")
+    page.request("type", selector="#start input", text=f"#name=cleo#{cleo}")
+    shows(page, "#title", "cleo")
+
+    with outage(internet):
+        page.request("type", selector="#start input", text=f"#name=dora#{dora}")
+        page.request("fill", selector="#say input", text="only for")
+    sees(page, "The conversation with dora is ready")
+    page.request("fill", selector="#say input", text=" cleo")
+    page.request("click", selector="#say button")
+
+    shows(page, "#talk", "only for cleo")
+    assert read(page, "#title") == "cleo"
+    page.request("click", selector="#notices button")
+    assert (read(page, "#title"), read(page, "#talk")) == ("dora", "")
+
+
+def test_people_who_invite_each_other_have_one_conversation(internet, pages, key):
+    alice, bob = pages
+    links = [open_messenger(alice, key, "alice"), open_messenger(bob, key, "bob")]
+    with outage(internet):
+        alice.request("type", selector="#start input", text=links[1])
+        bob.request("type", selector="#start input", text=links[0])
+
+    for page, text in ((alice, "good morning"), (bob, HEBREW)):
+        sees(page, "Members")
+        page.request("type", selector="#say input", text=text)
+
+    for page in pages:
+        shows(page, "#talk", "good morning")
+        shows(page, "#talk", HEBREW)
+        assert not has_two_conversations(page)
+        assert page.request("runsLeftward", selector="#talk", text=HEBREW)
+    open_messenger(alice, key, "alice")
+    poll(lambda: HEBREW in read(alice, "#chats") and not has_two_conversations(alice), "one row")
+    alice.request("click", selector="#chats li:not([hidden]) button")
+    alice.request("click", selector="#leave")
+    alice.request("click", selector="#agree")
+    poll(lambda: not alice.request("has", selector="#chats li"), "no conversation")
+
+
+def test_a_title_from_an_outage_outlasts_its_tab(internet, pages, key):
+    alice, bob = pages
+    link = f"/examples/team.html#{key}"
+    visit(alice, link, "alice")
+    sees(alice, "online")
+
+    with outage(internet):
+        for title in ("Lake", "Lake trip"):
+            alice.request("click", selector="#rename")
+            alice.request("type", selector="#newTitle", text=title)
+        assert "Lake trip" in sees(alice, "not saved yet")
+        alice.request("discard")
+        visit(alice, link, "alice")
+        assert "Lake trip" in sees(alice, "not saved yet")
+
+    visit(bob, link, "bob")
+    sees(bob, "Lake trip")
+    poll(lambda: "not saved yet" not in alice.request("text"), "the confirmation")
+    shows(alice, "#title", "Lake trip")
+
+
+def test_a_name_from_an_outage_reaches_the_others(internet, pages, key):
+    alice, bob = pages
+    visit(alice, f"/examples/chat.html#{key}", "alice")
+    visit(bob, f"/examples/chat.html#{key}", "bob")
+    sees(bob, "alice is here")
+
+    with outage(internet):
+        alice.request("change", selector="#name", text="alicia")
+
+    shows(bob, "#people", "alicia")
+
+
+@pytest.mark.parametrize(
+    ("name", "field"),
+    [("chat", "#say input"), ("team", "#line"), ("hello", "#line")],
+)
+def test_hebrew_runs_from_right_to_left(pages, key, name, field):
+    page = pages[0]
+    visit(page, f"/examples/{name}.html#{key}", "alice")
+    sees(page, {"chat": "nobody else", "team": "online"}.get(name, "Hello"))
+
+    page.request("fill", selector=field, text=HEBREW)
+    assert page.request("has", selector=f"{field}:dir(rtl)")
+    page.request("type", selector=field, text=HEBREW)
+
+    poll(lambda: page.request("runsLeftward", selector="#talk", text=HEBREW), "the direction")
+
+
+def test_each_line_of_the_editor_has_its_own_direction(pages, key):
+    page = pages[0]
+    visit(page, f"/examples/editor.html#{key}", "alice")
+    sees(page, "Write together")
+
+    page.request("paste", text=f"hello!\n{HEBREW}", key="End")
+
+    poll(lambda: page.request("runsLeftward", selector="#text", text=HEBREW), "the direction")
+    assert not page.request("runsLeftward", selector="#text", text="hello!")
+
+
+def open_file_drop(pages, key):
+    for page, name in zip(pages, ("alice", "bob"), strict=True):
+        visit(page, f"/examples/files.html#{key}", name)
+    for page in pages:
+        sees(page, "1 other here")
+
+
+def test_equal_files_are_all_offered_and_a_folder_is_explained(pages, key):
+    alice, bob = pages
+    open_file_drop(pages, key)
+
+    alice.request("dropFolder", selector="#drop", folder="holiday")
+    for name in ("one.txt", HEBREW, "one.txt"):
+        alice.request("choose", selector="#drop input", file=name, size=100)
+
+    sees(alice, "“holiday” is not offered: it is a folder")
+    for name in ("one.txt", HEBREW):
+        press(bob, name, "Get")
+    poll(lambda: bob.request("text").count("Save") == 2, "both files")
+    assert [read(page, "#files", "childElementCount") for page in pages] == [2, 2]
+    assert bob.request("runsLeftward", selector="#files", text=HEBREW)
+
+
+def test_a_file_outlasts_its_first_sender(internet, pages, key, tmp_path):
+    alice, bob = pages
+    open_file_drop(pages, key)
+    alice.request("choose", selector="#drop input", file="map.png", size=1000)
+    sees(bob, "from alice")
+    (tmp_path / "map.png").write_bytes(1000 * b"\x07")
+
+    with start(internet, "file_transfer.py", "put", key, str(tmp_path / "map.png")) as terminal:
+        try:
+            sees(bob, "from alice, ")
+            leave(alice)
+            sees(bob, "from Guest")
+            press(bob, "map.png", "Get")
+
+            sees(bob, "Save")
+            assert terminal.wait(DEADLINE_S) == 0
+        finally:
+            terminal.kill()
+
+
+def test_an_interrupted_transfer_says_so(pages, key):
+    alice, bob = pages
+    open_file_drop(pages, key)
+    alice.request("choose", selector="#drop input", file="film.mp4", size=50_000_000)
+    press(bob, "film.mp4", "Get")
+    poll(lambda: read(bob, "progress", "value"), "the first bytes")
+
+    leave(alice)
+
+    sees(bob, "The transfer from alice failed: it was interrupted")
+
+
+def test_the_command_of_the_empty_host_page_publishes_the_chat(internet, pages, tmp_path):
+    visit(pages[0], "/examples/host/")
+    sees(pages[0], "No applications yet")
+    home = internet.world.site("author", NatKind.PORT_RESTRICTED).hosts[0].namespace
+    (tmp_path / "web").symlink_to(web_dir())
+    path = f"{Path(node()).parent}:{os.environ['PATH']}"
+
+    command = home.enter(["env", f"PATH={path}", "sh", "-c", read(pages[0], "#command")])
+    subprocess.run(command, cwd=tmp_path, check=True, timeout=DEADLINE_S)
+
+    shows(pages[0], "#list", "Chat")
