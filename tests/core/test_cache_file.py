@@ -13,9 +13,10 @@ from srpnode.config.schema import Application
 from srpnode.core import codec
 from srpnode.daemon.state import cache_file, chunk_file
 from srpnode.daemon.state.cache_records import FORGETTING, unpack
+from tests.core.walker import Walker
 from tests.support.core.applications import CHAT, GAME, Host
 from tests.support.core.disk import Disk, export
-from tests.support.core.world import START_MS, Peer, named, only
+from tests.support.core.world import START_MS, SUB, Peer, named, only
 from tests.support.wire import summaries
 
 HOUR_S = 3600
@@ -74,6 +75,11 @@ class Server:
     def held(self):
         records = (each for chunk in export(self.host.node) for each in unpack(chunk))
         return [codec.decode(each.datagram)["packet_id"] for each in records]
+
+    def reach_s(self):
+        """The age of the oldest visit after which a program gets no notice."""
+        reach_s = Walker(self.host).request().reach_s
+        return self.host.wall_ms // 1000 - reach_s
 
     def purge(self, cluster, age_s=0):
         return self.disk.file.purge(FORGETTING.pack(named(cluster), b"", False, age_s, 0, 0))
@@ -543,3 +549,84 @@ def test_the_reach_survives_rewrites_and_restarts():
 
     assert server.host.count("cache_inserted") == server.host.cached()
     assert server.host.node.gauges()["cache_reach_s"] == DAY_S + 2 * HOUR_S
+
+
+@pytest.fixture
+def aged():
+    """A server whose room has a packet of two days ago."""
+    server = Server()
+    server.publish(cluster="cluster", subcluster_id=SUB)
+    server.wait(2 * DAY_S)
+    return server
+
+
+def damage_the_file(server, *_):
+    server.publish(usr2=b"the victim")
+    server.publish()
+    server.disk.stop()
+    server.path.write_bytes(server.path.read_bytes().replace(b"the victim", b"the damage"))
+
+
+def fill_the_disk(server, space, _):
+    space.total = 0
+    server.publish()
+    server.disk.stop()
+    space.total = 1000 * MB
+
+
+def interrupt_a_refill(server, _, monkeypatch):
+    server.publish(200)
+    server.path.unlink()
+    with monkeypatch.context() as patch:
+        patch.setattr(cache_file, "APPEND_BYTES", cache_file.COMMAND_BYTES)
+        server.disk.step()
+        server.purge("nobody")  # a rewrite does not make the file complete
+        server.disk.step()
+    assert server.disk.file.explain_unsaved() == "its file is still being filled"
+
+
+@pytest.mark.parametrize("lose", [damage_the_file, fill_the_disk, interrupt_a_refill])
+def test_lost_packets_end_the_reach_also_of_a_room_with_older_ones(aged, space, monkeypatch, lose):
+    lose(aged, space, monkeypatch)
+
+    assert "some may be lost" in aged.crash()
+    assert aged.reach_s() < 5
+
+    aged.disk.step()
+    assert aged.reboot(HOUR_S) == ""
+    assert aged.reach_s() == pytest.approx(HOUR_S, abs=5)
+
+
+def test_a_crash_after_the_file_has_caught_up_keeps_the_reach(aged, space):
+    space.total = 0
+    aged.disk.step()
+    space.total = 1000 * MB
+    aged.wait(5)
+    aged.path.unlink()
+    aged.disk.step()
+
+    assert aged.disk.file.explain_unsaved() == ""
+    assert aged.crash() == ""
+    assert aged.reach_s() >= 2 * DAY_S
+
+
+def test_packets_that_a_clock_far_ahead_has_expired_end_the_reach(aged):
+    aged.reboot(400 * DAY_S)
+
+    aged.host.wall_ms -= 400 * DAY_S * 1000
+
+    assert aged.reach_s() < 5
+
+
+def test_a_stalled_disk_is_reported_before_the_node_confirms_from_memory(monkeypatch):
+    def stall(_):
+        server.host.advance(19)
+        reasons.append(server.disk.file.explain_unsaved())
+
+    server, reasons = Server(), []
+    monkeypatch.setattr(os, "fdatasync", stall)
+
+    server.publish()
+
+    assert reasons == ["the disk is stalled or too slow"]
+    assert server.disk.file.explain_unsaved() == ""

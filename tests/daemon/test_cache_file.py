@@ -10,6 +10,7 @@ import pytest
 
 from srpnode.config.schema import Cache, Config
 from srpnode.daemon.health.cache import find_short_reach
+from srpnode.errors import OperatorError
 from tests.daemon.surroundings import first_entry, run_before_main
 from tests.support.base.c_files import built
 from tests.support.base.waiting import eventually
@@ -127,7 +128,7 @@ def test_a_full_disk_is_shown_and_the_file_catches_up(node):
 
 
 @pytest.mark.full
-def test_the_node_relays_and_status_responds_during_a_rewrite(node):
+def test_the_node_relays_and_responds_during_a_stalled_rewrite(node):
     node.start()
     node.end()
     run_before_main(node, STALLED_REWRITE)
@@ -136,7 +137,10 @@ def test_the_node_relays_and_status_responds_during_a_rewrite(node):
     eventually(lambda: node.directory.joinpath("state/a.cache.new").exists(), "the rewrite")
 
     publish(node)
-    assert not read_conditions(node)
+    with pytest.raises(OperatorError, match="its disk is stalled"):
+        node.query("purge", cluster=CLUSTER.hex(), room=None, age_s=None, bytes=0)
+    eventually(lambda: read_conditions(node), "the condition", nap_s=0.5)
+    assert list(read_conditions(node)) == ["cache_unsaved"]
 
 
 @pytest.mark.parametrize(

@@ -118,8 +118,8 @@ cdef inline uint32_t refresh_record(State *s, uint8_t *record, uint8_t *out) noe
             entry = packet.entry
     elif length == sizeof(cache_records.KnownId):
         entry = cache_records.find_id(s, record + HEADER_BYTES)
-    elif length == sizeof(reach.Saved):
-        return cache_records.write_reach(s, out)
+    elif length == sizeof(reach.Saved) and srp.get32(record + HEADER_BYTES) == 0:
+        return cache_records.write_reach(s, out)  # a blank one begins each new file
     if entry == srp.NONE:
         return 0
     if srp.store_holds(&s.cache, entry):

@@ -124,7 +124,9 @@ cdef inline uint32_t find_reach_s(State *s, const Packet *request) noexcept nogi
     cdef uint32_t oldest = share.oldest if share != NULL else oldest_current(s, request.subcluster)
     cdef uint32_t own_s = applications.find(s, request.data, request.size).retention_s
     cdef uint32_t reach_s = min(reach.kept_s(s, own_s), reach.age_s(s))
-    return max(reach_s, retention.age_s(s, oldest)) if oldest != srp.NONE else reach_s
+    if oldest != srp.NONE:
+        reach_s = max(reach_s, retention.age_s(s, oldest))
+    return min(reach_s, reach.since_loss_s(s))
 
 cdef inline void write_times(State *s, const Reader *reader, uint32_t reach_s,
                              Times *out) noexcept nogil:

@@ -12,7 +12,7 @@ SHORT_REMEDY = (
     "raise cache.max_bytes or application.cache_bytes if the machine has free memory, "
     "or else lower cache.retention; then restart, and the reach grows day by day"
 )
-UNSAVED_REMEDY = "make room on that disk, and check its owner; or set cache.on_disk = false"
+UNSAVED_REMEDY = "check the space, speed and owner of that disk; or set cache.on_disk = false"
 
 
 def find_short_reach(status: Facts, config: Config) -> Found:
@@ -26,7 +26,7 @@ def find_short_reach(status: Facts, config: Config) -> Found:
 
 
 def find_unsaved(config: Config, problems: Sequence[str]) -> Found:
-    """`problems` say why the cache's files cannot be written."""
+    """`problems` say why the cache's files may lack confirmed packets."""
     for problem in problems:
-        text = f"the cache cannot be saved in {config.state_dir} ({problem})"
+        text = f"the cache is not saved in {config.state_dir} ({problem})"
         yield "cache_unsaved", f"{text}, so a restart loses events"

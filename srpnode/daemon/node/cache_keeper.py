@@ -21,6 +21,7 @@ from srpnode.process import journal, systemd
 from srpnode.process.journal import Journal, Level
 
 STEP_S = 0.25  # an outbox waits about so long for its confirmation
+PURGE_WAIT_S = 5  # for the step in progress; the daemon's thread does nothing else meanwhile
 SLOWEST_BYTES_PER_SECOND = 20_000_000  # assumed when asking systemd for more time
 
 
@@ -86,12 +87,16 @@ class CacheKeeper:
         """Runs FORGET, also for the file. Returns the number of packets. Raises OperatorError."""
         if worker not in self._files:
             return cache_replay.forget(worker.run, question)
-        with self._lock:
+        if not self._lock.acquire(timeout=PURGE_WAIT_S):
+            raise OperatorError("its disk is stalled; purge again once `status` no longer says so")
+        try:
             return self._files[worker].purge(question)
+        finally:
+            self._lock.release()
 
     def list_problems(self) -> list[str]:
-        """Why files cannot be written, each reason once."""
-        return sorted({file.problem for file in self._files.values()} - {""})
+        """Why files may lack confirmed packets, each reason once."""
+        return sorted({file.explain_unsaved() for file in self._files.values()} - {""})
 
     def pause(self) -> None:
         """Ends the thread's work, so that the loops may stop."""

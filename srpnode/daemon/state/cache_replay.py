@@ -13,7 +13,9 @@ from srpnode.errors import OperatorError
 Ask = Callable[[int, bytes], tuple[int, bytes]]  # runs a command in the core; raises OperatorError
 
 AGE_MAX_S = 365 * 86_400  # longer than any retention, and safe in the core's 32 bits
+DOWNTIME_MAX_S = 7 * 86_400  # more may be a wrong clock, which has expired the packets early
 GAP = CacheRecord(0, b"").pack()  # the newest packets may be missing
+LOSS = CacheRecord(0, bytes(1)).pack()  # confirmed packets may be missing
 
 
 def replay(file: ChunkFile, ask: Ask, now: Clocks, most_bytes: int) -> int:
@@ -21,6 +23,7 @@ def replay(file: ChunkFile, ask: Ask, now: Clocks, most_bytes: int) -> int:
     last_boot_s = _read_last_boot_s(file)
     offset = max(file.size - most_bytes, chunk_file.START)
     is_complete = False
+    elapsed_s = 0
     while offset < file.size:
         try:
             chunks, offset = file.read(offset)
@@ -28,9 +31,12 @@ def replay(file: ChunkFile, ask: Ask, now: Clocks, most_bytes: int) -> int:
             chunks, offset = [], offset + chunk_file.BLOCK_BYTES
             file.damaged_bytes += chunk_file.BLOCK_BYTES
         for chunk in chunks:
+            elapsed_s = _find_elapsed_s(chunk.written, now, last_boot_s)
             with contextlib.suppress(OperatorError, OverflowError, struct.error):  # not ours
-                _apply(chunk, ask, now, _find_elapsed_s(chunk.written, now, last_boot_s))
+                _apply(chunk, ask, now, elapsed_s)
             is_complete = chunk.kind == chunk_file.END
+    if elapsed_s > DOWNTIME_MAX_S:
+        ask(node.IMPORT_CACHE, LOSS)
     return ask(node.IMPORT_CACHE, b"" if is_complete and not file.damaged_bytes else GAP)[0]
 
 

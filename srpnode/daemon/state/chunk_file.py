@@ -8,6 +8,7 @@ The file is MAGIC, a random marker of eight bytes, and the chunks. A chunk is
     its data
 
 The marker is random because strangers choose the content of packets.
+A file that lacks packets ends with INCOMPLETE, which a reader takes for damage.
 """
 
 import contextlib
@@ -23,6 +24,7 @@ from srpnode.net.clock import now_ns
 MAGIC = b"srpnode-cache-file\x01"
 MARKER_BYTES = 8
 START = len(MAGIC) + MARKER_BYTES  # the offset of the first chunk
+INCOMPLETE = b"\0"  # what truncate() adds, so it needs no space on a full disk
 FRAME = struct.Struct(">II")
 HEADER = struct.Struct(">cqI")
 BLOCK_BYTES = 1 << 18  # read at once; no chunk has more than half of this size
@@ -57,6 +59,7 @@ class ChunkFile:
         self._marker = marker
         self.size = os.fstat(fd).st_size
         self.damaged_bytes = 0  # that read() has skipped
+        self.is_incomplete = False
 
     @classmethod
     def open(cls, path: str) -> Self:
@@ -84,18 +87,25 @@ class ChunkFile:
     def is_deleted(self) -> bool:
         return os.fstat(self._fd).st_nlink == 0
 
+    def mark(self, *, is_incomplete: bool) -> None:
+        if is_incomplete != self.is_incomplete:
+            os.ftruncate(self._fd, self.size + is_incomplete * len(INCOMPLETE))
+            self.is_incomplete = is_incomplete
+            os.fdatasync(self._fd)
+
     def append(self, chunks: Iterable[Chunk]) -> None:
         """Returns once the chunks are on the disk. After a failure, none of them counts."""
-        data = b"".join(map(self._pack, chunks))
+        tail = INCOMPLETE if self.is_incomplete else b""
+        data = b"".join([*map(self._pack, chunks), tail])
         try:
             written = 0
             while written < len(data):
                 written += os.pwrite(self._fd, data[written:], self.size + written)
             os.fdatasync(self._fd)
         except OSError:
-            os.ftruncate(self._fd, self.size)
+            os.ftruncate(self._fd, self.size + len(tail))
             raise
-        self.size += len(data)
+        self.size += len(data) - len(tail)
 
     def read(self, offset: int) -> tuple[list[Chunk], int]:
         """The sound chunks of one block, and the offset at which to continue."""
