@@ -193,7 +193,7 @@ def _start(
             sessions_per_prefix=web.sessions_per_prefix,
             connections_per_minute=web.connections_per_minute,
             bytes_per_second=web.bytes_per_second,
-            memory_bytes=machine.budget_bytes(web.memory_bytes, machine.GATEWAY_SHARE),
+            memory_bytes=machine.budget_bytes(web.memory_bytes, machine.GATEWAY_SHARE, config),
         )
     except OSError as error:
         raise OperatorError(_explain(error, config)) from None

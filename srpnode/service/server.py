@@ -38,7 +38,7 @@ class Server:
         self._log = log
         self.counts = new_counts()
         self._admission = NodeAdmission(config, self.counts)
-        memory_bytes = machine.budget_bytes(config.http.memory_bytes, machine.HTTP_SHARE)
+        memory_bytes = machine.budget_bytes(config.http.memory_bytes, machine.HTTP_SHARE, config)
         history_bytes = int(HISTORY_SHARE * memory_bytes)
         keeper = ServiceKeeper(config.http, log)
         self.history = History(config, self._admission, history_bytes, keeper)

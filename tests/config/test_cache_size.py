@@ -64,3 +64,16 @@ def test_a_sandbox_without_the_copy_gets_the_smallest_size():
 
 def test_a_configured_size_applies_as_it_is():
     assert machine.cache_bytes(Config(cache=Cache(max_bytes=70_000))) == 70_000
+
+
+def test_caches_and_budgets_fit_into_the_memory_just_above_each_step(monkeypatch):
+    def find_excess_bytes(megabytes):
+        write_total(machine.MEMINFO, megabytes)
+        monkeypatch.setattr(machine, "memory_bytes", lambda: megabytes * MB)
+        shares = machine.HTTP_SHARE, machine.GATEWAY_SHARE
+        budgets = sum(machine.budget_bytes(0, share, TWO) for share in shares)
+        caches = 2 * machine.CACHE_MEMORY_FACTOR * (machine.cache_bytes(TWO) - 16 * MB)
+        return machine.RESERVED_BYTES + caches + budgets - megabytes * MB
+
+    memories = 512, 735, 1119, 1887, 3423, 6495, 64_000
+    assert [each for each in memories if find_excess_bytes(each) > 0] == []

@@ -193,7 +193,7 @@ def test_check_works_where_meminfo_is_hidden(file, capsys):
 
 @pytest.mark.usefixtures("container")
 def test_the_budgets_of_the_services_ignore_meminfo():
-    assert machine.budget_bytes(0, machine.HTTP_SHARE) > 1_000_000_000
+    assert machine.budget_bytes(0, machine.HTTP_SHARE, schema.Config()) > 1_000_000_000
 
 
 @pytest.mark.parametrize(("old", "new"), compat.RENAMED.items())

@@ -10,6 +10,7 @@ import aiohttp
 import pytest
 
 from srpnode.config.load import load
+from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError
 from srpnode.history.engines import database_path
 from srpnode.process import machine
@@ -190,4 +191,5 @@ def test_the_budget_holds_whatever_connections_report():
 def test_the_default_budgets_follow_the_machine(monkeypatch, memory_mb, http_mb, gateway_mb):
     monkeypatch.setattr(machine, "memory_bytes", lambda: memory_mb * 10**6)
     shares = machine.HTTP_SHARE, machine.GATEWAY_SHARE
-    assert [machine.budget_bytes(0, share) // 10**6 for share in shares] == [http_mb, gateway_mb]
+    budgets = [machine.budget_bytes(0, share, Config()) // 10**6 for share in shares]
+    assert budgets == [http_mb, gateway_mb]
