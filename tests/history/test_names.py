@@ -1,5 +1,6 @@
 """`read` and `follow` leave out the records of other names, and hide no loss by that."""
 
+import asyncio
 import sqlite3
 from contextlib import closing
 
@@ -8,6 +9,8 @@ import pytest
 from srpnode.core.logwire import NAMES_MAX, PART_BYTES, START
 from srpnode.history.engines import database_path
 from srpnode.history.serving import followers
+from srpnode.history.serving.room import RoomLog
+from srpnode.history.serving.shared_pages import PAGES_MAX, SharedPages
 from tests.support.servers.stage import next_ms, refusal, staged
 from tests.support.wire.log_client import EVENT
 
@@ -116,6 +119,71 @@ async def test_a_follower_that_catches_up_learns_at_once_of_the_end(sqlite, monk
     headers = [(await pages.take()).header for _ in cursors]
     assert [each["cursor"] for each in headers] == cursors
     assert [each["more"] for each in headers] == [True, False]
+
+
+@pytest.fixture
+def reads(monkeypatch):
+    """The cursors after which the service reads its engine. No poll makes it forget a page."""
+    cursors = []
+    read = RoomLog._read
+
+    def count(log, bounds, after, limit):
+        cursors.append(after)
+        return read(log, bounds, after, limit)
+
+    monkeypatch.setattr(RoomLog, "_read", count)
+    monkeypatch.setattr(SharedPages, "clear", lambda _: None)
+    return cursors
+
+
+@staged
+async def test_the_readers_of_many_names_share_one_read_of_the_room(stage, reads):
+    room = await stage.room()
+    names = [bytes([number]) * 32 for number in range(1, 41)]
+    cursors = [await room.append(room.make(event=name)) for name in names]
+    requests = [room.ask("read", after=START, names=[name.hex()]) for name in names]
+
+    together = await asyncio.gather(*requests[:20])
+    in_turn = [await request for request in requests[20:]]
+
+    assert [listed(page) for page in together + in_turn] == [[cursor] for cursor in cursors]
+    assert reads == [START]
+
+
+@staged
+async def test_a_shared_page_hides_no_append_and_no_erasure(stage, reads):
+    room = await stage.room()
+    first = await room.append(room.make(event=COMMAND))
+    await room.ask("read", names=NAMES)
+
+    second = await room.append(room.make(event=COMMAND))
+    assert listed(await room.ask("read", names=NAMES)) == [first, second]
+    await stage.trim(room, await next_ms())
+    assert listed(await room.ask("read", names=NAMES)) == []
+
+
+@staged
+async def test_a_page_with_a_damaged_record_is_not_kept(sqlite, reads):
+    room = await sqlite.room()
+    await room.append(record := room.make(event=COMMAND))
+    with closing(sqlite3.connect(database_path(sqlite.config))) as database, database:
+        database.execute("UPDATE records SET data = ?", [record.replace(COMMAND, EVENT)])
+
+    await room.ask("read", after=START, names=NAMES)
+    await room.ask("read", after=START, names=NAMES)
+
+    assert reads == [START, START]
+
+
+@staged
+async def test_only_the_newest_pages_are_shared(sqlite, reads):
+    room = await sqlite.room()
+    _, cursors = await room.fill(PAGES_MAX + 2)
+
+    for cursor in *cursors[:-1], cursors[1], cursors[0]:
+        await room.ask("read", after=cursor, names=NAMES)
+
+    assert reads == [*cursors[:-1], cursors[0]]
 
 
 @pytest.mark.parametrize("names", ["", {}, [7], ["ab"], NAMES * (NAMES_MAX + 1)])

@@ -3,6 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
@@ -18,7 +19,8 @@ from srpnode.history.engine import (
     Stored,
 )
 from srpnode.history.scan import find_readable, is_intact, load
-from srpnode.history.serving.pages import Page, make_last_page, make_page
+from srpnode.history.serving.pages import DAMAGED_SIZE, Page, make_last_page, make_page
+from srpnode.history.serving.shared_pages import SharedPages
 from srpnode.history.serving.turns import Turn
 from srpnode.history.serving.witness import Witness
 
@@ -128,8 +130,12 @@ class RoomLog:
             raise LogError("gone", "the room has no record with that cursor; read the room again")
         return False
 
-    async def read(self, after: str | None, limit: int) -> Page:
-        return await self._read(await self._engine.bounds(self.room), after, limit)
+    async def read(self, after: str | None, limit: int, shared: SharedPages | None = None) -> Page:
+        bounds = await self._engine.bounds(self.room)
+        read = partial(self._read, bounds, after, limit)
+        if shared and after != bounds.head:
+            return await shared.get((self.room, bounds, after, limit), read)
+        return await read()
 
     async def read_news(self, after: str | None, limit: int) -> Page | None:
         """Like read(), for listeners. None unless the page has a record or a gap."""
@@ -241,7 +247,7 @@ class RoomLog:
             if not record.is_large and not is_intact(self.room, record):
                 if not record.is_hole:
                     self._on_damage(self.room)
-                records[index] = record._replace(size=PART_BYTES + 1)
+                records[index] = record._replace(size=DAMAGED_SIZE)
         return records
 
     async def _is_intact(self, record: Record) -> bool:

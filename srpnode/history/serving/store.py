@@ -26,6 +26,7 @@ from srpnode.history.serving.quota import LOW_PERCENT, Quota
 from srpnode.history.serving.repeats import find_original
 from srpnode.history.serving.requests import Request
 from srpnode.history.serving.room import RoomLog
+from srpnode.history.serving.shared_pages import SharedPages
 from srpnode.history.serving.shares import Share, Shares
 from srpnode.history.serving.turns import Turn
 from srpnode.history.serving.witness import ClosedRooms
@@ -154,6 +155,7 @@ class Store:
         self.given_up: set[bytes] = set()  # clusters whose history is explicitly off
         self.hosts: Container[str] = ()
         self.rooms: dict[Room, RoomLog] = {}
+        self.pages = SharedPages()
         self.buffers = Budget(
             BUFFER_BYTES, half_bytes, "transfers in progress", LARGEST_UPLOAD_BYTES
         )
@@ -395,6 +397,7 @@ class Store:
         while True:
             await asyncio.sleep(self.engine.poll_s if self.engine else POLL_S)
             is_due = self.rooms and self.engine and await self.engine.needs_poll()
+            self.pages.clear()
             for log in self.rooms.values():
                 log.forget_pages()
             logs = [log for log in self.rooms.values() if is_due or log.witness.has_doubt]
