@@ -16,25 +16,22 @@ from typing import Any
 from srpnode.cli import stdio
 from srpnode.cli.client import command, hide_warnings, tell_terminal, token_of
 from srpnode.cli.room_input import INPUT, Input
+from srpnode.cli.room_lines import FAILURES, LineSender
 from srpnode.errors import OperatorError
 from srpnode.parse import file_text
 from srpnode.peer.crypto import Encryption
-from srpnode.peer.errors import DeliveryError, NetworkError, UnreachableError
+from srpnode.peer.errors import DeliveryError, UnreachableError
 from srpnode.rooms import keys
 from srpnode.rooms.client import join
 from srpnode.rooms.errors import GapError, StillQueuedError
 from srpnode.rooms.event import Event
 from srpnode.rooms.members.values import CallError, Member
-from srpnode.rooms.room import Room
+from srpnode.rooms.room import Room, sender_of
 from srpnode.rooms.values.layout import UnreadableValueError, Value
 from srpnode.terminal import CONTROLS, one_line
 
 SECRET_BYTES_MAX = 4096
 GAP = "some events have expired, or the history was restored; going on with the oldest one left"
-
-
-class UnconfirmedError(OperatorError):
-    """An event may or may not be stored."""
 
 
 @command
@@ -90,7 +87,7 @@ class Actions:
         if word == INPUT and not self._options.bytes:
             await self._send_lines(name)
         else:
-            await self._print_sent(await self._send(name, await self._input.read_data(word)))
+            await self._send_one(name, await self._input.read_data(word))
 
     async def read(self, *names: str) -> None:
         if self._options.latest:
@@ -174,39 +171,32 @@ class Actions:
             await self._print_counted(_fields_of(value) if value else _without_version(name, None))
 
     async def _send_lines(self, name: str) -> None:
-        """Stops at the first failure, so that the stored lines are the start of the input."""
-        done = 0
+        lines = LineSender(sender_of(self._room), name, self._timeout_s, self._print_sent)
         try:
-            async for line in self._input.read_lines():
-                event = None
-                if line.strip() or self._options.text:
-                    event = await self._send(name, self._input.parse(line, f"line {done + 1}"))
-                done += 1
-                if event:
-                    await self._print_sent(event)
-        except UnconfirmedError as error:
-            known = f"{_describe_lines(done)}, and " if done else ""
-            outcome = f"{known}line {done + 1} may be stored; later lines were not sent"
-            raise OperatorError(f"{error}\n{outcome}") from None
-        except (OperatorError, NetworkError, ValueError) as error:
-            outcome = f"{_describe_lines(done)}; send the input again from line {done + 1}"
-            raise OperatorError(f"{error}\n{outcome}") from None
+            await lines.send(self._input)
+        except FAILURES as error:
+            cause = await self._give_up(error) if isinstance(error, StillQueuedError) else error
+            raise OperatorError(f"{cause}\n{lines.describe()}") from None
 
-    async def _send(self, name: str, data: object) -> Event:
+    async def _send_one(self, name: str, data: object) -> None:
         try:
-            return await self._room.send(name, data, timeout_s=self._timeout_s)
+            event = await self._room.send(name, data, timeout_s=self._timeout_s)
         except StillQueuedError as error:
-            reason = self._room.status
-            with suppress(DeliveryError):
-                await self._room.close(0)
-            raise UnconfirmedError(
-                f"the server has not confirmed the event {error.event.id} ({reason}): "
-                "look for it with `srpnode room read` before you send it again"
-            ) from None
+            raise await self._give_up(error) from None
+        await self._print_sent([event])
 
-    async def _print_sent(self, event: Event) -> None:
+    async def _give_up(self, error: StillQueuedError) -> OperatorError:
+        reason = self._room.status
+        with suppress(DeliveryError):
+            await self._room.close(0)
+        return OperatorError(
+            f"the server has not confirmed the event {error.event.id} ({reason}): "
+            "look for it with `srpnode room read` before you send it again"
+        )
+
+    async def _print_sent(self, events: list[Event]) -> None:
         with suppress(BrokenPipeError):  # the remaining lines must still be sent
-            await self._print_fields(event)
+            await self._write(b"".join(_to_line(_fields_of(event)) for event in events))
 
     async def _find_end(self, names: tuple[str, ...]) -> str:
         return await self._room.consume(
@@ -250,8 +240,11 @@ class Actions:
         await self._print_line(_fields_of(result))
 
     async def _print_line(self, values: dict[str, Any]) -> None:
+        await self._write(_to_line(values))
+
+    async def _write(self, lines: bytes) -> None:
         try:
-            await self._output.call(partial(stdio.write_all, _to_line(values)))
+            await self._output.call(partial(stdio.write_all, lines))
         except BrokenPipeError:
             raise
         except OSError as error:
@@ -275,12 +268,6 @@ def _read_secret(path: Path) -> str:
     if len(content) > SECRET_BYTES_MAX or len(lines) != 1:
         raise OperatorError(f"{path} must hold only the room's secret, as text on one line")
     return lines[0]
-
-
-def _describe_lines(last: int) -> str:
-    if last > 1:
-        return f"lines 1 to {last} are stored"
-    return "line 1 is stored" if last else "no line is stored"
 
 
 def _fields_of(result: Event | Member | Value) -> dict[str, Any]:

@@ -32,16 +32,15 @@ class Input:
             _check_size(content)
         return self.parse(content, "the input")
 
-    async def read_lines(self) -> AsyncIterator[bytes]:
-        """Yields each line as soon as it is complete, without its end."""
+    async def read_lines(self) -> AsyncIterator[list[bytes]]:
+        """Yields the lines as soon as they are complete, without their ends."""
         rest = b""
         async for chunk in _read_chunks():
             *lines, rest = (rest + chunk).split(b"\n")
-            for line in lines:
-                yield line.removesuffix(b"\r")
+            yield [line.removesuffix(b"\r") for line in lines]
             _check_size(rest)
         if rest:
-            yield rest
+            yield [rest]
 
     def parse(self, content: bytes, source: str) -> Any:
         """`source` names the content in an error."""

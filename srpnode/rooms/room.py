@@ -27,6 +27,7 @@ from srpnode.rooms.lookback import OLDEST, Moment
 from srpnode.rooms.members.members import EVERYBODY, Members, Recipients
 from srpnode.rooms.members.values import Broadcast, Call, Member
 from srpnode.rooms.reader import check_cursor, count_after
+from srpnode.rooms.sender import Sender
 from srpnode.rooms.shared import SharedRoom
 from srpnode.rooms.status import CLOSED, Status
 from srpnode.rooms.values.layout import DELETED, Value, to_payload
@@ -498,6 +499,12 @@ class Room:
         if after == "now":
             return Moment(self._shared.last_sent)
         return OLDEST if after == "start" else after
+
+
+def sender_of(room: Room) -> Sender:
+    """For `srpnode room send`, which sends batches. Raises ClosedError."""
+    room._use_events()
+    return room._shared.sender
 
 
 async def close_after(close: Callable[[Timeout], Awaitable[None]], error: object) -> None:

@@ -13,8 +13,10 @@ import pytest
 
 from srpnode import CallError, create_secret, sync
 from srpnode.cli.main import main, parse_words
+from srpnode.peer.delivery.log.appender import RECORDS_IN_FLIGHT
 from srpnode.rooms import lookback
 from srpnode.rooms.room import Room
+from srpnode.rooms.sender import Sender
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.manual import shell
@@ -26,7 +28,9 @@ pytestmark = pytest.mark.full
 
 @pytest.fixture(scope="module")
 def site():
-    with Site("[[application]]", 'name = "hello"', 'history = "30d"', gateway=False) as running:
+    hello = "[[application]]", 'name = "hello"', 'history = "30d"'
+    small = "[[application]]", 'name = "small"', 'history = "30d"', "history_room_bytes = 20_000"
+    with Site(*hello, *small, gateway=False) as running:
         yield running
 
 
@@ -249,6 +253,65 @@ def test_a_failure_says_which_lines_are_stored(fail, give_input, content, cause,
 
     assert cause in first
     assert second.startswith(outcome)
+
+
+@pytest.fixture
+def batches(monkeypatch):
+    """The number of events in each wait for the server, which no output shows."""
+    sizes = []
+    send_all = Sender.send_all
+
+    def count(sender, batch, timeout_s):
+        sizes.append(len(batch))
+        return send_all(sender, batch, timeout_s)
+
+    monkeypatch.setattr(Sender, "send_all", count)
+    return sizes
+
+
+def test_lines_that_have_arrived_are_sent_in_order_and_in_bounded_batches(run, give_input, batches):
+    numbers = list(range(2 * RECORDS_IN_FLIGHT + 5))
+    give_input("".join(f"{number}\n" for number in numbers).encode())
+
+    sent = run("send", "n")
+
+    assert batches == [RECORDS_IN_FLIGHT, RECORDS_IN_FLIGHT, 5]
+    assert data_of(sent) == numbers
+    assert run("read", "n") == sent
+
+
+def test_no_small_line_passes_one_that_the_room_has_no_space_for(run, fail, give_input):
+    give_input(b'1\n\n"' + b"x" * 30_000 + b'"\n4\n')
+
+    cause, outcome = fail("send", "n", "--application=small").splitlines()
+
+    assert "history is full" in cause
+    assert outcome == "lines 1 to 2 are stored; send the input again from line 3"
+    assert data_of(run("read", "n", "--application=small")) == [1]
+
+
+def test_an_outage_during_a_batch_names_all_its_lines(site, fail, give_input, monkeypatch):
+    """The server ends from within the command, right after it has agreed to the batch."""
+    fits = Sender.fits
+
+    async def agree_then_end(sender, batch, timeout_s):
+        has_space = await fits(sender, batch, timeout_s)
+        site.service.end()
+        return has_space
+
+    async def send_all(sender, batch, _timeout_s, send=Sender.send_all):
+        return await send(sender, batch, 0.2 if len(batch) > 1 else DEADLINE_S)
+
+    monkeypatch.setattr(Sender, "fits", agree_then_end)
+    monkeypatch.setattr(Sender, "send_all", send_all)
+    give_input(b"1    \n2\n3\n4\n5\n", 6)
+    try:
+        cause, outcome = fail("send", "n").splitlines()
+    finally:
+        site.service.start()
+
+    assert cause.startswith("the server has not confirmed the event")
+    assert outcome == "line 1 is stored, and lines 2 to 4 may be stored; later lines were not sent"
 
 
 def test_a_wrong_server_says_that_no_line_is_stored(site, fail):
