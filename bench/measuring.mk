@@ -58,6 +58,7 @@ ifeq ($(ARGS),)
 	python -m bench.service
 	python -m bench.join
 	python -m bench.values
+	python -m bench.growth
 	python -m bench.nodejs
 	python -m bench.standby
 	python -m bench.crowd class

@@ -1,0 +1,103 @@
+"""Measures how work grows with its input: python -m bench.growth [ROW ...] [--released]
+
+send        `srpnode room send` with piped lines; CPU time of the command and the server
+read        `srpnode room read` of as many events; likewise
+listeners   a listener for each name of a room, with ten events each; CPU time of the server
+
+With --released, the last release runs the command and the server too. It needs `make released`.
+"""
+
+import argparse
+import asyncio
+import os
+import resource
+import subprocess
+from contextlib import ExitStack
+
+from bench.support.servers import cpu_s_of
+from srpnode import Event, create_secret, join
+from tests.support.base.waiting import eventually_async
+from tests.support.clients.release import RELEASED, TODAY, Version
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.site import Site
+
+APPLICATION = '[[application]]\nname = "bench"\nhistory = "7d"'
+EVENTS_PER_NAME = 10
+
+
+def run_command(version: Version, site: Site, secret: str, action: str, lines: bytes) -> float:
+    def spent_s() -> float:
+        usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return usage.ru_utime + usage.ru_stime + cpu_s_of(site.service.process.pid)
+
+    options = "--server", site.url, "--application", "bench"
+    command = [*version.srpnode, "room", action, "line", *options]
+    environment = os.environ | {"SRPNODE_SECRET": secret}
+    before_s = spent_s()
+    output = subprocess.check_output(command, input=lines, env=environment)
+    assert output.count(b"\n") == lines.count(b"\n")
+    return spent_s() - before_s
+
+
+def make_lines(count: int) -> bytes:
+    return b"".join(b'{"number": %d}\n' % number for number in range(count))
+
+
+def send(version: Version, site: Site, count: int) -> float:
+    return run_command(version, site, create_secret(), "send", make_lines(count))
+
+
+def read(version: Version, site: Site, count: int) -> float:
+    secret = create_secret()
+    run_command(TODAY, site, secret, "send", make_lines(count))
+    return run_command(version, site, secret, "read", make_lines(count))
+
+
+def listeners(_: Version, site: Site, count: int) -> float:
+    return asyncio.run(listen(site, [f"name {number}" for number in range(count)]))
+
+
+async def listen(site: Site, names: list[str]) -> float:
+    events: list[Event] = []
+    async with await join(site.url, "bench", create_secret()) as room:
+        for number in range(EVENTS_PER_NAME):
+            await asyncio.gather(*(room.send(name, number) for name in names))
+        before_s = cpu_s_of(site.service.process.pid)
+        for name in names:
+            room.on(name, events.append, after="start")
+        await eventually_async(lambda: len(events) == EVENTS_PER_NAME * len(names))
+        return cpu_s_of(site.service.process.pid) - before_s
+
+
+ROWS = {"send": send, "read": read, "listeners": listeners}
+
+
+def measure(label: str, version: Version, options: argparse.Namespace) -> None:
+    with ExitStack() as stack:
+        nats = stack.enter_context(Cluster()) if options.nats else None
+        engine = ["[history]", f'engine = "{nats.url}"'] if nats else []
+        site = stack.enter_context(version.runs(Site(APPLICATION, *engine, gateway=False)))
+        for row in options.rows:
+            for size in options.names if row == "listeners" else options.lines:
+                cpu_s = ROWS[row](version, site, size)
+                print(f"| {row} | {size} | {label} | {cpu_s:.2f} |", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("rows", nargs="*", default=[*ROWS], help=", ".join(ROWS))
+    parser.add_argument("--lines", nargs="+", type=int, default=[2000, 20_000])
+    parser.add_argument("--names", nargs="+", type=int, default=[20, 300])
+    parser.add_argument("--nats", action="store_true", help="its CPU time is not counted")
+    parser.add_argument("--released", action="store_true")
+    options = parser.parse_args()
+    if not {*options.rows} <= {*ROWS}:
+        parser.error(f"the rows are {', '.join(ROWS)}")
+    print("| row | input | version | CPU seconds |\n|---|---:|---|---:|")
+    measure("this tree", TODAY, options)
+    if options.released:
+        measure("last release", RELEASED, options)
+
+
+if __name__ == "__main__":
+    main()
