@@ -31,6 +31,7 @@ from srpnode.rooms.values.layout import UnreadableValueError, Value
 from srpnode.terminal import CONTROLS, one_line
 
 SECRET_BYTES_MAX = 4096
+READ_BUFFER_BYTES = 16_384  # a write for each event would cost as much as decrypting it
 GAP = "some events have expired, or the history was restored; going on with the oldest one left"
 
 
@@ -78,6 +79,7 @@ class Actions:
         self._timeout_s: float = options.timeout
         self._input = Input(options.text, options.bytes)
         self._output = stdio.Worker()  # a slow reader must not block signals and heartbeats
+        self._unwritten = bytearray()
         self._printed = 0
         self._has_enough = asyncio.Event()
         self._has_gap = False
@@ -90,10 +92,15 @@ class Actions:
             await self._send_one(name, await self._input.read_data(word))
 
     async def read(self, *names: str) -> None:
-        if self._options.latest:
-            await self._print_latest(names)
-        else:
-            await self._print_after(names, self._options.after or "start")
+        try:
+            if self._options.latest:
+                await self._print_latest(names)
+            else:
+                await self._print_after(names, self._options.after or "start")
+        except Exception:  # after Ctrl+C, a write could block
+            await self._flush()
+            raise
+        await self._flush()
         if self._has_gap:
             raise OperatorError("the output may lack events")
 
@@ -196,7 +203,8 @@ class Actions:
 
     async def _print_sent(self, events: list[Event]) -> None:
         with suppress(BrokenPipeError):  # the remaining lines must still be sent
-            await self._write(b"".join(_to_line(_fields_of(event)) for event in events))
+            self._unwritten += b"".join(_to_line(_fields_of(event)) for event in events)
+            await self._flush()
 
     async def _find_end(self, names: tuple[str, ...]) -> str:
         return await self._room.consume(
@@ -240,9 +248,13 @@ class Actions:
         await self._print_line(_fields_of(result))
 
     async def _print_line(self, values: dict[str, Any]) -> None:
-        await self._write(_to_line(values))
+        self._unwritten += _to_line(values)
+        if self._options.action != "read" or len(self._unwritten) >= READ_BUFFER_BYTES:
+            await self._flush()
 
-    async def _write(self, lines: bytes) -> None:
+    async def _flush(self) -> None:
+        lines = bytes(self._unwritten)
+        self._unwritten.clear()
         try:
             await self._output.call(partial(stdio.write_all, lines))
         except BrokenPipeError:
@@ -250,7 +262,8 @@ class Actions:
         except OSError as error:
             raise OperatorError(f"cannot write the output: {error.strerror}") from None
 
-    def _report_gap(self, _: GapError) -> None:
+    async def _report_gap(self, _: GapError) -> None:
+        await self._flush()
         self._has_gap = True
         print(GAP, file=sys.stderr)
 

@@ -12,6 +12,7 @@ from unittest import mock
 import pytest
 
 from srpnode import CallError, create_secret, sync
+from srpnode.cli import stdio
 from srpnode.cli.main import main, parse_words
 from srpnode.peer.delivery.log.appender import RECORDS_IN_FLIGHT
 from srpnode.rooms import lookback
@@ -278,6 +279,16 @@ def test_lines_that_have_arrived_are_sent_in_order_and_in_bounded_batches(run, g
     assert batches == [RECORDS_IN_FLIGHT, RECORDS_IN_FLIGHT, 5]
     assert data_of(sent) == numbers
     assert run("read", "n") == sent
+
+
+def test_read_writes_many_events_at_once(run, give_input):
+    give_input(b"1\n" * 200)
+    run("send", "n")
+
+    with mock.patch.object(stdio, "write_all", wraps=stdio.write_all) as write:
+        assert len(run("read", "n")) == 200
+
+    assert 1 < write.call_count < 5
 
 
 def test_no_small_line_passes_one_that_the_room_has_no_space_for(run, fail, give_input):
