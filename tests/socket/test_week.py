@@ -423,7 +423,7 @@ def test_a_server_that_the_program_adds_is_read_too():
 
     class Unlinked(Cores):
         def step(self, identity, mono_us, wall_ms, datagram):
-            own = self._entries[identity]["address"]
+            own = self.running_entries[identity]["address"]
             is_foreign = datagram and datagram[1].startswith("198.51.") and datagram[1] != own
             return super().step(identity, mono_us, wall_ms, [] if is_foreign else datagram)
 

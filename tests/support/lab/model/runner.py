@@ -35,11 +35,11 @@ class Cores:
         self.stays: dict[str, Stay] = {}  # watched.py fills these two for the run
         self.old_events: list[tuple[float, str]] = []
         self._steppers: list[Stepper] = []
-        self._identities: list[dict[str, Any]] = []
+        self.running_entries: list[dict[str, Any]] = []
         self._settings = settings
 
     def start(self, entries: list[dict[str, Any]], mono_us: int, wall_ms: int) -> None:
-        self._identities = entries
+        self.running_entries = entries
         self.nodes.clear()
         self._steppers.clear()
         identities = [(at["address"], at["port"], bytes.fromhex(at["peerId"])) for at in entries]
@@ -80,13 +80,13 @@ class Cores:
 
     def leap(self, mono_us: int, wall_ms: int, length_s: int) -> None:
         """Lets the identities run among themselves, with few ticks."""
-        identities = {(at["address"], at["port"]): n for n, at in enumerate(self._identities)}
+        identities = {(at["address"], at["port"]): n for n, at in enumerate(self.running_entries)}
         for passed_s in range(LEAP_STEP_S, length_s + 1, LEAP_STEP_S):
             now = mono_us + 1_000_000 * passed_s, wall_ms + 1000 * passed_s
             inputs: list[tuple[int, list[Any]]] = [(each, []) for each in identities.values()]
             for identity, datagram in inputs:
                 _, output = self.step(identity, *now, datagram)
-                source = self._identities[identity]["address"], self._entries[identity]["port"]
+                source = self.running_entries[identity]["address"], self._entries[identity]["port"]
                 inputs += [
                     (identities[address, port], [data, *source, 0, address])
                     for _, address, port, data in output
