@@ -146,7 +146,7 @@ def test_info_prints_the_entries_of_all_linked_servers_or_none(servers):
     servers.name(one, two)
     servers.start(two)
     servers.start(one)
-    keys = "address", "port", "peerId", "natType", "indexed"
+    keys = "address", "port", "peerId", "natType", "indexed", "clusters"
     others = [{key: entry[key] for key in keys} for entry in two.query("info")]
 
     complete = linked(one)

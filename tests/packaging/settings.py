@@ -13,6 +13,7 @@ GIVEN = {
     "listen.address6": "::1",
     "listen.port": 4512,
     "listen.probe_port": 4514,
+    "cache.max_bytes": 20_000_000,
     "history.engine": "nats://127.0.0.1:4222",
     "history.credentials_file": NATS_FILE,
     "history.ca_file": NATS_FILE,

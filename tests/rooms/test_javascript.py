@@ -129,16 +129,18 @@ def test_python_and_javascript_see_the_same_events(nodejs, where):
 
 
 def test_a_stored_event_confirms_no_guess(nodejs):
-    """It reads the record as the server has it."""
+    """The record, as the server has it, is signed over a constant and not over the payload."""
     nodejs(JOIN)
-    assert not nodejs("""
+    assert nodejs("""
+        const { verify } = await import('../src/wire/crypto.js')
         const { readRecord } = await import('../src/wire/logwire.js')
         await my.room.send('said', 'a long line '.repeat(10) + '1234')
         const net = my.room.client.network
         const key = await Encryption.createSharedKey(secret)
         const { packer } = await net.subcluster({ key, presence: false })
         const { body } = await net.log.request(packer, { op: 'back' })
-        return packer.signsPayload(readRecord(body))
+        const [{ sig, usr2 }] = readRecord(body)
+        return verify(new Uint8Array(), sig, usr2)
     """)
 
 

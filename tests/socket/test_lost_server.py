@@ -15,11 +15,11 @@ pytestmark = pytest.mark.full
 GAP_S = 4.5
 TWO_SERVERS = {"servers": 2, "every_s": 0.5}
 SLOW_DOWN = "setTimeout(() => (device.delayMs = 480), 10_000)"  # a round trip of a second
-# A relayed member that has greeted gets the first heartbeat too, at the address of its relay.
+# All of them, because the peer sends a relayed member's heartbeat to its relay after a greeting.
 NOTE_PINGS = """
-setTimeout(() => peer.on('#send', ({ type }, port, address) => {
-  if (type === 1 && address.startsWith('198.51.')) note(port)
-}), 40_000)"""
+setTimeout(() => peer.on('#send', ({ type }, port) => {
+  if (type === 1) note(port)
+}), 10_000)"""
 
 
 def measure_lateness_s(run):
@@ -59,7 +59,7 @@ def test_a_lost_private_server_costs_no_more(model, server):
 @pytest.mark.parametrize("servers", [1, 2])
 def test_there_is_no_further_ping_without_messages(model, servers):
     now, before = (
-        play(model, NOTE_PINGS, length_s=125, module=module, servers=servers, is_idle=True)
+        play(model, NOTE_PINGS, length_s=95, module=module, servers=servers, is_idle=True)
         for module in (True, RELEASE)
     )
 
