@@ -32,8 +32,8 @@ def pair(gateway, room, way):
     with Tunnel(gateway.at) as client, other:
         other.join(cluster=named(room))
         client.join(cluster=named(room))
-        while client.await_intro() != other.peer.endpoint:  # the other pair's members may be first
-            pass
+        assert client.await_intro() == other.peer.endpoint
+        other.await_intro()  # until then, the gateway would not let the greeting in
         client.send(other.peer.endpoint, b"hello")
         other.send(other.await_data(b"hello"), b"welcome")
         client.await_data(b"welcome")

@@ -127,11 +127,11 @@ def test_python_and_javascript_read_each_others_letters_and_feeds(
     assert answers == [(b"re: a letter", other, True), (b"re: news", other, True)]
 
 
-@pytest.mark.parametrize(("application", "is_constant"), [("chat", True), ("gossip", False)])
-def test_the_payload_is_signed_only_where_gossip_needs_it(driver, public, application, is_constant):
+@pytest.mark.parametrize("application", ["chat", "gossip"])
+def test_the_payload_is_not_signed_even_with_gossip(driver, public, application):
     seen = play(driver, "signatures", application=application, **public)
 
-    assert seen == {"isConstant": [is_constant, True], "isProved": True, "isInOrder": True}
+    assert seen == {"isConstant": [True, True], "isProved": True, "isInOrder": True}
 
 
 def test_a_restored_outbox_keeps_its_restrictions(driver, public, tmp_path):

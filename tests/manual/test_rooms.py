@@ -78,11 +78,12 @@ def sample(site, language, tmp_path):
     return start
 
 
-def test_the_first_program_prints_the_rooms_lines(room, sample):
+def test_the_first_program_prints_the_rooms_lines(room, sample, language):
     room.send("said", {"text": "earlier"})
+    lines = b"'earlier'\n'hello'\n" if language == "python" else b"earlier\nhello\n"
 
     with sample("rooms", "Join and send") as program:
-        assert (program.finish(), program.output, program.log) == (0, b"earlier\nhello\n", "")
+        assert (program.finish(), program.output, program.log) == (0, lines, "")
 
 
 def test_a_reader_gets_its_own_event(room, sample, language):
@@ -90,7 +91,7 @@ def test_a_reader_gets_its_own_event(room, sample, language):
     send = "await room.send('said', {'text': 'own'})\n" + "input()" * (language == "python")
 
     with sample("rooms", "Read events", ROOM[language] + show, send) as program:
-        assert program.line() == "own"
+        assert program.line() == ("'own'" if language == "python" else "own")
 
 
 def test_a_client_joins_a_room(room, sample, language):

@@ -21,7 +21,7 @@ from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.fixtures import World
 from tests.support.clients.release import ReleasedNode
 from tests.support.lab.link import OUTAGE, REALISTIC
-from tests.support.servers.sut import ReferenceIntroducers, Settings
+from tests.support.servers.sut import ReferenceIntroducers, Settings, SrpNode
 
 pytestmark = pytest.mark.full
 
@@ -167,11 +167,11 @@ async def test_throttled_publishes_keep_their_order_and_warn_once(new_world, cap
 
 @pytest.mark.parametrize("server", ["current", "reference"])
 @asynchronous
-async def test_only_members_of_the_room_join(net, node, reference_process, server):
+async def test_only_members_of_the_room_join(net, reference_process, server):
     async with AsyncExitStack() as stack:
-        if server == "reference":
-            introducers = ReferenceIntroducers(net.node(1), net.pinger, Settings())
-            node = stack.enter_context(closing(introducers))
+        kind = ReferenceIntroducers if server == "reference" else SrpNode
+        settings = Settings(limits=("separate_rooms = false",))
+        node = stack.enter_context(closing(kind(net.node(1), net.pinger, settings)))
         world = World(net, node, reference_process, stack)
         strangers = [await world.peer(), await world.peer(cluster_id=os.urandom(32))]
         joins = [collect(stranger, "#join") for stranger in strangers]

@@ -63,9 +63,10 @@ def test_reload_returns_when_every_process_has_the_change(site):
     assert run(site, "reload").returncode == 0
 
     assert "log" in json.loads(site.get("/srp/peers").body)
-    lines = run(site, "status").stdout.splitlines()
+    lines = re.sub(r"\n {4,}", " ", run(site, "status").stdout).splitlines()  # joins wrapped rows
     rows = dict(line.split(None, 1) for line in lines[1:])
     assert len(lines) <= 10
+    assert "hosts = [" in rows["hosts"]
     assert (rows["health"], rows["access"]) == ("healthy", "tokens required")
     assert rows["URL"] == f"{site.url}, or that of your reverse proxy"
     assert rows["clients"] == "0 peers, 0 gateway sessions"
