@@ -51,7 +51,7 @@ def read_files(data: bytes) -> None:
     reader.feed_data(data)
     reader.feed_eof()
     with suppress(TransferError, ConnectionError):
-        for entry in LOOP.run_until_complete(Wire(reader, WRITER, 2).read_listing()):
+        for entry in LOOP.run_until_complete(Wire(reader, WRITER).read_listing()):
             assert os.path.normpath(f"/target/{entry.path}") == f"/target/{entry.path}"
             if entry.kind == "link":
                 folder = os.path.dirname(f"/target/{entry.path}")

@@ -8,7 +8,8 @@ try {
   const peers = origin === 'null' ? [] : await (await fetch('/examples/peers.json')).json()
   const clusterId = await Encryption.createClusterId('notebook')
   const net = await network({ clusterId, peers, state: 'notebook' })
-  const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey(location.hash) })
+  const sharedKey = await Encryption.createSharedKey(location.hash || 'a frame has no address')
+  const room = await net.subcluster({ sharedKey })
   room.on('note', message => log(`${message.author ? 'signed' : 'unsigned'} ${message}`))
   room.on('#join', peer =>
     log(peer.reliable && peer.publicKey ? 'reliable member' : 'older member')
