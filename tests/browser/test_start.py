@@ -82,7 +82,9 @@ def test_the_start_page_connects_two_tabs_chat_and_a_refused_page_says_why(visit
     assert alice.request("audit")["found"] == []
     alice.request("click", selector="a[href*=tutorial]")
     see(alice, "Install the server")
-    alice.request("visit", url=f"{url}/srp/examples/manual.html#docs/mesh.md:", **{"as": ""})
+    alice.request(
+        "visit", url=f"{url}/srp/examples/manual.html#docs/internals/paths.md:", **{"as": ""}
+    )
     see(alice, "Browser mesh")
     assert alice.request("audit")["found"] == []
 

@@ -171,7 +171,7 @@ for (const [what, news, others, isReadOn] of [
   })
 }
 
-scenario('a search that has reached its limit is not repeated [full]', async context => {
+scenario('a search through the whole room is not repeated [full]', async context => {
   const { stage, room, service } = context
   const disk = memoryDisk()
   await stage.sendAll(room, 'a', ['far'])
@@ -186,10 +186,10 @@ scenario('a search that has reached its limit is not repeated [full]', async con
 
   const { room: page, shown } = await visit(stage, disk, { latest: 5 })
 
-  assert.deepEqual(shown(), ['near (copy)', 'near'])
+  assert.deepEqual(shown(), ['far,near (copy)', 'far,near'])
   assert.ok(service.sentBytes < 3000, `${service.sentBytes} bytes`)
   const { older } = page.watch('a', () => {}, { latest: 5 })
-  assert.deepEqual(dataOf(await stage.wait(older())), ['far'])
+  assert.deepEqual(dataOf(await stage.wait(older())), [])
 })
 
 revisit('a list that stays connected notices an expiry too', async ({ stage, disk }) => {
