@@ -71,7 +71,7 @@ async def test_teams_stay_at_their_group_when_another_is_added(tmp_path):
         groups = guide["GROUPS"] = {name: await start_group(stack, tmp_path) for name in "ab"}
         of_python = [guide["create_team"]() for _ in range(LINKS)]
         of_javascript = await run_sample(groups, f"console.log(JSON.stringify({create}))", tmp_path)
-        teams = {"room=older": "a"}
+        teams = {"room=made-before-the-groups": "a"}
         for group in groups:
             teams |= {link_at(group, links): group for links in (of_python, of_javascript)}
         for link, group in teams.items():
