@@ -125,6 +125,40 @@ def test_people_who_invite_each_other_have_one_conversation(internet, pages, key
     poll(lambda: not alice.request("has", selector="#chats li"), "no conversation")
 
 
+def test_an_answer_reaches_a_person_who_had_declined(pages, key):
+    alice, bob = pages
+    links = [open_messenger(alice, key, "alice"), open_messenger(bob, key, "bob")]
+    alice.request("type", selector="#start input", text=links[1])
+    press(bob, "invites you", "Decline")
+
+    bob.request("type", selector="#start input", text=links[0])
+    shows(bob, "#title", "alice")
+    bob.request("type", selector="#say input", text="lunch?")
+    shows(alice, "#talk", "lunch?")
+    alice.request("type", selector="#say input", text="gladly")
+
+    shows(bob, "#talk", "gladly")
+
+
+def test_a_group_that_has_shrunk_stays_apart_from_a_private_conversation(pages, key):
+    page = pages[0]
+    cleo, dora = (Encryption.create_key_pair().public_key.hex() for _ in range(2))
+    open_messenger(page, key, "alice")
+    for name, person in (("cleo", cleo), ("dora", dora)):
+        page.request("type", selector="#start input", text=f"#name={name}#{person}")
+        shows(page, "#title", name)
+    page.request("click", selector="#details summary")
+    page.request("type", selector="#add input", text=f"#name=cleo#{cleo}")
+    page.request("click", selector="#agree")
+    shows(page, "#talk", "You added cleo")
+
+    page.request("click", selector="#details summary")
+    press(page, "dora", "Remove")
+
+    poll(lambda: read(page, "#title") == "cleo", "the removal")
+    assert has_two_conversations(page)
+
+
 def test_a_title_from_an_outage_outlasts_its_tab(internet, pages, key):
     alice, bob = pages
     link = f"/examples/team.html#{key}"

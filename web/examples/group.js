@@ -41,6 +41,7 @@ const isPartial = ({ lines, isComplete }) => lines.length > 0 && !isComplete
 /** Fires 'change' when its members or lines have changed, and 'error' and 'warning'. */
 export class Group extends EventTarget {
   number = 0 // of the newest notice
+  changedMs = 0 // when the admin sent it
   isMember = false
   /** @type {string[]} public keys */
   members = []
@@ -166,6 +167,7 @@ export class Group extends EventTarget {
     if (this.#isLeft) return this.notices.leave()
     this.notices.on('notice', message => {
       this.#cursor = message.cursor
+      this.changedMs = message.sentMs
       this.#reading = this.#takeNotice(message.json())
       return this.#reading
     })

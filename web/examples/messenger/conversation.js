@@ -133,10 +133,18 @@ export class Conversation {
     return this.others.map(member => nameOf(member)).join(', ') || 'Only you'
   }
 
-  /** The other person, in a conversation of two. */
+  /** The other person, in a conversation that has always had two members. */
   get #partner() {
+    const { isMember, number } = this.group
     const [first, second] = this.others
-    return this.#isRead && this.group.isMember && !second ? first : undefined
+    return this.#isRead && isMember && number === 1 && !second ? first : undefined
+  }
+
+  /** When the other person last wrote here, or started this group. */
+  get #heardMs() {
+    const { address, changedMs, lines } = this.group
+    const theirs = lines.findLast(({ author }) => toHex(author) !== me)
+    return theirs?.sentMs ?? (address.admin === me ? 0 : changedMs)
   }
 
   /** Two people who invite each other have two groups. The first one shows the lines of both. */
@@ -156,9 +164,11 @@ export class Conversation {
    */
   async say(text, prepare) {
     const line = createLine(text)
-    this.#unsent.keep(prepare ? { ...line, problem: INTERRUPTED } : line)
-    this.#showOutgoing(line).scrollIntoView()
-    await this.#send(line, prepare)
+    // The other person may have declined or left an older twin, and we are not told.
+    const [latest] = this.twins.sort((one, other) => other.#heardMs - one.#heardMs)
+    latest.#unsent.keep(prepare ? { ...line, problem: INTERRUPTED } : line)
+    latest.#showOutgoing(line).scrollIntoView()
+    await latest.#send(line, prepare)
   }
 
   /** Sends the lines of earlier tabs, under the group's newest key. */
