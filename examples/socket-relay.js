@@ -18,7 +18,6 @@
 // getMetrics             index.js        rc.8 has this method only with its worker.
 // the limit of listeners index.js,       Ours, or one for each room, cause a warning about a leak.
 //                        members.js
-// close                  outbox.js       sent() would wait for ever.
 //
 // In wrapMethods() and wrapMessages():
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
@@ -49,6 +48,7 @@
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
 // _onPublish             outbox.js       A partner's event from an outage never reaches a server.
+// close                  outbox.js       sent() would wait for ever.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // cache.delete           eviction.js     rc.8 expires the first fragments of an unfinished event.
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
@@ -267,6 +267,7 @@ function wrapMethods(parts) {
   wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
   wrap(core, 'onInterval', sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
+  wrap(core, 'close', outbox.endWaits)
 }
 
 /**
@@ -2518,10 +2519,6 @@ class Outbox {
     if (credential.user === undefined) this.#adopt()
     else this.#noteUser()
     credential.onUser = () => this.#noteUser()
-    wrap(core, 'close', close => {
-      for (const each of this.#own.values()) each.settle('closed')
-      return close()
-    })
 
     const listUnsent = () => Object.keys(core.unpublished).flatMap(id => core.cache.get(id) ?? [])
     const unsentIds = new Set(listUnsent().map(shortenId))
@@ -2632,6 +2629,12 @@ class Outbox {
     if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
     this.#hasUntoldLoss = false
     return outcomes.find(outcome => outcome !== 'confirmed') ?? 'confirmed'
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    for (const each of this.#own.values()) each.settle('closed')
+    return close()
   }
 
   /** Runs once a tick. */
