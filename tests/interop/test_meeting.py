@@ -53,7 +53,7 @@ def test_two_clients_of_one_subcluster_meet(node: Introducer, clients: Clients) 
 def test_all_members_of_several_clusters_meet(
     start_node: StartNode, clients: Clients, clusters: int
 ) -> None:
-    node = start_node(keep_alive_s=2.5)
+    node = start_node(keep_alive_s=2.5, limits=("separate_rooms = false",))
     options = {"keep_alive_ms": KEEP_ALIVE_MS}
     members = {
         f"cluster-{i}": [clients(node, cluster=f"cluster-{i}", **options) for _ in range(MEMBERS)]
