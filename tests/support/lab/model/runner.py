@@ -86,7 +86,8 @@ class Cores:
             inputs: list[tuple[int, list[Any]]] = [(each, []) for each in identities.values()]
             for identity, datagram in inputs:
                 _, output = self.step(identity, *now, datagram)
-                source = self.running_entries[identity]["address"], self._entries[identity]["port"]
+                entry = self.running_entries[identity]
+                source = entry["address"], entry["port"]
                 inputs += [
                     (identities[address, port], [data, *source, 0, address])
                     for _, address, port, data in output
