@@ -7,7 +7,8 @@ The file is MAGIC, a random marker of eight bytes, and the chunks. A chunk is
     HEADER          its kind, and both clocks when it was written
     its data
 
-The marker is random because strangers choose the content of packets.
+The marker is random because strangers choose the content of packets. If the start of the file is
+damaged, its last chunk tells the marker.
 A file that lacks packets ends with INCOMPLETE, which a reader takes for damage.
 """
 
@@ -65,10 +66,8 @@ class ChunkFile:
     def open(cls, path: str) -> Self:
         """Raises ValueError for a file of another format."""
         with open(os.open(path, FLAGS), "rb") as file:
-            start = os.pread(file.fileno(), START, 0)
-            if len(start) != START or not start.startswith(MAGIC):
-                raise ValueError("it has an unknown format")
-            return cls(os.dup(file.fileno()), start[len(MAGIC) :])
+            marker = _read_marker(file.fileno())
+            return cls(os.dup(file.fileno()), marker)
 
     @classmethod
     def create(cls, path: str) -> Self:
@@ -132,3 +131,26 @@ class ChunkFile:
         self.damaged_bytes += len(piece) - FRAME.size - size
         kind, wall_s, boot_s = HEADER.unpack_from(content)
         return Chunk(kind, Clocks(wall_s, boot_s), content[HEADER.size :])
+
+
+def _read_marker(fd: int) -> bytes:
+    """Raises ValueError for a file of another format, or of another version of this one."""
+    start = os.pread(fd, START, 0)
+    tail = os.pread(fd, BLOCK_BYTES, max(os.fstat(fd).st_size - BLOCK_BYTES, START))
+    is_ours = len(start) == START and start.startswith(MAGIC)
+    marker = start[len(MAGIC) :] if is_ours else b""
+    is_other_version = start.startswith(MAGIC[:-1]) and not start.startswith(MAGIC)
+    if not (is_other_version or (marker and marker in tail)):
+        marker = _find_last_marker(tail) or marker
+    if not marker:
+        raise ValueError("it has an unknown format")
+    return marker
+
+
+def _find_last_marker(tail: bytes) -> bytes:
+    """The marker of the sound chunk that ends the file, or b""."""
+    for at in range(MARKER_BYTES, len(tail) - FRAME.size - HEADER.size + 1):
+        checksum, size = FRAME.unpack_from(tail, at)
+        if at + FRAME.size + size == len(tail) and zlib.crc32(tail[-size:]) == checksum:
+            return tail[at - MARKER_BYTES : at]
+    return b""
