@@ -378,6 +378,23 @@ def test_damage_costs_only_the_chunks_that_it_hits():
         assert len(server.held()) >= len(ids) - size // 1000 - 2
 
 
+@pytest.mark.parametrize("end", [Disk.stop, Disk.crash])
+@pytest.mark.parametrize(("at", "size"), [(0, 1), (chunk_file.START - 1, 1), (0, 4096)])
+def test_damage_to_the_start_costs_only_the_chunks_that_it_hits(end, at, size):
+    server = Server()
+    ids = [each for _ in range(10) for each in server.publish()]
+    end(server.disk)
+    data = bytearray(server.path.read_bytes())
+    data[at : at + size] = bytes(byte ^ 0xFF for byte in data[at : at + size])
+    server.path.write_bytes(data)
+
+    server.crash()
+    server.disk.step()
+
+    assert server.held() == ids[4 if size > 1 else 0 :]
+    assert server.path.read_bytes().startswith(chunk_file.MAGIC)
+
+
 @pytest.mark.parametrize("tear", [lambda data: data[:-500], lambda data: data[:-500] + bytes(9000)])
 def test_a_torn_end_costs_only_the_last_step_and_the_file_goes_on(tear):
     server = Server()
@@ -405,10 +422,11 @@ def test_zeros_after_the_last_chunk_cost_nothing():
     [
         lambda path: path.write_bytes(b""),
         lambda path: path.write_bytes(b"srpnode-cache-file\x02" + bytes(100)),
+        lambda path: path.write_bytes(random.Random(1).randbytes(5000)),
         lambda path: path.symlink_to("/dev/zero"),
         os.mkfifo,
     ],
-    ids=["empty", "newer", "link", "pipe"],
+    ids=["empty", "newer", "random", "link", "pipe"],
 )
 def test_a_foreign_file_is_replaced(make):
     server = Server()
@@ -610,12 +628,34 @@ def test_a_crash_after_the_file_has_caught_up_keeps_the_reach(aged, space):
     assert aged.reach_s() >= 2 * DAY_S
 
 
-def test_packets_that_a_clock_far_ahead_has_expired_end_the_reach(aged):
-    aged.reboot(400 * DAY_S)
+@pytest.mark.parametrize("ahead_s", [7 * HOUR_S, 3 * DAY_S, 400 * DAY_S])
+def test_a_clock_that_was_ahead_at_the_start_ends_the_reach_once_it_is_set_back(aged, ahead_s):
+    aged.reboot(ahead_s)
 
-    aged.host.wall_ms -= 400 * DAY_S * 1000
+    aged.host.wall_ms -= 1000 * ahead_s
+    aged.host.advance(1)
+    aged.disk.step()
 
     assert aged.reach_s() < 5
+    aged.crash(HOUR_S)
+    assert aged.reach_s() == pytest.approx(HOUR_S, abs=5)
+
+
+def test_a_clock_that_is_right_again_only_at_the_next_start_ends_the_reach_too(aged):
+    aged.reboot(3 * DAY_S)
+    aged.disk.step()
+
+    aged.reboot(-3 * DAY_S)
+
+    assert aged.reach_s() < 5
+
+
+@pytest.mark.parametrize("step_s", [-5 * HOUR_S, 3 * DAY_S])
+def test_a_clock_that_is_set_ahead_or_a_few_hours_back_keeps_the_reach(aged, step_s):
+    aged.host.wall_ms += 1000 * step_s
+    aged.disk.step()
+
+    assert aged.reach_s() >= 2 * DAY_S
 
 
 def test_a_stalled_disk_is_reported_before_the_node_confirms_from_memory(monkeypatch):

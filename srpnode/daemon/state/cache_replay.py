@@ -13,17 +13,17 @@ from srpnode.errors import OperatorError
 Ask = Callable[[int, bytes], tuple[int, bytes]]  # runs a command in the core; raises OperatorError
 
 AGE_MAX_S = 365 * 86_400  # longer than any retention, and safe in the core's 32 bits
-DOWNTIME_MAX_S = 7 * 86_400  # more may be a wrong clock, which has expired the packets early
+# A clock that was ahead has dated the packets too early, so returning programs skip them.
+CLOCK_BACK_MAX_S = 6 * 3600  # OVERLAP_S of core/cache/socket_pages.pxd covers a smaller error
 GAP = CacheRecord(0, b"").pack()  # the newest packets may be missing
 LOSS = CacheRecord(0, bytes(1)).pack()  # confirmed packets may be missing
 
 
 def replay(file: ChunkFile, ask: Ask, now: Clocks, most_bytes: int) -> int:
     """Reads the newest `most_bytes`. Returns the number of packets that the cache then holds."""
-    last_boot_s = _read_last_boot_s(file)
+    last = _read_last_write(file)
     offset = max(file.size - most_bytes, chunk_file.START)
     is_complete = False
-    elapsed_s = 0
     while offset < file.size:
         try:
             chunks, offset = file.read(offset)
@@ -31,11 +31,11 @@ def replay(file: ChunkFile, ask: Ask, now: Clocks, most_bytes: int) -> int:
             chunks, offset = [], offset + chunk_file.BLOCK_BYTES
             file.damaged_bytes += chunk_file.BLOCK_BYTES
         for chunk in chunks:
-            elapsed_s = _find_elapsed_s(chunk.written, now, last_boot_s)
+            elapsed_s = _find_elapsed_s(chunk.written, now, last.boot_s)
             with contextlib.suppress(OperatorError, OverflowError, struct.error):  # not ours
                 _apply(chunk, ask, now, elapsed_s)
             is_complete = chunk.kind == chunk_file.END
-    if elapsed_s > DOWNTIME_MAX_S:
+    if last.wall_s - now.wall_s > CLOCK_BACK_MAX_S:
         ask(node.IMPORT_CACHE, LOSS)
     return ask(node.IMPORT_CACHE, b"" if is_complete and not file.damaged_bytes else GAP)[0]
 
@@ -48,13 +48,13 @@ def forget(ask: Ask, question: bytes) -> int:
     return int(FORGETTING.unpack(question)[-1])
 
 
-def _read_last_boot_s(file: ChunkFile) -> int:
-    """The machine's uptime at the last write, or 0."""
+def _read_last_write(file: ChunkFile) -> Clocks:
+    """Both clocks are 0 if the end of the file is unreadable."""
     chunks: list[Chunk] = []
     with contextlib.suppress(OSError):
         chunks, _ = file.read(max(file.size - chunk_file.BLOCK_BYTES + 1, chunk_file.START))
     file.damaged_bytes = 0  # this read may have begun inside a chunk
-    return chunks[-1].written.boot_s if chunks else 0
+    return chunks[-1].written if chunks else Clocks(0, 0)
 
 
 def _find_elapsed_s(written: Clocks, now: Clocks, last_boot_s: int) -> int:
