@@ -66,6 +66,8 @@ def number(value: float) -> str:
 
 
 def _quantity(entry: Entry, known: Key, value: Any) -> float:
+    if known.zero == "off" and value in ("off", False):
+        return 0
     if isinstance(value, bool) or not isinstance(value, int | float | str):
         raise InputError(KINDS[entry.kind], value)
     parsers = (read for unit, read in QUANTITIES if re.search(unit, known.unit or entry.name))

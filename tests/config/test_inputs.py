@@ -54,6 +54,8 @@ def test_a_file_gives_the_result_on_its_first_line(path, load, capsys):
         ('limits.peers = "20k"', "limits.peers = 20_000"),
         ('limits.volume_warn_percent = "90%"', "limits.volume_warn_percent = 90"),
         ("limits.kernel_filter = false", 'limits.kernel_filter = "off"'),
+        ('cache.retention = "off"', "cache.retention = 0"),
+        ("cache.retention = false", "cache.retention = 0"),
         ('log.level = "DEBUG"', 'log.level = "debug"'),
         ('access.deny_prefixes = " 192.0.2.7"', 'access.deny_prefixes = ["192.0.2.7/32"]'),
         ('metrics.listen = ":9000"', 'metrics.listen = "0.0.0.0:9000"'),
