@@ -140,6 +140,30 @@ def test_an_answer_reaches_a_person_who_had_declined(pages, key):
     shows(bob, "#talk", "gladly")
 
 
+def test_only_one_group_of_an_invited_person_is_accepted_unasked(pages, key):
+    alice, bob = pages
+    links = [open_messenger(alice, key, "alice"), open_messenger(bob, key, "bob")]
+    alice.request("type", selector="#start input", text=links[1])
+    press(bob, "invites you", "Decline")
+    bob.request("type", selector="#start input", text=links[0])
+    shows(bob, "#title", "alice")
+    bob.request("type", selector="#say input", text="lunch?")
+    shows(alice, "#talk", "lunch?")
+    bob.request("click", selector="#leave")
+    bob.request("click", selector="#agree")
+    poll(lambda: not bob.request("has", selector="#chats li"), "no conversation")
+
+    bob.request("type", selector="#start input", text=links[0])
+
+    press(alice, "invites you", "Decline")
+
+
+def test_the_first_page_explains_a_short_secret(pages):
+    visit(pages[0], "/examples/first.html#lobby")
+
+    shows(pages[0], "#report", "fewer than 16 characters")
+
+
 def test_a_group_that_has_shrunk_stays_apart_from_a_private_conversation(pages, key):
     page = pages[0]
     cleo, dora = (Encryption.create_key_pair().public_key.hex() for _ in range(2))

@@ -45,6 +45,7 @@ net.on('#ready', showState)
 await showInvitations(net, list, {
   has: address => conversations.has(idOf(address)),
   hasInvited: person => [...invited.values()].includes(person),
+  hasJoined: admin => [...conversations.keys()].some(id => id.startsWith(admin)),
   add,
   open: address => openWhenReady(follow(address))
 })

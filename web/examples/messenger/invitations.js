@@ -27,6 +27,7 @@ export async function sendInvitation({ net, address, members }, person) {
  * @param {object} ours
  * @param {(address: Address) => boolean} ours.has
  * @param {(person: string) => boolean} ours.hasInvited
+ * @param {(admin: string) => boolean} ours.hasJoined  any group of this person
  * @param {(address: Address) => Promise<void>} ours.add
  * @param {(address: Address) => Promise<void>} ours.open
  */
@@ -63,11 +64,11 @@ export async function showInvitations(net, list, ours) {
     return accepting
   }
 
-  /** If two people invite each other, both have agreed already. */
+  /** If two people invite each other, both have agreed already, but only to one group. */
   function acceptMutual() {
     for (const { address, isPair } of waiting) {
       const isMutual = isPair && ours.hasInvited(address.admin)
-      if (isMutual && !ours.has(address)) attempt(() => add(address))
+      if (isMutual && !ours.hasJoined(address.admin)) attempt(() => add(address))
     }
   }
 
