@@ -81,7 +81,8 @@ async def test_the_samples_work_without_history(form):
             await shop.broadcast("reaction", "thanks")
             lines = {await sample.stdout.readline() for _ in range(3)}
 
-            assert lines == {b"here: Grace\n", b"Grace thanks\n", b"99\n"}
+            unspaced = {line.replace(b" ", b"") for line in lines}  # Node.js pads its brackets
+            assert unspaced == {b"here:['Grace']\n", b"['Grace','thanks']\n", b"99\n"}
             assert ada.presence == {"name": "Ada", "typing": False}
             assert await shop.call(ada, "price", {"item": "tea"}) == {"cents": 250}
             with pytest.raises(srpnode.CallError, match="we only sell tea"):

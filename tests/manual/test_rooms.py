@@ -78,9 +78,9 @@ def sample(site, language, tmp_path):
     return start
 
 
-def test_the_first_program_prints_the_rooms_lines(room, sample, language):
-    room.send("said", {"text": "earlier"})
-    lines = b"'earlier'\n'hello'\n" if language == "python" else b"earlier\nhello\n"
+def test_the_first_program_prints_the_rooms_lines(room, sample):
+    room.send("said", {"text": "earlier\r"})
+    lines = b"'earlier\\r'\n'hello'\n"
 
     with sample("rooms", "Join and send") as program:
         assert (program.finish(), program.output, program.log) == (0, lines, "")

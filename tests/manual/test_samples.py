@@ -182,7 +182,7 @@ async def test_a_listener_gets_the_text(scene, number):
     async with scene:
         await scene.publish("said", {"text": "hello"})
         scene.run("reference/delivery", "Receive events", number)
-        await scene.prints("hello")
+        await scene.prints("'hello'")
 
 
 @asynchronous
@@ -199,7 +199,7 @@ async def test_a_reply_sorts_after_its_question(scene):
     async with scene:
         await scene.publish("question", "when?")
         scene.run("reference/delivery", "Order and history")
-        await scene.prints("when?", "at noon")
+        await scene.prints("'when?'", "'at noon'")
 
 
 @asynchronous
