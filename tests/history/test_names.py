@@ -1,21 +1,27 @@
 """`read` and `follow` leave out the records of other names, and hide no loss by that."""
 
 import asyncio
+import random
 import sqlite3
 from contextlib import closing
+from unittest import mock
 
 import pytest
 
-from srpnode.core.logwire import NAMES_MAX, PART_BYTES, START
+from srpnode.core.logwire import NAMES_MAX, PAGE_BYTES, PART_BYTES, START
 from srpnode.history.engines import database_path
-from srpnode.history.serving import followers
-from srpnode.history.serving.room import RoomLog
-from srpnode.history.serving.shared_pages import PAGES_MAX, SharedPages
+from srpnode.history.serving import followers, name_index
+from srpnode.history.serving import room as room_log
 from tests.support.servers.stage import next_ms, refusal, staged
 from tests.support.wire.log_client import EVENT
 
 COMMAND = b"c" * 32
 NAMES = [COMMAND.hex()]
+
+
+def change_database(stage, statement, *values):
+    with closing(sqlite3.connect(database_path(stage.config))) as database, database:
+        database.execute(statement, values)
 
 
 def listed(frame):
@@ -54,8 +60,7 @@ async def test_a_page_that_continues_no_cursor_lists_its_first_record(sqlite, af
 async def test_a_record_whose_name_is_damaged_is_listed(sqlite):
     room = await sqlite.room()
     cursor = await room.append(record := room.make(event=COMMAND))
-    with closing(sqlite3.connect(database_path(sqlite.config))) as database, database:
-        database.execute("UPDATE records SET data = ?", [record.replace(COMMAND, EVENT)])
+    change_database(sqlite, "UPDATE records SET data = ?", record.replace(COMMAND, EVENT))
 
     (row,) = (await room.ask("read", after=START, names=NAMES)).header["records"]
 
@@ -122,68 +127,128 @@ async def test_a_follower_that_catches_up_learns_at_once_of_the_end(sqlite, monk
 
 
 @pytest.fixture
-def reads(monkeypatch):
-    """The cursors after which the service reads its engine. No poll makes it forget a page."""
-    cursors = []
-    read = RoomLog._read
+def small_pages(monkeypatch):
+    """Only a room of several pages gets an index."""
+    monkeypatch.setattr(room_log, "PAGE_RECORDS", 8)
 
-    def count(log, bounds, after, limit):
-        cursors.append(after)
-        return read(log, bounds, after, limit)
 
-    monkeypatch.setattr(RoomLog, "_read", count)
-    monkeypatch.setattr(SharedPages, "clear", lambda _: None)
-    return cursors
+def name_of(number):
+    return bytes([number + 1]) * 32
+
+
+async def append_all(room, numbers):
+    """Returns the cursors of one record for each number, which stands for its name."""
+    return await asyncio.gather(*(room.append(room.make(event=name_of(n))) for n in numbers))
+
+
+async def read_pages(room, *numbers, after=START):
+    names = [name_of(number).hex() for number in numbers]
+    pages = [await room.ask("read", after=after, names=names)]
+    while pages[-1].header["more"]:
+        pages.append(await room.ask("read", after=pages[-1].header["cursor"], names=names))
+    return pages
+
+
+async def read_cursors(room, *numbers, after=START):
+    return [each for page in await read_pages(room, *numbers, after=after) for each in listed(page)]
 
 
 @staged
-async def test_the_readers_of_many_names_share_one_read_of_the_room(stage, reads):
+async def test_the_readers_of_many_names_need_one_scan_and_few_requests(stage, small_pages):
+    """It counts the checks of records, which are most of a scan's work."""
     room = await stage.room()
-    names = [bytes([number]) * 32 for number in range(1, 41)]
-    cursors = [await room.append(room.make(event=name)) for name in names]
-    requests = [room.ask("read", after=START, names=[name.hex()]) for name in names]
+    cursors = await append_all(room, [*range(40)] * 4)
 
-    together = await asyncio.gather(*requests[:20])
-    in_turn = [await request for request in requests[20:]]
+    with mock.patch.object(room_log, "is_intact", wraps=room_log.is_intact) as check:
+        readers = await asyncio.gather(*(read_pages(room, number) for number in range(40)))
 
-    assert [listed(page) for page in together + in_turn] == [[cursor] for cursor in cursors]
-    assert reads == [START]
+    found = [[each for page in pages for each in listed(page)] for pages in readers]
+    assert found == [cursors[number::40] for number in range(40)]
+    assert check.call_count < 3 * len(cursors)
+    assert sum(map(len, readers)) < 2 * len(readers)
 
 
+@pytest.mark.parametrize("index_bytes", [2_000, 2_000_000])
 @staged
-async def test_a_shared_page_hides_no_append_and_no_erasure(stage, reads):
+async def test_readers_get_their_records_from_any_cursor_of_a_growing_room(
+    stage, small_pages, monkeypatch, index_bytes
+):
+    monkeypatch.setattr(name_index, "INDEX_BYTES", index_bytes)
+    choices = random.Random(1)
     room = await stage.room()
-    first = await room.append(room.make(event=COMMAND))
-    await room.ask("read", names=NAMES)
+    numbers = choices.choices(range(12), weights=[20, *[1] * 11], k=240)
+    cursors = await append_all(room, numbers[:160])
+    wishes = [(choices.sample(range(12), 2), choices.randrange(100)) for _ in range(12)]
 
-    second = await room.append(room.make(event=COMMAND))
-    assert listed(await room.ask("read", names=NAMES)) == [first, second]
-    await stage.trim(room, await next_ms())
-    assert listed(await room.ask("read", names=NAMES)) == []
+    readers = [read_cursors(room, *wanted, after=cursors[start]) for wanted, start in wishes]
+    *found, added = await asyncio.gather(*readers, append_all(room, numbers[160:]))
 
-
-@staged
-async def test_a_page_with_a_damaged_record_is_not_kept(sqlite, reads):
-    room = await sqlite.room()
-    await room.append(record := room.make(event=COMMAND))
-    with closing(sqlite3.connect(database_path(sqlite.config))) as database, database:
-        database.execute("UPDATE records SET data = ?", [record.replace(COMMAND, EVENT)])
-
-    await room.ask("read", after=START, names=NAMES)
-    await room.ask("read", after=START, names=NAMES)
-
-    assert reads == [START, START]
+    cursors += added
+    for (wanted, start), early in zip(wishes, found, strict=True):
+        expected = [cursors[at] for at in range(start + 1, 240) if numbers[at] in wanted]
+        assert await read_cursors(room, *wanted, after=cursors[start]) == expected
+        assert early == expected[: len(early)]
+        assert len(early) >= sum(number in wanted for number in numbers[start + 1 : 160])
 
 
 @staged
-async def test_only_the_newest_pages_are_shared(sqlite, reads):
+async def test_a_page_from_the_index_has_the_large_records_and_a_bounded_size(sqlite, small_pages):
     room = await sqlite.room()
-    _, cursors = await room.fill(PAGES_MAX + 2)
+    await append_all(room, [0] * 20)
+    cursors = [await room.append(room.make(40_000, name_of(1))) for _ in range(5)]
+    cursors.append(await room.append(room.make(70_000)))
+    await read_pages(room, 2)
 
-    for cursor in *cursors[:-1], cursors[1], cursors[0]:
-        await room.ask("read", after=cursor, names=NAMES)
+    pages = await read_pages(room, 1)
 
-    assert reads == [*cursors[:-1], cursors[0]]
+    assert [each for page in pages for each in listed(page)] == cursors
+    assert max(len(page.body) for page in pages) <= PAGE_BYTES
+
+
+@pytest.mark.parametrize("after", [None, START], ids=["no_cursor", "gap"])
+@staged
+async def test_the_index_hides_no_expiry(sqlite, small_pages, after):
+    room = await sqlite.room()
+    await append_all(room, [1] * 20)
+    before_ms = await next_ms()
+    cursors = await append_all(room, [0] * 20 + [1])
+    await read_pages(room, 2)
+    await sqlite.trim(room, before_ms)
+
+    pages = await read_pages(room, 1, after=after)
+
+    assert [each for page in pages for each in listed(page)] == [cursors[0], cursors[-1]]
+    assert pages[0].header["gap"] == (after is not None)
+
+
+@staged
+async def test_the_index_hides_no_lost_or_damaged_record(sqlite, small_pages):
+    room = await sqlite.room()
+    cursors = await append_all(room, [0] * 10 + [1, 2] + [0] * 10)
+    await read_pages(room, 3)
+    change_database(sqlite, "UPDATE records SET data = x'00' WHERE position = 11")
+    damaged, *_ = await read_pages(room, 1)
+    change_database(sqlite, "DELETE FROM records WHERE position = 12")
+
+    lost = await read_pages(room, 2)
+
+    assert [(row[0], row[2]) for row in damaged.header["records"]] == [
+        (cursors[10], PART_BYTES + 1)
+    ]
+    assert any(page.header["gap"] for page in lost)
+
+
+@staged
+async def test_the_index_does_not_outlast_a_log_that_went_backwards(sqlite, small_pages):
+    room = await sqlite.room()
+    cursors = await append_all(room, [0] * 30)
+    await read_pages(room, 1)
+    change_database(sqlite, "DELETE FROM records WHERE position > 10")
+    change_database(sqlite, "UPDATE rooms SET head = ?", cursors[9])
+
+    added = await append_all(room, [1] * 30)
+
+    assert await read_cursors(room, 1) == added
 
 
 @pytest.mark.parametrize("names", ["", {}, [7], ["ab"], NAMES * (NAMES_MAX + 1)])

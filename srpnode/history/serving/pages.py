@@ -10,8 +10,6 @@ from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES
 from srpnode.history.engine import Record
 
-DAMAGED_SIZE = PART_BYTES + 1  # a page lists a hole or a damaged record with this size
-
 Names = tuple[bytes, ...]  # event IDs, which are the hashes of names
 
 
@@ -22,12 +20,14 @@ class Page:
     header: dict[str, Any]
     body: bytes = b""
     _text: bytes = b""
-    _starts: list[int] | None = None  # of each record in the body, and then the body's end
-    _by_name: dict[bytes | None, list[int]] | None = None  # the indexes of the records
+    _names: list[bytes | None] | None = None
 
     @property
-    def shows_loss(self) -> bool:
-        return self.header["gap"] or any(row[2] == DAMAGED_SIZE for row in self.header["records"])
+    def names(self) -> list[bytes | None]:
+        """Of each record. None if it is listed as large."""
+        if self._names is None:
+            self._names = [logwire.event_id_of(data) if data else None for data in self._split()]
+        return self._names
 
     def encode(self, request_id: int) -> bytes:
         text = self._text = self._text or logwire.encode_header(self.header)
@@ -41,26 +41,24 @@ class Page:
         """
         if names is None:
             return self
-        if self._starts is None or self._by_name is None:
-            self._starts, self._by_name = self._index()
-        rows = self.header["records"]
-        wanted = {at for name in (None, *names) for at in self._by_name.get(name, ())}
-        if rows and (after is None or self.header["gap"]):
-            wanted.add(0)
-        if len(wanted) == len(rows):
+        first = 0 if after is None or self.header["gap"] else None
+        wanted = None, *names
+        kept = [at for at, name in enumerate(self.names) if name in wanted or at == first]
+        if len(kept) == len(self.names):
             return self
-        kept = sorted(wanted)
-        body = b"".join([self.body[self._starts[at] : self._starts[at + 1]] for at in kept])
+        rows = self.header["records"]
+        parts = self._split() if kept else []
+        body = b"".join([parts[at] for at in kept])
         return Page({**self.header, "records": [rows[at] for at in kept]}, body)
 
-    def _index(self) -> tuple[list[int], dict[bytes | None, list[int]]]:
-        starts = [0]
-        by_name: dict[bytes | None, list[int]] = {}
-        for at, (_, _, size) in enumerate(self.header["records"]):
-            data = b"" if size > PART_BYTES else self.body[starts[-1] : starts[-1] + size]
-            starts.append(starts[-1] + len(data))
-            by_name.setdefault(logwire.event_id_of(data) if data else None, []).append(at)
-        return starts, by_name
+    def _split(self) -> list[bytes]:
+        """What the body has of each record."""
+        parts = []
+        offset = 0
+        for _, _, size in self.header["records"]:
+            parts.append(b"" if size > PART_BYTES else self.body[offset : offset + size])
+            offset += len(parts[-1])
+        return parts
 
 
 # Each event needs the next two, and formatting their JSON is several times faster than encoding it.

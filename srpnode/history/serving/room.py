@@ -3,7 +3,6 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Protocol
 
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
@@ -19,8 +18,8 @@ from srpnode.history.engine import (
     Stored,
 )
 from srpnode.history.scan import find_readable, is_intact, load
-from srpnode.history.serving.pages import DAMAGED_SIZE, Page, make_last_page, make_page
-from srpnode.history.serving.shared_pages import SharedPages
+from srpnode.history.serving.name_index import FOUND_MAX, NameIndex
+from srpnode.history.serving.pages import Names, Page, make_last_page, make_page
 from srpnode.history.serving.turns import Turn
 from srpnode.history.serving.witness import Witness
 
@@ -130,12 +129,34 @@ class RoomLog:
             raise LogError("gone", "the room has no record with that cursor; read the room again")
         return False
 
-    async def read(self, after: str | None, limit: int, shared: SharedPages | None = None) -> Page:
+    async def read(self, after: str | None, limit: int) -> Page:
+        return await self._read(await self._engine.bounds(self.room), after, limit)
+
+    async def read_names(
+        self, after: str | None, names: Names, index_of: Callable[[Room], NameIndex]
+    ) -> Page:
+        """Like read(), but it may pass the records of other names, and so reach further."""
         bounds = await self._engine.bounds(self.room)
-        read = partial(self._read, bounds, after, limit)
-        if shared and after != bounds.head:
-            return await shared.get((self.room, bounds, after, limit), read)
-        return await read()
+        if position(bounds.head) - position(after or bounds.floor) <= PAGE_RECORDS:
+            return await self._read(bounds, after, PAGE_RECORDS)
+        index = index_of(self.room)
+        async with index.lock:
+            if position(index.end) > position(bounds.head):  # another reader had newer bounds
+                bounds = await self._engine.bounds(self.room)
+            start = after or bounds.floor
+            found = index.find(names, position(start) + 1)
+            is_known = found and await self._has_cursor(bounds, start)
+            if not is_known or not await self._has_cursor(bounds, index.end):
+                page = await self._read(bounds, after, PAGE_RECORDS)
+                index.add(after, page)
+                return page
+            end = index.end
+            is_dense = len(found) == FOUND_MAX and found[-1] - found[0] < PAGE_RECORDS
+            # Each request adds a page, so the index soon reaches the end of the log.
+            if not is_dense and not index.is_full and end != bounds.head:
+                index.add(end, await self._read(bounds, end, PAGE_RECORDS))
+        sparse = None if is_dense else await self._read_found(bounds, found, end)
+        return sparse or await self._read(bounds, after, PAGE_RECORDS)
 
     async def read_news(self, after: str | None, limit: int) -> Page | None:
         """Like read(), for listeners. None unless the page has a record or a gap."""
@@ -231,6 +252,20 @@ class RoomLog:
         cursor = records[-1].cursor if records else bounds.head
         return self._page(records, cursor=cursor, more=cursor != bounds.head, gap=True)
 
+    async def _read_found(self, bounds: Bounds, found: list[int], end: str) -> Page | None:
+        """The records that an index has found up to its end. None if one is missing."""
+        records: list[Record] = []
+        size = 0
+        for at in found:
+            if not (record := await self._get(bounds, at)):
+                return None
+            if (size := size + record.page_bytes) > PAGE_BYTES:
+                break
+            records.append(record)
+        is_cut = len(records) < len(found) or len(found) == FOUND_MAX
+        cursor = records[-1].cursor if is_cut else end
+        return self._page(records, cursor=cursor, more=cursor != bounds.head, gap=False)
+
     async def _confirm_damage(self, bounds: Bounds) -> None:
         """A record within the bounds is missing. That is damage, unless it was dropped."""
         if (await self._engine.readable_bounds(self.room)).floor != bounds.floor:
@@ -247,7 +282,7 @@ class RoomLog:
             if not record.is_large and not is_intact(self.room, record):
                 if not record.is_hole:
                     self._on_damage(self.room)
-                records[index] = record._replace(size=DAMAGED_SIZE)
+                records[index] = record._replace(size=PART_BYTES + 1)
         return records
 
     async def _is_intact(self, record: Record) -> bool:

@@ -5,6 +5,7 @@ import logging
 import time
 from collections.abc import Callable, Container
 from contextlib import suppress
+from functools import lru_cache
 
 from srpnode.core import logwire
 from srpnode.core.logwire import LogError
@@ -22,11 +23,11 @@ from srpnode.history.engine import (
     Room,
     Stored,
 )
+from srpnode.history.serving.name_index import INDEXES_MAX, NameIndex
 from srpnode.history.serving.quota import LOW_PERCENT, Quota
 from srpnode.history.serving.repeats import find_original
 from srpnode.history.serving.requests import Request
 from srpnode.history.serving.room import RoomLog
-from srpnode.history.serving.shared_pages import SharedPages
 from srpnode.history.serving.shares import Share, Shares
 from srpnode.history.serving.turns import Turn
 from srpnode.history.serving.witness import ClosedRooms
@@ -155,7 +156,7 @@ class Store:
         self.given_up: set[bytes] = set()  # clusters whose history is explicitly off
         self.hosts: Container[str] = ()
         self.rooms: dict[Room, RoomLog] = {}
-        self.pages = SharedPages()
+        self.index_of = lru_cache(INDEXES_MAX)(lambda _room: NameIndex())
         self.buffers = Budget(
             BUFFER_BYTES, half_bytes, "transfers in progress", LARGEST_UPLOAD_BYTES
         )
@@ -397,7 +398,6 @@ class Store:
         while True:
             await asyncio.sleep(self.engine.poll_s if self.engine else POLL_S)
             is_due = self.rooms and self.engine and await self.engine.needs_poll()
-            self.pages.clear()
             for log in self.rooms.values():
                 log.forget_pages()
             logs = [log for log in self.rooms.values() if is_due or log.witness.has_doubt]
