@@ -1,10 +1,12 @@
 """Measures how work grows with its input: python -m bench.growth [ROW ...] [--released]
 
 send        `srpnode room send` with piped lines; CPU time of the command and the server
+gather      the same events from asyncio.gather() in Python; likewise
 read        `srpnode room read` of as many events; likewise
 listeners   a listener for each name of a room, with ten events each; CPU time of the server
 
 With --released, the last release runs the command and the server too. It needs `make released`.
+With --nats, the server is the HTTP service, whose three NATS servers are not counted.
 """
 
 import argparse
@@ -12,6 +14,7 @@ import asyncio
 import os
 import resource
 import subprocess
+import time
 from contextlib import ExitStack
 
 from bench.support.servers import cpu_s_of
@@ -47,6 +50,17 @@ def send(version: Version, site: Site, count: int) -> float:
     return run_command(version, site, create_secret(), "send", make_lines(count))
 
 
+def gather(_: Version, site: Site, count: int) -> float:
+    async def send_all() -> None:
+        async with await join(site.url, "bench", create_secret()) as room:
+            sends = (room.send("line", {"number": each}, timeout_s=None) for each in range(count))
+            await asyncio.gather(*sends)
+
+    before_s = time.process_time() + cpu_s_of(site.service.process.pid)
+    asyncio.run(send_all())
+    return time.process_time() + cpu_s_of(site.service.process.pid) - before_s
+
+
 def read(version: Version, site: Site, count: int) -> float:
     secret = create_secret()
     run_command(TODAY, site, secret, "send", make_lines(count))
@@ -69,7 +83,7 @@ async def listen(site: Site, names: list[str]) -> float:
         return cpu_s_of(site.service.process.pid) - before_s
 
 
-ROWS = {"send": send, "read": read, "listeners": listeners}
+ROWS = {"send": send, "gather": gather, "read": read, "listeners": listeners}
 
 
 def measure(label: str, version: Version, options: argparse.Namespace) -> None:
@@ -88,7 +102,7 @@ def main() -> None:
     parser.add_argument("rows", nargs="*", default=[*ROWS], help=", ".join(ROWS))
     parser.add_argument("--lines", nargs="+", type=int, default=[2000, 20_000])
     parser.add_argument("--names", nargs="+", type=int, default=[20, 300])
-    parser.add_argument("--nats", action="store_true", help="its CPU time is not counted")
+    parser.add_argument("--nats", action="store_true")
     parser.add_argument("--released", action="store_true")
     options = parser.parse_args()
     if not {*options.rows} <= {*ROWS}:
