@@ -1,10 +1,14 @@
 """socket-relay.js reads a week of a room, and its requests can harm nobody."""
 
+from dataclasses import replace
+
 import pytest
 
 from srpnode.config.schema import Access, Application
 from srpnode.core import codec, node
+from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.rules import pack_rules
+from tests.core.private import PRIVATE, SHOP, Holder, configure, mint
 from tests.core.syncing import got
 from tests.core.walker import ALL, START, Walker, tags
 from tests.support.core import inside
@@ -262,6 +266,15 @@ def test_a_forged_request_brings_its_victim_nothing(host, cookie):
     assert host.drops(before) == {"forged": 1}
 
 
+def test_a_request_from_before_a_restart_brings_nothing(host):
+    recorded = Walker(Host(seed=named("the process before"))).make_request(wanted=ALL)
+    victim = Walker(host)
+    before = host.counters()
+
+    assert host.send(victim.peer, recorded) == []
+    assert host.drops(before) == {"forged": 1}
+
+
 def test_a_request_from_an_unvalidated_endpoint_brings_no_more_than_it_has_sent(host):
     walker = Walker(host)
     wait(host, 600)
@@ -305,6 +318,70 @@ def test_a_request_passes_the_access_rules(host, rules):
 
     assert walker.request(wanted=ALL) is None
     assert walker.packets == []
+
+
+@pytest.mark.parametrize(
+    "ids",
+    [
+        {"cluster": None},
+        {"cluster": OTHER},
+        {"cluster": CLUSTER[:31]},
+        {"subcluster": SUB[:31]},
+        {"subcluster": OTHER},
+    ],
+    ids=["no cluster", "another cluster", "short cluster", "short room", "another room"],
+)
+def test_a_request_needs_both_whole_ids_of_the_room(host, ids):
+    walker = Walker(host)
+    walker.peer = replace(walker.peer, **ids)
+
+    listing = walker.request(wanted=ALL)
+
+    assert listing is None or listing.tags == []
+    assert walker.packets == []
+
+
+@pytest.fixture
+def private_host():
+    host = Host(checks_access=1)
+    publish(host, 100)
+    wait(host, DAY)
+    configure(host, PRIVATE)
+    return host
+
+
+VALID_S = 2 * DAY
+
+
+@pytest.mark.parametrize(
+    ("token", "is_served"),
+    [
+        (mint(seconds=VALID_S), True),
+        (None, False),
+        (mint(seconds=HOUR), False),
+        (mint(seconds=VALID_S, secret=bytes(32)), False),
+    ],
+    ids=["valid", "none", "expired", "invalid"],
+)
+def test_a_private_node_serves_pages_only_for_a_token(private_host, token, is_served):
+    walker = Walker(private_host, kind=Holder, token=mint(seconds=VALID_S))
+    wait(private_host, 600)  # the endpoint's next user has a cookie that is still valid
+    walker.peer.token = token
+    private_host.send(walker.peer, walker.peer.ping(), follow=True)
+
+    listing = walker.request(wanted=ALL)
+
+    assert (listing is not None, walker.packets != []) == (is_served, is_served)
+
+
+@pytest.mark.parametrize(("cluster", "is_served"), [(CLUSTER, True), (OTHER, False)])
+def test_a_confined_token_opens_only_the_pages_of_its_clusters(private_host, cluster, is_served):
+    configure(private_host, AccessSettings(issuers=(replace(SHOP, clusters=frozenset([cluster])),)))
+    walker = Walker(private_host, kind=Holder, token=mint(seconds=VALID_S))
+
+    listing = walker.request(wanted=ALL)
+
+    assert (listing is not None, walker.packets != []) == (is_served, is_served)
 
 
 @pytest.mark.parametrize("age_s", [SWEEP_S, DAY])
@@ -369,3 +446,18 @@ def test_searches_use_up_the_work_of_their_sender_and_leave_others_theirs(large)
 
     assert 0 < responses <= 125_000 // FIRST_PACKETS
     assert honest.walk(since_s) == tags(ids[-10:])
+
+
+@pytest.mark.full
+@pytest.mark.xdist_group("large room")
+@pytest.mark.parametrize("ports", [1, 100])
+def test_a_flood_of_searches_from_one_address_leaves_others_their_first_visit(large, ports):
+    host, ids, _ = large
+    attackers = [Walker(host, "198.51.100.6", port=9000 + each) for each in range(ports)]
+    honest = Walker(host, "198.51.100.7")
+    for turn in range(1000):
+        host.pass_time(0.001)
+        attackers[turn % ports].request()
+
+    assert honest.request(wanted=ALL).sent == 64
+    assert got(honest.peer)[-64:] == ids[-FIRST_PACKETS:][:64]

@@ -33,9 +33,9 @@ def read_listing(message):
 
 
 class Walker:
-    def __init__(self, world, address="198.51.100.1", **values):
+    def __init__(self, world, address="198.51.100.1", kind=Peer, **values):
         self.world = world
-        self.peer = Peer(address, **{"subcluster": SUB, **values})
+        self.peer = kind(address, **{"subcluster": SUB, **values})
         self.connect()
 
     def connect(self):

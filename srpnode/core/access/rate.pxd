@@ -19,6 +19,7 @@ cdef enum:
     SEND_USAGE = 11             # these three are accounts, not buckets (fairness.pxd)
     FETCH_USAGE = 12
     CONTROL_USAGE = 13
+    WORK = 14                   # summaries and pages for an address
 
 # The part of a bucket that a caller may use, in sixteenths. The rest remains for other callers.
 cdef enum:
