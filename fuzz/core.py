@@ -4,6 +4,7 @@
     every datagram is handled or dropped, once
     an unvalidated source gets at most three bytes for one, and nobody else anything
     what is relayed is what came, one hop older
+    a page has only packets of the requested room
 
     python -m fuzz.core [SEED [SEQUENCES [STEPS]]]
 
@@ -52,6 +53,7 @@ EARLY = {
 CLUSTERS = [named(f"cluster {i}") for i in range(6)]
 SUBCLUSTERS = [named(f"sub {i}") for i in range(3)]
 NAMES = [named(f"name {i}") for i in range(14)]
+PAGE_REQUESTS, LISTING = (b"\1", b"\x08"), b"\2"  # in usr1
 NAT_TYPES = [5, 7, 13, 15, 29, 31]
 
 
@@ -63,6 +65,7 @@ class Liar(Peer):
     pings: list[Sent] = field(default_factory=list)  # what the node asked this endpoint
     given_cookie: int = 1
     given_challenge: bytes = bytes(4)
+    given_cursor: bytes = bytes(8)
     traits: int | None = None
 
     def pong(self, ping: Sent, **message: Any) -> bytes:
@@ -322,16 +325,18 @@ class Sequence:
     def page_request(self, peer: Liar) -> bytes:
         """Of our own clients, or of socket-relay.js."""
         rng = self.rng
-        cursor = rng.choice([bytes(8), self.packet_id()[:4] + rng.randrange(50).to_bytes(4)])
+        guessed = self.packet_id()[:4] + rng.randrange(50).to_bytes(4)
+        cursor = rng.choice([bytes(8), guessed, rng.choice(self.peers).given_cursor])
+        room = codec.decode(rng.choice([self.publish(peer), *self.published.values()]))
         since_s = rng.choice([0, self.world.wall_ms // 1000 - rng.randrange(100), 2**32 - 1])
         body = rng.randbytes(8) + cursor + rng.choice([bytes(8), rng.randbytes(8)])
         body += peer.given_cookie.to_bytes(4) + (since_s % 2**32).to_bytes(4)
         return codec.encode(
             codec.SYNC,
             clock=peer.given_cookie,
-            cluster_id=peer.cluster,
-            subcluster_id=peer.subcluster,
-            usr1=rng.choice([b"\1", b"\x08"]),
+            cluster_id=room["cluster_id"],
+            subcluster_id=room["subcluster_id"],
+            usr1=rng.choice(PAGE_REQUESTS),
             message=body[: rng.choice([None, None, rng.randrange(1, len(body))])],
         )
 
@@ -517,7 +522,15 @@ class Sequence:
         changed = world.changed(before)
         assert len(sent) <= self.bound(data, changed), (data[4], changed)
         self.relayed_intact(data, sent)
+        if changed.get("sync_pages"):
+            self.check_page(codec.decode(data), sent)
         self.keep(sent)
+
+    def check_page(self, request: dict[str, Any], sent: list[Sent]) -> None:
+        for item in sent:
+            if item.type == codec.PUBLISH:
+                assert item.frame["cluster_id"] == request["cluster_id"], item
+                assert item.frame["subcluster_id"] == request["subcluster_id"], item
 
     def relayed_intact(self, data: bytes, sent: list[Sent]) -> None:
         """A stream, a question or an answer leaves as it came, one hop older."""
@@ -538,6 +551,8 @@ class Sequence:
                 at[item.to].given_cookie = item.frame["clock"]
             if len(item.data) > 1 and item.to in at and item.type == codec.SYNC:
                 at[item.to].given_challenge = item.frame["message"][:4]
+                if item.frame["usr1"] == LISTING:
+                    at[item.to].given_cursor = item.frame["message"][8:16]
             if (
                 len(item.data) > 1
                 and item.type == codec.PING
@@ -595,7 +610,7 @@ class Sequence:
                     1.0,
                     7.0,
                     world.keep_alive,
-                    rng.choice([100.0, 5000.0, 10**7]),
+                    rng.choice([100.0, 5000.0, 25_000.0, 10**7]),
                 ]
             )
         )

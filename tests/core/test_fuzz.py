@@ -39,6 +39,7 @@ def test_sequences_reach_everything() -> None:
         "cache_ejected",
         "cache_expired",
         "sync_packets",
+        "sync_pages",
         "unparked",
     ):
         assert total[name] > 0, name
