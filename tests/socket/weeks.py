@@ -32,7 +32,9 @@ VISIT_S = 100  # also on a lossy line, and after a sleep, a visit this long brin
 CALM_GLANCE_S = 15  # the same for a start, if the line and the servers have no trouble
 OVERLAP_S = 6 * HOUR_S + 120  # the last walk of a visit may be a few heartbeats old
 SMALL_CACHE_BYTES = 32_768  # about the events of one sitting
+CONFIRMATION_S = 5
 NOTICE = "events_missed"
+SLOW_START = "unreachable"  # a lossy line can spoil three NAT discoveries in a row
 TRUE_WARNINGS = "events may be missing", "a port that the options name is in use"
 
 
@@ -166,7 +168,8 @@ def list_broken_promises(week: Week, run: Run) -> Iterator[str]:
         for fault, times_s in judge_events(week, run, number).items():
             yield f"member {number}: {fault}, at {times_s} s"
         yield from (f"member {number}: {fault}" for fault in judge_notices(week, run, number))
-    yield from (text for text in run.errors if not any(true in text for true in TRUE_WARNINGS))
+    allowed = [*TRUE_WARNINGS, *[SLOW_START] * bool(week.population.loss)]
+    yield from (text for text in run.errors if not any(true in text for true in allowed))
 
 
 def list_events(run: Run, member: int) -> Iterator[tuple[str, float]]:
@@ -178,6 +181,20 @@ def list_events(run: Run, member: int) -> Iterator[tuple[str, float]]:
                 yield text, (at_ms - run.start_ms) / 1000
 
 
+def list_resent(week: Week, run: Run) -> Iterator[str]:
+    """Yields the events whose sender has quit before the confirmation, and has returned only after
+    the servers had forgotten them. Only a member with a saved state can tell them from new ones.
+    """
+    taken_again = {text for _, text in run.old_events}
+    for number, sender in enumerate(run.journals):
+        ends_ms = [run.start_ms + 1000 * each.until_s for each in week.list_visits(number)]
+        for at_ms, _, _, text in sender.sent:
+            if text in taken_again and any(
+                0 <= ms - at_ms < 1000 * CONFIRMATION_S for ms in ends_ms
+            ):
+                yield text
+
+
 def judge_events(week: Week, run: Run, member: int) -> dict[str, list[int]]:
     """Returns the times of the events that have each fault."""
     journal, visits = run.journals[member], week.list_visits(member)
@@ -187,6 +204,8 @@ def judge_events(week: Week, run: Run, member: int) -> dict[str, list[int]]:
         at = bisect.bisect(visits, (at_ms - run.start_ms) / 1000 + 1, key=lambda v: v.from_s)
         copies[text].append(visits[max(at - 1, 0)].start)
     has_notice = any(code == NOTICE for _, code in journal.errors)
+    saves = member in week.savers
+    may_repeat = set() if saves else set(list_resent(week, run))
 
     faults = defaultdict(list)
     for text, emitted_s in list_events(run, member):
@@ -201,7 +220,7 @@ def judge_events(week: Week, run: Run, member: int) -> dict[str, list[int]]:
             faults["an event is lost"].append(round(emitted_s))
         elif not copies[text] and not has_notice:
             faults["an event is lost without a notice"].append(round(emitted_s))
-        if is_repeated(copies[text], member in week.savers, arrived_s, full_visits):
+        if text not in may_repeat and is_repeated(copies[text], saves, arrived_s, full_visits):
             faults["an event is repeated"].append(round(emitted_s))
     return faults
 
@@ -220,6 +239,8 @@ def judge_notices(week: Week, run: Run, member: int) -> Iterator[str]:
     full_visits = week.list_full_visits(member)
     counts = Counter()
     for at_ms, code in journal.errors:
+        if code == SLOW_START and week.population.loss:
+            continue
         at_s = (at_ms - run.start_ms) / 1000
         visit = next(each for each in reversed(visits) if each.from_s - 1 <= at_s)
         left_s = max((each.from_s for each in full_visits if each.until_s < at_s), default=0)
