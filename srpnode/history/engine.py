@@ -170,6 +170,7 @@ class Engine(Protocol):
     CONFLICT may rest on stale bounds too, because it only makes the client read again.
     """
 
+    commit_bytes: int  # the most that one append() takes, unless it has only one record
     poll_s: float  # how often to look for changes that watch() has missed
     sync_s: float  # a power cut can undo a commit for so long
     warning: str  # why the engine is at risk, as of the last usage()
@@ -194,7 +195,7 @@ class Engine(Protocol):
         """Looks for damage that would hide records from a walk through the rooms."""
 
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
-        """Commits at most one page, in order. None stands for a record that did not fit.
+        """Commits the records in order. None stands for a record that did not fit.
 
         The engine sets the positions.
         """

@@ -61,6 +61,7 @@ class SqliteEngine:
     which need little free space and hold up no other room. SQLite overwrites them with zeros.
     """
 
+    commit_bytes = 1 << 20
     poll_s = 1.0
     sync_s = 0.0
 

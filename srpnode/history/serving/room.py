@@ -309,10 +309,11 @@ class RoomLog:
 
     async def _write(self) -> None:
         while self._queue:
+            size_max = PAGE_BYTES if self.listeners else self._engine.commit_bytes  # they get pages
             group = []
             size = 0
             for _ in range(min(len(self._queue), PAGE_RECORDS)):
-                if (size := size + self._queue[0][0].record.size) > PAGE_BYTES:
+                if (size := size + self._queue[0][0].record.size) > size_max:
                     break
                 group.append(self._queue.popleft())
             try:
@@ -324,7 +325,7 @@ class RoomLog:
                 for (*_, done), result in zip(group, results, strict=True):
                     if not done.done():
                         done.set_result(result)
-                if 0 < len(self._queue) < LINGER_RECORDS:
+                if 0 < len(self._queue) < LINGER_RECORDS and size <= PAGE_BYTES:
                     await asyncio.sleep(LINGER_S)  # a busy room is cheaper in larger batches
         self._is_writing = False
         self._writer = None

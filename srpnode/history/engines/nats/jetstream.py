@@ -64,6 +64,7 @@ class Watch:
 class JetStreamEngine:
     """Implements Engine."""
 
+    commit_bytes = PAGE_BYTES
     poll_s = 15.0
     sync_s = 180.0  # by default, NATS syncs every two minutes
 
