@@ -4,7 +4,6 @@
 The node itself uses the C functions directly.
 """
 
-import hashlib
 import json
 
 from libc.stdint cimport int32_t, uint8_t, uint32_t
@@ -95,13 +94,12 @@ cdef bytes read_field(const uint8_t *datagram, srp.Frame *frame, int field):
     return (datagram + frame.field[field].at)[:frame.field[field].len]
 
 
-cdef bytes hash_without(bytes data, bytes part):
-    """SHA-256 of the data without the first occurrence of one of its parts."""
-    cdef bytes rest = data.replace(part, b"", 1)
+cdef bytes hash_bytes(bytes data):
+    """SHA-256, at a fraction of hashlib's cost for short inputs."""
     cdef srp.Part whole
     cdef uint8_t digest[32]
-    whole.at = <const uint8_t *>rest
-    whole.len = <uint32_t>len(rest)
+    whole.at = <const uint8_t *>data
+    whole.len = <uint32_t>len(data)
     srp.sha256(&whole, 1, digest)
     return digest[:32]
 
@@ -133,7 +131,7 @@ def identify_record(bytes record not None, bytes cluster_id, bytes room_id, int 
             event_id = read_field(datagram, &frame, srp.USR1)
         datagram += size
         count += 1
-    return hash_without(record, tag), event_id
+    return hash_bytes(record.replace(tag, b"", 1)), event_id
 
 
 def read_message(bytes data not None):
@@ -162,7 +160,7 @@ def write_message(message):
 
 def sha256(*parts):
     """SHA-256 of byte strings, one after the other."""
-    return hashlib.sha256(b"".join(parts)).digest()
+    return hash_bytes(b"".join(parts))
 
 
 def split(bytes message not None, str meta not None="{}", *, ts, bint with_head=False):
@@ -184,7 +182,7 @@ def split(bytes message not None, str meta not None="{}", *, ts, bint with_head=
     packets = [{"index": 0, "message": head, "packet_id": head_id, "previous_id": UNSET,
                 "next_id": UNSET}]
     for index, fragment in enumerate(fragments, 1):
-        packet_id = sha256(sha256(packets[-1]["packet_id"]), sha256(fragment))
+        packet_id = hash_bytes(hash_bytes(packets[-1]["packet_id"]) + hash_bytes(fragment))
         packets[-1]["next_id"] = packet_id
         packets.append({
             "index": index, "message": fragment, "packet_id": packet_id, "previous_id": head_id,

@@ -16,8 +16,6 @@ from srpnode.rooms.data import encode
 from srpnode.rooms.errors import NotAcceptedError
 from srpnode.rooms.event import Event, Names, to_event
 
-# The log's readers take all other fields from an event's first packet.
-FRAGMENT_FIELDS = ("kind", "cluster_id", "subcluster_id", "index", "packet_id", "message")
 UNPROVED = (
     "skipping a stored event without a valid signature of its author, and counting further ones as "
     "drop_history_unproved"
@@ -25,10 +23,19 @@ UNPROVED = (
 
 
 def to_datagrams(packets: list[dict[str, Any]]) -> list[bytes]:
-    """For an event that is never gossiped."""
+    """For an event that is never gossiped: readers take the other fields from its first packet."""
     first, *fragments = packets
-    shortened = ({name: each[name] for name in FRAGMENT_FIELDS} for each in fragments)
-    return [codec.encode(**each) for each in (first, *shortened)]
+    return [codec.encode(**first)] + [
+        codec.encode(
+            each["kind"],
+            cluster_id=each["cluster_id"],
+            subcluster_id=each["subcluster_id"],
+            index=each["index"],
+            packet_id=each["packet_id"],
+            message=each["message"],
+        )
+        for each in fragments
+    ]
 
 
 class Missing(Enum):

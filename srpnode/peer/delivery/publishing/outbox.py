@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from srpnode.core import codec
@@ -26,7 +27,6 @@ class Entry:
     shared_key: bytes
     datagrams: list[bytes]
     expires_s: float = math.inf
-    ids: list[bytes] = field(init=False)
     subcluster_id: bytes = field(init=False)
     sent: int = 0
     confirmed: int = 0
@@ -44,8 +44,11 @@ class Entry:
     place: Place | None = None  # where it last waited after a refusal
 
     def __post_init__(self) -> None:
-        self.ids = [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]
         self.subcluster_id = codec.decode(self.datagrams[0])["subcluster_id"]
+
+    @cached_property
+    def ids(self) -> list[bytes]:
+        return [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]
 
     @property
     def size(self) -> int:
@@ -54,7 +57,7 @@ class Entry:
 
     @property
     def is_large(self) -> bool:
-        return len(self.ids) > SMALL_PACKETS_MAX
+        return len(self.datagrams) > SMALL_PACKETS_MAX
 
     @property
     def may_be_passed(self) -> bool:
@@ -75,13 +78,13 @@ class Outbox:
 
     def add(self, entry: Entry) -> None:
         self.entries[entry] = None
-        self._packets[entry.is_large] += len(entry.ids)
+        self._packets[entry.is_large] += len(entry.datagrams)
         self.expiry_s = min(self.expiry_s, entry.expires_s)
 
     def remove(self, entry: Entry) -> None:
         if entry in self.entries:
             del self.entries[entry]
-            self._packets[entry.is_large] -= len(entry.ids)
+            self._packets[entry.is_large] -= len(entry.datagrams)
 
     def expire(self, now_s: float) -> list[Entry]:
         """Returns and removes the events whose time to live is over."""
