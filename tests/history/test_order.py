@@ -56,6 +56,26 @@ async def test_an_append_that_follows_a_failure_is_not_stored(stage, size):
 
 
 @staged
+async def test_large_appends_that_wait_share_a_commit_in_their_order(sqlite):
+    room, engine = await sqlite.room(), sqlite.service._store.engine
+    records = [room.make(50_000) for _ in range(12)]
+    commit, sizes = engine.append, []
+
+    async def append(room, appends):
+        await may_commit.wait()
+        sizes.append(len(appends))
+        return await commit(room, appends)
+
+    engine.append, may_commit = append, asyncio.Event()
+    responses = [(await send(room, record))[1] for record in records]
+    await room.read_all()  # the service has taken all earlier requests
+    may_commit.set()
+    await asyncio.wait(responses)
+
+    assert (sizes, await room.read_all()) == ([1, 11], records)
+
+
+@staged
 async def test_an_append_may_follow_one_that_exceeded_the_quota(stage):
     stage.configure(history_room_bytes=2_000)
     room = await stage.room()

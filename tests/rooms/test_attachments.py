@@ -3,6 +3,7 @@
 import asyncio
 import io
 import random
+from itertools import pairwise
 from unittest import mock
 
 import pytest
@@ -60,6 +61,26 @@ async def test_both_directions_continue_after_lost_connections(world):
     await room.download(reference, to=world.folder / "copy", on_progress=cut_sometimes)
 
     assert (world.folder / "copy").read_bytes() == PHOTO
+
+
+@pytest.mark.parametrize(("delay_s", "window"), [(0.01, 16), (0.1, 4)])
+@simulated
+async def test_more_parts_are_in_flight_only_on_a_fast_link(world, delay_s, window):
+    room = await join(world)
+    content = 4 * PHOTO
+    source = io.BytesIO(content)
+    positions = [(0, 0)]  # the bytes that are confirmed, and those that are read
+
+    def note_and_cut(done, _):
+        positions.append((done, source.tell()))
+        if source.tell() == len(content) > positions[-2][1]:
+            world.cut()
+
+    with mock.patch("tests.support.clients.simulated.DELAY_S", delay_s):
+        reference = await room.upload(source, on_progress=note_and_cut)
+
+    assert max(read - done for (done, _), (_, read) in pairwise(positions)) == window * PART_BYTES
+    assert await room.download(reference) == content
 
 
 @pytest.mark.parametrize("key", ["history_bytes", "history_room_bytes", "history_source_bytes"])

@@ -7,6 +7,7 @@ import { PassThrough, Writable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { Clock } from '../src/base/clock.js'
+import { PART_BYTES } from '../src/rooms/attachments/layout.js'
 import { Slots } from '../src/rooms/slots.js'
 import { range, scenario } from './stage.js'
 
@@ -36,6 +37,32 @@ scenario('uploads whose streams are silent delay no other', async ({ stage, room
 
   assert.equal((await stage.wait(room.upload(Uint8Array.of(1)))).size, 1)
 })
+
+for (const [link, delayMs, window] of [
+  ['a fast', 0, 16],
+  ['a slow', 200, 4]
+]) {
+  scenario(`${window} parts are in flight on ${link} link`, async ({ stage, room }) => {
+    const file = Buffer.alloc(40 * PART_BYTES, 'content')
+    const { socket } = room.client.network.log.connection
+    const { send } = socket
+    let sentParts = 0
+    let mostParts = 0
+    socket.send = message => {
+      if (message.length > PART_BYTES) sentParts++
+      stage.after(delayMs, () => send(message))
+    }
+    let doneParts = 0
+    const onProgress = doneBytes => {
+      mostParts = Math.max(mostParts, sentParts - doneParts)
+      doneParts = doneBytes / PART_BYTES
+    }
+
+    await stage.wait(room.upload(file, { onProgress }))
+
+    assert.equal(mostParts, window)
+  })
+}
 
 scenario('a download that waits at its end follows no feed', async ({ stage, room }) => {
   const reference = await stage.wait(room.upload(Uint8Array.of(1)))

@@ -166,12 +166,16 @@ async def _send_file(source: IO[bytes], upload: Upload, caller: Caller) -> str:
     digest = sha256()
     has_ended = False
     while not has_ended:
-        content = await caller.waits.run(asyncio.to_thread(source.read, layout.PART_BYTES), None)
+        parts = max(1, upload.free_parts) if total_bytes else 1  # a stream may be slow
+        reading = asyncio.to_thread(source.read, parts * layout.PART_BYTES)
+        content = await caller.waits.run(reading, None)
         digest.update(content)
         has_ended = not content
-        if content or not upload.size:
-            upload.add(content)
-        while upload.is_full or (has_ended and not upload.is_stored):
+        for at in range(0, len(content), layout.PART_BYTES):
+            upload.add(content[at : at + layout.PART_BYTES])
+        if not upload.size:
+            upload.add(b"")
+        while upload.free_parts < 1 or (has_ended and not upload.is_stored):
             await caller.wait(upload.wait_for_progress())
         await caller.report(upload.stored_bytes, upload.size if has_ended else total_bytes)
     return digest.hexdigest()

@@ -1,5 +1,7 @@
 """Appends the parts of one file to its feed, a few at a time. They are only ever in memory."""
 
+from srpnode.core.logwire import PART_BYTES
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.log.appender import PARTS_IN_FLIGHT, Appender
 from srpnode.peer.delivery.publishing.outbox import Entry, Outbox
 from srpnode.peer.delivery.room import Room
@@ -8,6 +10,11 @@ from srpnode.peer.waiting import Waiters
 from srpnode.rooms.attachments.layout import pack_part
 from srpnode.rooms.errors import DAILY_LIMIT, NotAcceptedError
 from srpnode.rooms.server import Server
+
+# The server commits many parts at once more cheaply. Other requests wait behind the parts in
+# flight, so the window grows only while they are confirmed within QUICK_S.
+WINDOW_MAX = 16
+QUICK_S = 0.1
 
 
 class Upload:
@@ -23,6 +30,8 @@ class Upload:
         self._feed = feed
         self._outbox = Outbox()
         self._sizes: dict[Entry, int] = {}
+        self._added_s: dict[Entry, float] = {}
+        self._window = PARTS_IN_FLIGHT
         self._refusal: HistoryError | None = None
         self._waiters = Waiters()
         self._appender = Appender(server.log, self._outbox, self._on_response, self._on_limit)
@@ -30,8 +39,8 @@ class Upload:
         server.log.note_call()
 
     @property
-    def is_full(self) -> bool:
-        return len(self._sizes) >= PARTS_IN_FLIGHT
+    def free_parts(self) -> int:
+        return self._window - len(self._sizes)
 
     @property
     def is_stored(self) -> bool:
@@ -51,6 +60,7 @@ class Upload:
         entry = pack_part(self._feed, self.size, content)
         self.size += len(content)
         self._sizes[entry] = len(content)
+        self._added_s[entry] = monotonic()
         self._outbox.add(entry)
         self._appender.add(entry)
 
@@ -84,7 +94,13 @@ class Upload:
             self._refusal = self._refusal or error
         else:
             self.stored_bytes += self._sizes.pop(entry)
+            self._resize_window(monotonic() - self._added_s.pop(entry))
         self._waiters.check()
+
+    def _resize_window(self, delay_s: float) -> None:
+        wanted = self._window + (1 if delay_s < QUICK_S else -1)
+        self._window = max(PARTS_IN_FLIGHT, min(wanted, WINDOW_MAX))
+        self._appender.bytes_max = self._window * PART_BYTES
 
     def _on_limit(self, entry: Entry, _: HistoryError) -> None:
         self._on_response(entry, HistoryError(DAILY_LIMIT, "quota"))

@@ -2,10 +2,15 @@
 
 import { HistoryError, StalledError } from '../../base/errors.js'
 import { Appender } from '../../delivery/log/appender.js'
-import { PARTS_IN_FLIGHT } from '../../wire/logwire.js'
+import { PARTS_IN_FLIGHT, PART_BYTES } from '../../wire/logwire.js'
 import { DAILY_LIMIT, NoHistoryError, NotAcceptedError } from '../errors.js'
 import { until } from '../waiting.js'
 import { packPart } from './layout.js'
+
+// The server commits many parts at once more cheaply. Other requests wait behind the parts in
+// flight, so the window grows only while they are confirmed within QUICK_MS.
+const WINDOW_MAX = 16
+const QUICK_MS = 100
 
 /** @typedef {import('../../delivery/publishing/publisher.js').Entry} Entry */
 
@@ -14,8 +19,9 @@ export class Upload {
   size = 0 // of the parts that were added
   storedBytes = 0
   hasLeftParts = false // the server has a part, or may have
-  /** @type {Map<Entry, number>} */
-  #sizes = new Map()
+  /** @type {Map<Entry, {size: number, addedMs: number}>} */
+  #parts = new Map()
+  #window = PARTS_IN_FLIGHT
   /** @type {(Error & {code?: string}) | undefined} */
   #refusal
   #appender
@@ -40,11 +46,11 @@ export class Upload {
   }
 
   get isFull() {
-    return this.#sizes.size >= PARTS_IN_FLIGHT
+    return this.#parts.size >= this.#window
   }
 
   get isStored() {
-    return this.#sizes.size === 0
+    return this.#parts.size === 0
   }
 
   get isInFlight() {
@@ -57,15 +63,15 @@ export class Upload {
     const entry = /** @type {Entry} */ ({ packer: this.feed, packets })
     this.#throwIfRefused()
     this.size += content.length
-    this.#sizes.set(entry, content.length)
+    this.#parts.set(entry, { size: content.length, addedMs: this.log.clock.now() })
     this.#appender.add(entry)
     this.#work()
   }
 
   /** @param {import('../arguments.js').Wait} wait */
   async waitForProgress(wait) {
-    const count = this.#sizes.size
-    const hasNews = () => this.#sizes.size < count || this.#refusal || this.server.findObstacle()
+    const count = this.#parts.size
+    const hasNews = () => this.#parts.size < count || this.#refusal || this.server.findObstacle()
     const isInTime = await until(this.log.waiters, hasNews, wait)
     this.#throwIfRefused()
     if (isInTime) return
@@ -76,7 +82,7 @@ export class Upload {
   /** Parts that are in flight can still be stored. */
   stop() {
     this.log.watchers.delete(this.#work)
-    for (const entry of this.#sizes.keys()) this.#appender.remove(entry)
+    for (const entry of this.#parts.keys()) this.#appender.remove(entry)
   }
 
   #throwIfRefused() {
@@ -89,10 +95,19 @@ export class Upload {
 
   /** @param {Entry} entry */
   #confirm(entry) {
-    this.storedBytes += this.#sizes.get(entry)
-    this.#sizes.delete(entry)
+    const { size, addedMs } = this.#parts.get(entry)
+    this.storedBytes += size
+    this.#resizeWindow(this.log.clock.now() - addedMs)
+    this.#parts.delete(entry)
     this.#appender.remove(entry)
     this.log.waiters.notifySoon()
+  }
+
+  /** @param {number} delayMs */
+  #resizeWindow(delayMs) {
+    const wanted = this.#window + (delayMs < QUICK_MS ? 1 : -1)
+    this.#window = Math.max(PARTS_IN_FLIGHT, Math.min(wanted, WINDOW_MAX))
+    this.#appender.bytesMax = this.#window * PART_BYTES
   }
 
   /** @param {Error} error */
