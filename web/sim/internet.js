@@ -27,6 +27,7 @@ const LACKING_MS = 120_000
 
 export class VirtualClock extends Clock {
   yieldIfDue = () => null // work takes no virtual time
+  afterInput = callback => callback() // so no datagram waits
 
   constructor(host) {
     super()

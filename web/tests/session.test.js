@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import sodium from 'libsodium-wrappers'
-import { concat, fromHex, toBytes, toHex, toText } from '../src/base/bytes.js'
+import { concat, fromHex, readUint, toBytes, toHex, toText } from '../src/base/bytes.js'
 import { Channel, writeRecord } from '../src/delivery/sessions/channel.js'
 import { decode, encode } from '../src/wire/packet.js'
 import { Packer, hashName } from '../src/wire/packing.js'
@@ -91,6 +91,31 @@ test('messages, acknowledgements and the goodbye', () => {
   ])
   assert.deepEqual(b.heard, [session.reliableText, session.unreliableText])
 })
+
+for (const [pace, stepMs, acks] of [
+  ['quickly', 0, 2],
+  ['slowly', 5, 6]
+]) {
+  test(`24 segments that wait in the socket and are read ${pace} get ${acks} ACKs`, () => {
+    const [a, b] = ends()
+    const later = []
+    let nowMs = 0
+    b.channel.clock = { ...clock, now: () => nowMs, afterInput: task => later.push(task) }
+    b.channel.receiver.acknowledgedMs = 0
+    const eventHash = hashName(vectors.event)
+    const payload = new Uint8Array(25 * 930)
+    a.channel.sender.enqueue({ record: writeRecord({ eventHash, sentMs: 0, payload }) })
+
+    for (const hex of a.sent.slice(0, 24)) {
+      nowMs += stepMs
+      b.channel.receive(b.cipher.open(read(hex)))
+    }
+    for (const task of later) task()
+
+    assert.equal(b.sent.length, acks)
+    assert.equal(readUint(a.cipher.open(read(b.sent.at(-1))), 9, 8), 24)
+  })
+}
 
 for (const [name, ofA, ofB] of [
   ['another signing key', { seed: vectors.sharedKey }, {}],

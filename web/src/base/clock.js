@@ -1,6 +1,6 @@
 /** Time and timers. A simulation has its own. */
 
-import { yieldIfDue } from './turn.js'
+import { afterInput, yieldIfDue } from './turn.js'
 
 const DELAY_MAX_MS = 2 ** 31 - 1 // beyond it, setTimeout() fires at once
 
@@ -63,6 +63,14 @@ export class Clock {
       this.every(ms, callback)
       callback()
     })
+  }
+
+  /**
+   * Calls back once the datagrams that have arrived are read.
+   * @param {() => void} callback
+   */
+  afterInput(callback) {
+    afterInput(callback)
   }
 
   /** For each step of long work: a promise to await if other tasks need a turn, or null. */

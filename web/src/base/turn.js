@@ -28,6 +28,9 @@ function queueTask(task) {
   port2.postMessage(null)
 }
 
+/** @param {() => void} task  which a page runs at once, because each datagram has its own task */
+export const afterInput = task => (setImmediate ? void setImmediate(task) : task())
+
 function endTurn() {
   startedMs = undefined
 }

@@ -226,7 +226,10 @@ export class UdpLink {
   take({ address, port }, datagram, role) {
     if (this.reflection.take(datagram, role) || role === 'probe') return
     if (isIpv6(address) && /[%.]/.test(address)) return // link-local, or embeds IPv4
-    this.receive({ address, port }, new Uint8Array(datagram)) // slice() of a Buffer is no copy
+    // slice() of a Buffer is no copy, and a view would keep a larger buffer in memory.
+    const isWhole = datagram.length === datagram.buffer.byteLength
+    const bytes = isWhole ? new Uint8Array(datagram.buffer) : new Uint8Array(datagram)
+    this.receive({ address, port }, bytes)
   }
 
   /**

@@ -1,7 +1,8 @@
 /** Packets of the Stream Relay Protocol, as datagrams: docs/internals/protocol.md. */
 
-import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, isEqual, toBytes, toText } from '../base/bytes.js'
+import { createSha256, sha256 } from '../base/hash.js'
+import { allocateBrief } from '../base/pool.js'
 import { readMessage } from './message.js'
 
 export const PING = 1
@@ -65,8 +66,9 @@ const FIELDS = /** @type {const} */ ([
 /**
  * A datagram. `json` stands for the message if there is one.
  * @param {Partial<Packet>} packet
+ * @param {{isBrief?: boolean}} [use]  isBrief: see pool.js
  */
-export function encode(packet) {
+export function encode(packet, { isBrief = false } = {}) {
   const fields = FIELDS.map(([name]) => packet[name] ?? UNSET)
   if (packet.json) fields[9] = toBytes(JSON.stringify(packet.json))
   const [, , previousId, packetId, nextId] = fields
@@ -74,8 +76,8 @@ export function encode(packet) {
     fields[3] = sha256(concat(previousId, fields[9], nextId))
   }
   const size = fields.reduce((sum, field) => sum + 2 + field.length, FIELDS_AT)
-  const datagram = new Uint8Array(size)
-  const view = new DataView(datagram.buffer)
+  const datagram = isBrief ? allocateBrief(size) : new Uint8Array(size)
+  const view = new DataView(datagram.buffer, datagram.byteOffset)
   view.setUint32(0, MAGIC)
   view.setUint8(4, packet.type)
   view.setUint16(5, VERSION)
@@ -159,8 +161,7 @@ export function withTtl(datagram, ttl) {
  * @param {Packet} packet
  */
 export function fingerprint(packet) {
-  const hash = sha256
-    .create()
+  const hash = createSha256()
     .update(Uint8Array.of(packet.type))
     .update(packet.datagram.subarray(INDEX_AT, TTL_AT))
     .update(packet.datagram.subarray(FIELDS_AT))

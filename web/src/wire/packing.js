@@ -12,7 +12,6 @@
  * their rooms sign the payload, and mask that signature under the room key.
  */
 
-import { sha256 } from '@noble/hashes/sha2.js'
 import sodium from 'libsodium-wrappers'
 import {
   concat,
@@ -27,6 +26,7 @@ import {
 import { TooLargeError } from '../base/errors.js'
 import { Message } from '../base/events.js'
 import { free } from '../base/free.js'
+import { sha256 } from '../base/hash.js'
 import { RecentIds, readId } from '../base/ids.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { encodeValue } from '../base/values.js'

@@ -10,6 +10,7 @@
  */
 
 import { concat, readUint, toUint } from '../../base/bytes.js'
+import { concatBrief } from '../../base/pool.js'
 import { Recovery, SPAN, hasArrived } from './congestion.js'
 import { Joiner, PART, Splitter } from './parts.js'
 import { MESSAGE_BYTES_MAX } from '../../wire/packing.js'
@@ -25,6 +26,7 @@ export const FRAME_OVERHEAD_BYTES = 196 // of a segment in a datagram
 const SEGMENT_MIN_BYTES = 352 // the datagram fits an MTU of 576
 const DATAGRAM_BYTES = 1014
 const ACK_EVERY = 4 // full segments
+const ACK_BATCH_MAX = 16 // segments of a fast transfer that were waiting in our socket
 const ACK_DELAY_MS = 5
 const GIVE_UP_MS = 45_000
 const CLOSE_COPIES = 3
@@ -190,8 +192,8 @@ class Sender {
   cutBytes = 0
   unsentBytes = 0
   queuedBytes = 0
-  /** @type {Map<number, Uint8Array>} */
-  segments = new Map() // the frames of those not yet handed to the application
+  /** @type {Map<number, Uint8Array[]>} */
+  segments = new Map() // the pieces of the frames of those not yet handed to the application
   recovery = new Recovery()
   heardMs = 0
   timerMs = Infinity
@@ -251,9 +253,9 @@ class Sender {
     const frames = due.map(index => {
       if (segments.has(index)) owner.count('segments_retransmitted')
       else segments.set(index, this.cut(index, size))
-      return cipher.seal(segments.get(index))
+      return cipher.seal(concatBrief(segments.get(index)))
     })
-    frames.unshift(...this.copiesAheadOf(due).map(segment => cipher.seal(segment)))
+    frames.unshift(...this.copiesAheadOf(due).map(parts => cipher.seal(concatBrief(parts))))
     for (const frame of frames) owner.send(frame, true)
     this.armTimer()
   }
@@ -280,7 +282,8 @@ class Sender {
    * @param {number} size
    */
   cut(index, size) {
-    const parts = []
+    /** @type {Uint8Array[]} */
+    const parts = [Uint8Array.of(DATA), toUint(index, 8)]
     for (let room = size; room && this.uncut;) {
       const { record } = this.uncut.message
       const part = record.subarray(this.cutBytes, this.cutBytes + room)
@@ -293,7 +296,7 @@ class Sender {
       this.uncut = this.uncut.next
       this.cutBytes = 0
     }
-    return concat(Uint8Array.of(DATA), toUint(index, 8), ...parts)
+    return parts
   }
 
   /** @param {import('./congestion.js').Ack} ack */
@@ -371,15 +374,17 @@ class Receiver {
   onData(index, bytes) {
     const { clock, owner } = this.channel
     if (this.has(index)) owner.doubt?.()
-    const isRapid = owner.batches && clock.now() - this.acknowledgedMs < ACK_DELAY_MS
-    const expectsMore = isRapid || bytes.length >= SEGMENT_BYTES
+    const isRapid = clock.now() - this.acknowledgedMs < ACK_DELAY_MS
+    const expectsMore = (owner.batches && isRapid) || bytes.length >= SEGMENT_BYTES
     const isRoutine = index === this.next && !this.buffered.size && expectsMore
     if (index >= this.next && index < this.next + SPAN) this.buffered.set(index, bytes)
     while (this.buffered.has(this.next) && this.channel.isOpen) {
       this.consume(this.buffered.get(this.next))
       this.buffered.delete(this.next++)
     }
-    if (++this.unacknowledged >= ACK_EVERY || !isRoutine) return this.acknowledge()
+    const most = isRapid ? ACK_BATCH_MAX : ACK_EVERY
+    if (++this.unacknowledged >= most || !isRoutine) return this.acknowledge()
+    if (this.unacknowledged === ACK_EVERY) return clock.afterInput(() => this.acknowledge())
     if (this.isTimerSet) return
     this.isTimerSet = true
     clock.after(ACK_DELAY_MS, () => {

@@ -7,8 +7,8 @@
  *   - An upload that returns no reference erases its feed. The client keeps trying until it closes.
  */
 
-import { sha256 } from '@noble/hashes/sha2.js'
 import { fromHex, randomBytes, toHex } from '../../base/bytes.js'
+import { createSha256 } from '../../base/hash.js'
 import { Archive } from '../../delivery/log/archive.js'
 import { keyPairOf } from '../../wire/crypto.js'
 import { Packer } from '../../wire/packing.js'
@@ -216,12 +216,13 @@ async function erase(archive, endMs) {
  */
 async function sendFile(source, upload, caller, pause) {
   const isBusy = () => upload.isInFlight
-  const digest = sha256.create()
+  const digest = createSha256()
   for (;;) {
     const { done, value } = await pause(source.parts.next(), isBusy)
     if (value) {
       digest.update(value)
       upload.add(value)
+      await upload.log.clock.yieldIfDue()
     }
     while (upload.isFull || (done && !upload.isStored)) await upload.waitForProgress(caller)
     if (done) return toHex(digest.digest())
@@ -238,7 +239,7 @@ async function sendFile(source, upload, caller, pause) {
  */
 async function receiveFile(reader, reference, write) {
   const tail = []
-  const digest = sha256.create()
+  const digest = createSha256()
   let size = 0
   for await (const { event, isAtEnd } of reader.follow('start')) {
     if (isAtEnd) throw gone()

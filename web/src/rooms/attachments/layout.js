@@ -77,7 +77,7 @@ export function readReference(given) {
 export function packPart(feed, offset, content) {
   const payload = concat(BYTES_PREFIX, toUint(offset, OFFSET_BYTES), content)
   const [first, ...fragments] = feed.pack(PART, payload, { clock: 1 })
-  const shortened = fragments.map(each => ({ datagram: encode(shorten(each)) }))
+  const shortened = fragments.map(each => ({ datagram: encode(shorten(each), { isBrief: true }) }))
   free(payload)
   if (fragments.length) free(fragments[0].message) // all are views of the sealed payload
   return [decode(encode(first)), ...shortened]
