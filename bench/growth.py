@@ -4,6 +4,9 @@ send        `srpnode room send` with piped lines; CPU time of the command and th
 gather      the same events from asyncio.gather() in Python; likewise
 read        `srpnode room read` of as many events; likewise
 listeners   a listener for each name of a room, with ten events each; CPU time of the server
+stream      a byte stream between two peers in one Node.js process; CPU time of it and the server
+upload-python, upload-node, download-python, download-node
+            an attachment; CPU time of the client and the server
 
 With --released, the last release runs the command and the server too. It needs `make released`.
 With --nats, the server is the HTTP service, whose three NATS servers are not counted.
@@ -17,6 +20,7 @@ import subprocess
 import time
 from contextlib import ExitStack
 
+from bench.support import bulk
 from bench.support.servers import cpu_s_of
 from srpnode import Event, create_secret, join
 from tests.support.base.waiting import eventually_async
@@ -24,7 +28,7 @@ from tests.support.clients.release import RELEASED, TODAY, Version
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.site import Site
 
-APPLICATION = '[[application]]\nname = "bench"\nhistory = "7d"'
+APPLICATION = '[[application]]\nname = "bench"\nhistory = "7d"\nhistory_source_bytes = 0'
 EVENTS_PER_NAME = 10
 
 
@@ -83,7 +87,7 @@ async def listen(site: Site, names: list[str]) -> float:
         return cpu_s_of(site.service.process.pid) - before_s
 
 
-ROWS = {"send": send, "gather": gather, "read": read, "listeners": listeners}
+ROWS = {"send": send, "gather": gather, "read": read, "listeners": listeners, **bulk.ROWS}
 
 
 def measure(label: str, version: Version, options: argparse.Namespace) -> None:
@@ -91,8 +95,10 @@ def measure(label: str, version: Version, options: argparse.Namespace) -> None:
         nats = stack.enter_context(Cluster()) if options.nats else None
         engine = ["[history]", f'engine = "{nats.url}"'] if nats else []
         site = stack.enter_context(version.runs(Site(APPLICATION, *engine, gateway=False)))
+        sizes = {"listeners": options.names, **dict.fromkeys(bulk.ROWS, options.file_mb)}
+        sizes["stream"] = options.stream_mb
         for row in options.rows:
-            for size in options.names if row == "listeners" else options.lines:
+            for size in sizes.get(row, options.lines):
                 cpu_s = ROWS[row](version, site, size)
                 print(f"| {row} | {size} | {label} | {cpu_s:.2f} |", flush=True)
 
@@ -102,6 +108,8 @@ def main() -> None:
     parser.add_argument("rows", nargs="*", default=[*ROWS], help=", ".join(ROWS))
     parser.add_argument("--lines", nargs="+", type=int, default=[2000, 20_000])
     parser.add_argument("--names", nargs="+", type=int, default=[20, 300])
+    parser.add_argument("--stream-mb", nargs="+", type=int, default=[5, 50])
+    parser.add_argument("--file-mb", nargs="+", type=int, default=[4, 40])
     parser.add_argument("--nats", action="store_true")
     parser.add_argument("--released", action="store_true")
     options = parser.parse_args()
