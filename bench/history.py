@@ -21,13 +21,13 @@ from statistics import mean, median
 
 import aiohttp
 
-from bench.support.history_systems import EVENT_BYTES, NAME, Join, Nats, Plain, Sqlite
+from bench.support.history_systems import EVENT_BYTES, NAME, Join, Nats, Plain, Sqlite, SyncedNats
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.stage import Stage, until
 from tests.support.wire.log_client import Client, OpenRoom
 from tools.node import node, web_dir
 
-SYSTEMS = {"sqlite": Sqlite, "nats": Nats, "plain": Plain}
+SYSTEMS = {"sqlite": Sqlite, "nats": Nats, "synced": SyncedNats, "plain": Plain}
 EVENTS = IDLE_CLIENTS = 10_000
 MEMBERS = 300
 LATEST = 50

@@ -112,6 +112,7 @@ class Sqlite(AsyncExitStack):
 
 class Nats(Sqlite):
     title = "NATS engine"
+    settings = ""  # of JetStream
 
     def __init__(self, servers: int = 3, version: Version = TODAY) -> None:
         super().__init__(version)
@@ -122,12 +123,22 @@ class Nats(Sqlite):
         return [*super().pids, *(each.pid for each in self.cluster.processes.values())]
 
     async def start(self) -> None:
-        self.cluster = self.enter_context(Cluster(self.servers))
+        cluster = Cluster(self.servers)
+        for file in cluster.directory.glob("*.conf"):
+            file.write_text(file.read_text().replace("jetstream {", "jetstream {" + self.settings))
+        self.cluster = self.enter_context(cluster)
         await super().start(f'engine = "{self.cluster.url}"', f"replicas = {self.servers}")
 
     async def add_rooms(self, count: int) -> None:
         subjects = [subject_of(Room(CLUSTER_ID, os.urandom(32)), "batch") for _ in range(count)]
         await _publish_all(self.cluster, subjects, batches.encode([batches.Link()], [_filler()]))
+
+
+class SyncedNats(Nats):
+    """As the playbook sets it up."""
+
+    title = "synced NATS engine"
+    settings = "sync_interval: always,"
 
 
 class Plain(AsyncExitStack):
