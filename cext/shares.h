@@ -89,7 +89,8 @@ static inline void srp_free_share(srp_shares *t, uint32_t at)
 }
 
 /* Puts a share into the heap whose root is *link. */
-static inline void srp_rank_share(srp_share *all, uint32_t *link, uint32_t at)
+__attribute__((noinline, unused)) static void srp_rank_share(srp_share *all, uint32_t *link,
+                                                             uint32_t at)
 {
     all[at].rank = all[at].weight;
     for (unsigned depth = 0; *link != SRP_NONE; depth++) {
@@ -106,7 +107,8 @@ static inline void srp_rank_share(srp_share *all, uint32_t *link, uint32_t at)
 }
 
 /* Takes a share out of its heap. At each level below it, the larger child moves up. */
-static inline void srp_unrank_share(srp_share *all, uint32_t *link, uint32_t at)
+__attribute__((noinline, unused)) static void srp_unrank_share(srp_share *all, uint32_t *link,
+                                                               uint32_t at)
 {
     for (uint64_t path = all[at].key; *link != at; path >>= 1) link = &all[*link].child[path & 1u];
     uint32_t left = all[at].child[0], right = all[at].child[1];
