@@ -54,6 +54,7 @@ CLUSTERS = [named(f"cluster {i}") for i in range(6)]
 SUBCLUSTERS = [named(f"sub {i}") for i in range(3)]
 NAMES = [named(f"name {i}") for i in range(14)]
 PAGE_REQUESTS, LISTING = (b"\1", b"\x08"), b"\2"  # in usr1
+NIGHT_S = 7 * 3600  # packets with the default ttl are spare afterwards
 NAT_TYPES = [5, 7, 13, 15, 29, 31]
 
 
@@ -327,9 +328,9 @@ class Sequence:
         rng = self.rng
         guessed = self.packet_id()[:4] + rng.randrange(50).to_bytes(4)
         cursor = rng.choice([bytes(8), guessed, rng.choice(self.peers).given_cursor])
-        room = codec.decode(rng.choice([self.publish(peer), *self.published.values()]))
+        room = codec.decode(rng.choice([self.publish(peer), *inside.packets(self.node).values()]))
         since_s = rng.choice([0, self.world.wall_ms // 1000 - rng.randrange(100), 2**32 - 1])
-        body = rng.randbytes(8) + cursor + rng.choice([bytes(8), rng.randbytes(8)])
+        body = rng.randbytes(8) + cursor + rng.choice([bytes(8), rng.randbytes(8), b"\xff" * 8])
         body += peer.given_cookie.to_bytes(4) + (since_s % 2**32).to_bytes(4)
         return codec.encode(
             codec.SYNC,
@@ -493,9 +494,31 @@ class Sequence:
 
     def receive(self) -> None:
         """One datagram, honest or not, from where it claims to be or from elsewhere."""
+        peer = self.rng.choice(self.peers)
+        self.deliver(peer, self.datagram(peer))
+
+    def visit(self) -> None:
+        """A peer publishes, and later requests pages. Chance seldom finds that order."""
+        peer = self.rng.choice(self.peers)
+        self.greet(peer)
+        for _ in range(self.rng.choice([1, 4, 16])):
+            room = self.rng.choice(SUBCLUSTERS)
+            self.deliver(peer, peer.publish(self.rng.randbytes(1024), subcluster_id=room))
+        if self.rng.random() < 0.3:
+            self.world.pass_time(NIGHT_S)
+            self.time()
+            self.greet(peer)
+        for _ in range(4):
+            self.deliver(peer, self.page_request(peer))
+
+    def greet(self, peer: Liar) -> None:
+        """Validates a peer, and gives it a cookie."""
+        self.deliver(peer, peer.ping())
+        if peer.pings:
+            self.deliver(peer, peer.pong(peer.pings.pop()))
+
+    def deliver(self, peer: Liar, data: bytes) -> None:
         rng, world = self.rng, self.world
-        peer = rng.choice(self.peers)
-        data = self.datagram(peer)
         source = (
             peer.endpoint
             if rng.random() < 0.93
@@ -610,7 +633,7 @@ class Sequence:
                     1.0,
                     7.0,
                     world.keep_alive,
-                    rng.choice([100.0, 5000.0, 25_000.0, 10**7]),
+                    rng.choice([100.0, 5000.0, 10**7]),
                 ]
             )
         )
@@ -698,7 +721,9 @@ class Sequence:
 
     def step(self) -> None:
         what = self.rng.random()
-        if what < 0.62:
+        if what < 0.01:
+            self.visit()
+        elif what < 0.62:
             self.receive()
         elif what < 0.76:
             self.answer()
