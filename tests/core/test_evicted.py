@@ -2,6 +2,7 @@
 
 import json
 import random
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -106,6 +107,32 @@ def test_a_large_server_sends_a_small_one_no_packet_twice():
     assert small.missing(ids[-220:-100]) == [0, 0]
 
 
+def count_link_bytes(net, seconds):
+    net.link_bytes = 0
+    net.run(seconds)
+    return net.link_bytes
+
+
+@pytest.mark.parametrize("ratio", [2, 8])
+def test_unequal_servers_exchange_as_many_bytes_as_equal_ones(ratio):
+    equal, unequal = (aged_servers(each * SMALL_BYTES)[0] for each in (1, ratio))
+
+    assert count_link_bytes(unequal, 1800) < 1.25 * count_link_bytes(equal, 1800)
+
+
+def test_a_socket_peer_is_asked_about_a_packet_that_the_servers_no_longer_compare():
+    net, _, large, ids = aged_servers(8 * SMALL_BYTES)
+    member = net.client(1)
+    member.peer.pong = partial(member.peer.pong, cacheSize=1)
+
+    member.join(large.endpoints[0])
+    net.run(60)
+
+    questions = [sent.frame["message"] for sent in only(member.peer.received, codec.SYNC)]
+    prefix = ids[0].hex()[:8]
+    assert summaries.encode(prefix, *summaries.summarize(ids[:1], prefix)) in questions
+
+
 @pytest.mark.full
 def test_a_small_server_gets_the_packets_of_a_long_outage():
     net, small, _, ids = aged_servers()
@@ -173,6 +200,21 @@ def test_servers_of_different_sizes_are_calm_while_both_hold_six_hours():
 
     assert small.missing(ids) == [0, 0]
     assert (small.count("sync_summaries"), small.count("cache_inserted")) == before
+
+
+def test_a_flood_of_similar_ids_prevents_no_repair_between_unequal_servers():
+    net, small, large = aged_week()
+    net.alter = lambda _source, _to, data: data if len(data) < 1000 else None
+    lost = net.publish(large.endpoints[:1], size=900)
+    net.run(60)
+    for n in range(200):
+        net.publish(small.endpoints, sender=1, packet_id=n.to_bytes(32))
+    net.run(120)
+
+    net.alter = lambda _source, _to, data: data
+    net.run(600)
+
+    assert small.missing(lost) == [0, 0]
 
 
 def test_a_small_server_that_restarts_fetches_none_of_the_older_days():

@@ -23,6 +23,7 @@ ctypedef struct Saved:
 cdef inline void start(State *s) noexcept nogil:
     s.publish.began_s = s.now.s
     s.cache.evicted_s = s.now.s - AGES_S
+    s.cache.summarized_from_s = s.now.s - AGES_S
     s.publish.lost_s = s.now.s - AGES_S
 
 cdef inline void note_lost(State *s, uint32_t lost_s) noexcept nogil:
