@@ -24,6 +24,7 @@ KINDS = PLAIN, CONFINED, MODULE
 FULL = 6604
 ROOT = ""
 ROUNDS = 3
+LOSSY_ROUNDS = 6
 
 
 def settled(*arguments, **limits):
@@ -65,11 +66,11 @@ def test_a_lost_packet_of_a_new_room_comes_again_within_seconds(kind, losses):
     assert scene.ids[7] in scene.device.cache
 
 
-def test_a_member_that_never_keeps_a_packet_of_a_new_room_gets_it_only_three_times():
+def test_a_member_that_never_keeps_a_packet_of_a_new_room_gets_it_only_six_times():
     scene = Scene()
     scene.device.losses[scene.ids[7]] = 100
 
-    assert scene.start().run(4 * KEEP_ALIVE) == scene.ids + [scene.ids[7]] * 2
+    assert scene.start().run(8 * KEEP_ALIVE) == scene.ids + [scene.ids[7]] * (LOSSY_ROUNDS - 1)
 
 
 @pytest.mark.parametrize("cause", ["evictions", "a small cache"])
@@ -77,7 +78,7 @@ def test_a_renewed_token_brings_no_room_to_a_member_that_keeps_fewer_packets(cau
     scene = Scene()
     if cause == "a small cache":
         scene.device.losses[scene.ids[0]] = 100
-    scene.start().run(KEEP_ALIVE + 3)
+    scene.start().run(3 * KEEP_ALIVE + 3)
     scene.device.cache.pop(scene.ids[0], None)
     scene.run(KEEP_ALIVE)
     del scene.device.cache[scene.ids[1]]
@@ -349,12 +350,30 @@ def test_a_packet_whose_repair_is_lost_too_is_asked_about_once_more(kind):
     assert scene.invited == []
 
 
-def test_a_packet_that_a_member_never_keeps_is_sent_only_three_times():
+def test_a_packet_that_a_member_never_keeps_is_sent_only_six_times():
     scene = settled()
     (lost,) = scene.miss("lost", 1)
     scene.device.losses[lost] = 100
 
-    assert scene.run(5 * KEEP_ALIVE) == [lost] * ROUNDS
+    assert scene.run(10 * KEEP_ALIVE) == [lost] * LOSSY_ROUNDS
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_lost_repair_brings_further_rounds_for_a_packet_whose_questions_were_all_lost(kind):
+    scene = settled(kind)
+    unasked, lost = scene.miss("lost", 2)
+    scene.device.lost_summaries[unasked] = LOSSY_ROUNDS - 1
+    scene.device.losses[lost] = 1
+
+    assert scene.run(10 * KEEP_ALIVE) == [lost, lost, unasked]
+
+
+def test_a_repair_in_the_first_round_brings_no_further_rounds():
+    scene = settled()
+    (lost,) = scene.miss("lost", 1)
+
+    assert scene.run(10 * KEEP_ALIVE) == [lost]
+    assert scene.asked == [lost.hex()[:8]] * ROUNDS
 
 
 @pytest.mark.parametrize("others", [0, 100])
@@ -601,7 +620,7 @@ def test_a_packet_that_is_always_lost_does_not_keep_a_busy_room_coming():
     talk(scene, 35, 1)
     (lost,) = scene.miss("lost", 1)
     scene.device.losses[lost] = 100
-    talk(scene, 95, 1)
+    talk(scene, 185, 1)
 
     assert talk(scene, 65, 1)[1] == 0
 
