@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from bench.support import servers
+from bench.support import aged, servers
 from bench.support.measure import Sample, run_load, strip
 from bench.support.report import Result
 from bench.support.rows import Contestant, Row
@@ -45,6 +45,8 @@ class Contest:
                 c for c in found if not self.arguments.program or c.label in self.arguments.program
             ]
         node = next(c for c in found if c.label == "srpnode")
+        if self.arguments.aged:
+            return aged.contestants(node, self.arguments.against)
         spec = servers.of_checkout(node.spec, self.arguments.against)
         return [replace(node, label="before", spec=spec), node]
 

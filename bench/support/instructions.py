@@ -13,6 +13,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from bench.support.measure import Sample, run_load, strip
@@ -40,7 +41,7 @@ def main(load: Path, contestants: Mapping[str, Sequence[Contestant]]) -> int:
         counts: list[float] = []
         for number, contestant in enumerate(nodes):
             try:
-                each, functions = count(load, contestant, 4500 + 10 * number)
+                each, functions = count(load, steady(contestant), 4500 + 10 * number)
             except (RuntimeError, OSError) as error:
                 print(f"{row}: {contestant.label}: {error}", file=sys.stderr)
                 status = 1
@@ -50,9 +51,22 @@ def main(load: Path, contestants: Mapping[str, Sequence[Contestant]]) -> int:
             if len(nodes) == 1:
                 print(functions)
         if nodes and nodes[0].label == "before" and len(counts) == 2:
-            print(f"{row}: now / before: {counts[1] / counts[0]:.2f}")
+            print(f"{row}: now / before: {counts[1] / counts[0]:.3f}")
         sys.stdout.flush()
     return status
+
+
+def steady(node: Contestant) -> Contestant:
+    """Turns off heartbeats and the fan-out's budget, which make the count depend on the time."""
+
+    def command(directory: Path, ports: Sequence[int]) -> list[str]:
+        words = node.spec.command(directory, ports)
+        file = directory / "srpnode.toml"
+        text = file.read_text().replace("[limits]", "[limits]\nfan_out_packets_per_second = 0")
+        file.write_text(f"keep_alive = 3600\n{text}")
+        return words
+
+    return replace(node, spec=replace(node.spec, command=command))
 
 
 def count(

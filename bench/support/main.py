@@ -80,6 +80,11 @@ def parser() -> argparse.ArgumentParser:
         metavar="DIR",
         help="compare with the node of another built checkout",
     )
+    p.add_argument(
+        "--aged",
+        action="store_true",
+        help="with --against: start with a cache that is full of yesterday's packets",
+    )
     p.add_argument("--all", action="store_true", help="also the long workloads (peers, cache)")
     p.add_argument("--quick", action="store_true", help="3 short repetitions: a look, not a figure")
     p.add_argument(
@@ -119,6 +124,8 @@ def parse() -> argparse.Namespace:
     arguments.seconds = arguments.seconds or (0.4 if arguments.quick else 1.0)
     if not 1 <= arguments.repetitions <= 1000 or not 0.05 <= arguments.seconds <= 60:
         p.error("1 to 1000 repetitions, 0.05 to 60 seconds")
+    if arguments.aged and not arguments.against:
+        p.error("--aged needs --against")
     if arguments.against:
         arguments.against = arguments.against.resolve()
         if not (arguments.against / ".venv/bin/python").exists():

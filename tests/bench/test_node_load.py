@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.support import servers
+from bench.support import aged, servers
 from bench.support.rows import FILL_16_MB, INTRODUCTIONS
 from tests.bench.sending import COUNT, ENDPOINTS, send
 
@@ -39,3 +39,10 @@ def test_node_answers_as_the_rows_assume(
     else:
         few = 0.25 if workload == "join" else 0.01  # the first in a cluster find few members
         assert answers == pytest.approx(fanout * COUNT, rel=few)
+
+
+def test_an_aged_node_starts_with_a_full_cache(built: dict[str, Path]) -> None:
+    sample, log = send(built, aged.node(cache_bytes=1_440_000, packets=1500), "publish")
+
+    assert "restored 1000 cached packets" in log
+    assert sample.raw["answers"] + sample.raw["own_drops"] == pytest.approx(3 * COUNT, rel=0.01)
