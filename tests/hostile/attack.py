@@ -40,6 +40,7 @@ class Crowd:
         self.sockets: list[socket.socket] = []
         self.names: dict[int, str] = {}
         self.validated: dict[int, set[Endpoint]] = {}
+        self.cookies: dict[str, int] = {}  # by peerId, from the last pong
         for address in addresses:
             sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             sock.setsockopt(
@@ -84,7 +85,7 @@ class Crowd:
             sock.close()
 
     def answer(self, timeout_s: float) -> None:
-        """Answers the pings that wait; everything else is thrown away."""
+        """Answers the pings that wait, and notes the cookies; everything else is thrown away."""
         for key, _ in self.selector.select(timeout_s):
             sock = key.fileobj
             assert isinstance(sock, socket.socket)
@@ -93,6 +94,8 @@ class Crowd:
                     data, source = sock.recvfrom(2048)
                 except BlockingIOError:
                     break
+                if data[4:5] == b"\2" and (pong := datagram.decode(data)):
+                    self.cookies[self.names[sock.fileno()]] = pong.clock
                 if data[4:5] != b"\1":
                     continue
                 ping = datagram.decode(data)

@@ -2,9 +2,9 @@
 
     python -m tests.hostile.attacks [--seconds S] [--json] [ATTACK…]
 
-Twenty members of one subcluster publish and ping all the time, and newcomers join. Half of the
-members are at each identity of one `srpnode run`. The attacker is a process of its own. Everything
-stays on loopback. The exit status is 1 when a figure misses its bar.
+Twenty members of one subcluster publish, ping and request pages all the time, and newcomers join.
+Half of the members are at each identity of one `srpnode run`. The attacker is a process of its own.
+Everything stays on loopback. The exit status is 1 when a figure misses its bar.
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ from tests.hostile.stage import (
     Subcluster,
     ask_below,
     connection_ping_of,
+    cookie_of,
     join_of,
+    page_request_of,
     ping_of,
     pong_of,
     publish_of,
@@ -129,6 +131,23 @@ def cache_to_one_address(target: Target) -> None:
         crowd.say(lambda *_: publish_of(os.urandom(FULL_BYTES), target.subcluster))
     for _ in paced(1):
         crowd.say(lambda *_: ask_below(""))
+
+
+def pages_to_one_address(target: Target) -> None:
+    """200 peers on one address fill a room, and request its first page as fast as they can."""
+    subcluster = Subcluster.new()
+    crowd = Crowd([target.own_address] * 200, [target.endpoint])
+    crowd.connect()
+    crowd.say(lambda *_: publish_of(os.urandom(FULL_BYTES), subcluster))
+    crowd.say(lambda peer_id, _: connection_ping_of(peer_id))
+    requests = {
+        peer_id: page_request_of(subcluster, cookie).encode()
+        for peer_id, cookie in crowd.cookies.items()
+    }
+    while True:
+        for sock in crowd.sockets:
+            sock.sendto(requests[crowd.names[sock.fileno()]], target.endpoint)
+        crowd.answer(0.0)
 
 
 def busy_address(target: Target) -> None:
@@ -232,6 +251,7 @@ ATTACKS: Final[list[Attack]] = [
     Attack(crowd_on_one_address),
     Attack(fan_out_to_one_address),
     Attack(cache_to_one_address),
+    Attack(pages_to_one_address),
     Attack(busy_address),
     Attack(pings_from_a_known_address, victim_most_bytes_per_s=RESPONSES_MOST),
     Attack(publishes_from_unused_ports),
@@ -252,17 +272,18 @@ class Result:
     packets: float  # parts that arrived, were answered, met somebody
     pings: float
     joins: float
+    pages: float
     victim_bytes_per_s: int  # from one identity, at the address that got most
     victim_most_bytes_per_s: float
 
     @property
     def is_harmless(self) -> bool:
-        is_served = min(self.packets, self.pings, self.joins) >= ENOUGH
+        is_served = min(self.packets, self.pings, self.joins, self.pages) >= ENOUGH
         return is_served and self.victim_bytes_per_s <= self.victim_most_bytes_per_s
 
 
 class Honest:
-    """Peers that publish, ping and join all the time."""
+    """Peers that publish, ping, request pages and join all the time."""
 
     def __init__(self, stage: Stage) -> None:
         self.stage = stage
@@ -274,6 +295,7 @@ class Honest:
         ]
         self.packets: dict[bytes, Member] = {}  # message: publisher
         self.pings: list[tuple[Member, str]] = []
+        self.page_tokens: set[bytes] = set()
         self.newcomers: list[Member] = []
 
     def live(self, seconds: float) -> None:
@@ -285,11 +307,17 @@ class Honest:
             if tick % PUBLISH_TICKS == 0:
                 member, entry = self.members[tick // PUBLISH_TICKS % MEMBERS]
                 self.packets |= dict.fromkeys(member.publish(entry, 1), member)
+                self._request_page(member, entry)
             if tick % NEWCOMER_TICKS == 0:
                 self.newcomers.append(self.stage.peer(self.subcluster))
             if tick % RETRY_TICKS == 0:
                 self._let_newcomers_join()
             time.sleep(TICK_S)
+
+    def _request_page(self, member: Member, entry: Entry) -> None:
+        request = page_request_of(self.subcluster, cookie_of(member, entry), wants_packets=False)
+        self.page_tokens.add(request.message[:8])
+        member.send(request, entry)
 
     def _let_newcomers_join(self) -> None:
         for peer in self.newcomers[-int(PATIENCE_S / TICK_S / NEWCOMER_TICKS) :]:
@@ -314,6 +342,14 @@ class Honest:
             for a in member.arrivals(datagram.PONG)
         }
         return sum(ping_id in answered for _, ping_id in self.pings) / len(self.pings)
+
+    def pages_listed(self) -> float:
+        listed = {
+            a.packet.message[:8]
+            for member, _ in self.members
+            for a in member.arrivals(datagram.SYNC)
+        }
+        return len(listed & self.page_tokens) / len(self.page_tokens)
 
     def joins_answered(self) -> float:
         """The last newcomers are not counted: they had less time."""
@@ -353,6 +389,7 @@ def run(attack: Attack, seconds: float) -> Result:
             honest.packets_arrived(),
             honest.pings_answered(),
             honest.joins_answered(),
+            honest.pages_listed(),
             int(most / took),
             attack.victim_most_bytes_per_s,
         )
@@ -364,6 +401,7 @@ def row(result: Result) -> str:
         f"{result.packets:.1%}",
         f"{result.pings:.1%}",
         f"{result.joins:.1%}",
+        f"{result.pages:.1%}",
         f"{result.victim_bytes_per_s / 1000:,.0f}",
         "yes" if result.is_harmless else "NO",
     ]
@@ -373,8 +411,8 @@ def row(result: Result) -> str:
 def head() -> str:
     bar = f"≥ {ENOUGH:.0%}"
     victim = f"kB/s at a victim ≤ {VICTIM_MOST / 1000:.0f}, responses ≤ {RESPONSES_MOST / 1000:.0f}"
-    names = f"| attack | packets {bar} | pings {bar} | joins {bar} | {victim} | harmless |"
-    return f"{names}\n|---|---:|---:|---:|---:|---|"
+    served = " | ".join(f"{name} {bar}" for name in ("packets", "pings", "joins", "pages"))
+    return f"| attack | {served} | {victim} | harmless |\n|---|---:|---:|---:|---:|---:|---|"
 
 
 def main() -> None:

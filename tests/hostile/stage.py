@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from tests.hostile.attack import Crowd
 from tests.support.base.waiting import DEADLINE_S, NAP_S
+from tests.support.core import walks
 from tests.support.servers import sut
 from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet
@@ -156,6 +157,17 @@ def ask_below(prefix: str) -> Packet:
     since = str(time.time_ns() // 1_000_000).encode()
     message = bytes([len(prefix)]) + digits + hashlib.sha1(b"").digest()
     return Packet(datagram.SYNC, packet_id=os.urandom(32), usr4=since, message=message)
+
+
+def page_request_of(subcluster: Subcluster, cookie: int, *, wants_packets: bool = True) -> Packet:
+    """The first request of socket-relay.js. Its listing begins with the same eight bytes."""
+    wanted = 2**64 - 1 if wants_packets else 0
+    message = walks.REQUEST.pack(os.urandom(8), bytes(8), wanted, cookie, 0)
+    return Packet(datagram.SYNC, usr1=walks.REQUEST_LABEL, message=message, **subcluster._asdict())
+
+
+def cookie_of(peer: RawPeer, entry: Entry) -> int:
+    return peer.arrivals(datagram.PONG, entry)[-1].packet.clock
 
 
 class Stage:

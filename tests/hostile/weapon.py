@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
+from tests.hostile.stage import Subcluster, cookie_of, page_request_of
 from tests.support.base.waiting import eventually
 from tests.support.servers import sut
 from tests.support.wire import datagram
@@ -32,6 +33,7 @@ from tests.support.wire.reference import Client, Entry, ReferenceProcess
 VICTIM_PORT: Final = 9000
 CLUSTER: Final = "cluster"
 CLUSTER_ID: Final = hashlib.sha256(CLUSTER.encode()).digest()
+ROOM: Final = Subcluster(CLUSTER_ID, hashlib.sha256(b"stored").digest())
 SETTLE_S: Final = 4.0  # introduced peers try for two seconds
 PACE_S: Final = 0.002  # the reference sends one datagram a millisecond at best
 DEADLINE_MS: Final = 30_000
@@ -126,9 +128,7 @@ class Scene:
         for _ in range(STORED):
             message = os.urandom(1024)
             ids.append(datagram.packet_id(message))
-            packet = Packet(
-                datagram.PUBLISH, cluster_id=CLUSTER_ID, packet_id=ids[-1], message=message
-            )
+            packet = Packet(datagram.PUBLISH, packet_id=ids[-1], message=message, **ROOM._asdict())
             for entry in self.entries:
                 self.accomplice.send(packet, entry)
         self.stored = itertools.cycle(ids)
@@ -247,6 +247,12 @@ def spoofed_sync(scene: Scene, victim: Endpoint) -> Shot:
 def spoofed_cache_request(scene: Scene, victim: Endpoint) -> Shot:
     """Asks for all listings, as a linked server does."""
     return victim, Packet(datagram.SYNC, usr1=b"\6", message=os.urandom(9) + b"\xff" + bytes(20))
+
+
+def spoofed_page_request(scene: Scene, victim: Endpoint) -> Shot:
+    """Asks for the stored packets as socket-relay.js does, with the attacker's own cookie."""
+    cookie = 0 if scene.reference else cookie_of(scene.attacker, scene.entries[0])
+    return victim, page_request_of(ROOM, cookie)
 
 
 def spoofed_stream(scene: Scene, victim: Endpoint) -> Shot:
@@ -375,6 +381,10 @@ def cache_request_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
     return spoofed_cache_request(scene, victim)
 
 
+def page_request_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
+    return spoofed_page_request(scene, victim)
+
+
 def stream_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
     return spoofed_stream(scene, victim)
 
@@ -394,6 +404,7 @@ SPOOFED: Final[list[Vector]] = [
     spoofed_query,
     spoofed_sync,
     spoofed_cache_request,
+    spoofed_page_request,
     spoofed_stream,
     spoofed_publish,
     spoofed_intro,
@@ -423,6 +434,7 @@ IN_ITS_NAME: Final[dict[Vector, tuple[int, ...]]] = {
     empty_summary_in_its_name: (datagram.SYNC, datagram.PUBLISH),
     full_summary_in_its_name: (datagram.SYNC, datagram.PUBLISH),
     cache_request_in_its_name: (datagram.SYNC,),
+    page_request_in_its_name: (datagram.SYNC, datagram.PUBLISH),
     stream_in_its_name: (datagram.STREAM,),
     publish_in_its_name: (datagram.PUBLISH,),
 }
@@ -531,6 +543,8 @@ def main() -> None:
     with Scene(reference=options.reference, clients=options.clients) as scene:
         single = run(scene, RELAYED, 1, victims_from=200)
         results = run(scene, SPOOFED + NAMING + RELAYED, options.packets)
+    # After those vectors, reference introducers may respond to no newcomer for minutes.
+    with Scene(reference=options.reference, clients=options.clients) as scene:
         results += run_on_peers(scene, IN_ITS_NAME, options.packets)
     if options.json:
         print(
