@@ -168,6 +168,26 @@ async def test_the_readers_of_many_names_need_one_scan_and_few_requests(stage, s
     assert sum(map(len, readers)) < 2 * len(readers)
 
 
+@staged
+async def test_readers_at_different_cursors_do_not_take_turns(sqlite, small_pages):
+    """On NATS, each page takes many round trips."""
+    room = await sqlite.room()
+    cursors = await append_all(room, [0] * 60)
+    starts = cursors[40::-10]
+    (log,) = sqlite.service._store.rooms.values()
+    index = name_index.NameIndex()
+    others = asyncio.Barrier(len(starts) - 1)
+
+    async def read_slowly(bounds, after, limit, read=log._read):
+        await (asyncio.sleep(0) if after == starts[0] else others.wait())
+        return await read(bounds, after, limit)
+
+    log._read = read_slowly
+    pages = await asyncio.gather(*(log.read_names(at, (), lambda _: index) for at in starts))
+
+    assert [page.header["records"][0][0] for page in pages] == cursors[41::-10]
+
+
 @pytest.mark.parametrize("index_bytes", [2_000, 2_000_000])
 @staged
 async def test_readers_get_their_records_from_any_cursor_of_a_growing_room(

@@ -140,22 +140,25 @@ class RoomLog:
         if position(bounds.head) - position(after or bounds.floor) <= PAGE_RECORDS:
             return await self._read(bounds, after, PAGE_RECORDS)
         index = index_of(self.room)
+        is_in_use = index.lock.locked()  # then a reader from elsewhere scans beside the others
         async with index.lock:
             if position(index.end) > position(bounds.head):  # another reader had newer bounds
                 bounds = await self._engine.bounds(self.room)
             start = after or bounds.floor
             found = index.find(names, position(start) + 1)
             is_known = found and await self._has_cursor(bounds, start)
-            if not is_known or not await self._has_cursor(bounds, index.end):
+            is_known = is_known and await self._has_cursor(bounds, index.end)
+            if not is_known and (not is_in_use or after == index.end):
                 page = await self._read(bounds, after, PAGE_RECORDS)
                 index.add(after, page)
                 return page
             end = index.end
             is_dense = len(found) == FOUND_MAX and found[-1] - found[0] < PAGE_RECORDS
+            is_sparse = is_known and not is_dense
             # Each request adds a page, so the index soon reaches the end of the log.
-            if not is_dense and not index.is_full and end != bounds.head:
+            if is_sparse and not index.is_full and end != bounds.head:
                 index.add(end, await self._read(bounds, end, PAGE_RECORDS))
-        sparse = None if is_dense else await self._read_found(bounds, found, end)
+        sparse = await self._read_found(bounds, found, end) if is_sparse else None
         return sparse or await self._read(bounds, after, PAGE_RECORDS)
 
     async def read_news(self, after: str | None, limit: int) -> Page | None:
