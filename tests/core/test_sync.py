@@ -590,6 +590,21 @@ def test_packet_ids_below_a_long_prefix_count_as_work() -> None:
     assert world.count("drop_sync_work") > 0
 
 
+def test_a_busy_address_costs_a_configured_peer_none_of_its_work() -> None:
+    """In a large cache, one bucket takes more than half of that work."""
+    other = Peer("203.0.113.6", 3511)
+    world = World(siblings=(other,), replicated_per_minute=0, cache_max_bytes=16_000_000)
+    ids = [packet_id for digit in range(16) for packet_id in some_ids(60, f"abc{digit:x}")]
+    put(world, ids)
+    world.prove(other)
+    same, _ = summaries.summarize(ids, "abc")
+    message = summaries.encode("abc", same, [None] * 16)
+    for turn in range(120):
+        world.pass_time(0.001)
+        world.send(other, codec.encode(codec.SYNC, packet_id=named(f"{turn}"), message=message))
+    assert world.count("drop_sync_work") == 0
+
+
 def test_a_comparison_of_many_ids_is_spread_over_time() -> None:
     """Sixteen summaries of all ids at once would keep everybody else waiting."""
     world = World(replicated_per_minute=0, sync_summaries_per_minute=0, cache_max_bytes=20_000_000)
