@@ -774,12 +774,14 @@ function takeListings(catchUp) {
 const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
 
 /**
- * The peer offers a packet for six hours after it has got it, also one that is a week old.
+ * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
+ * command whose ttl has passed.
  * @type {(core: Core) => Wrapper}
  */
 function withholdRetained(core) {
   const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
-  const restrict = isCurrent => packet => isCurrent(packet) && !isRetained(packet)
+  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
+  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
   if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
   return (isCurrent, packet) => restrict(isCurrent)(packet)
 }

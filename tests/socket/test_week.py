@@ -152,6 +152,20 @@ def test_an_event_with_a_ttl_of_its_own_does_not_wait(model):
     assert (sorted(early.received), late.received) == (["long", "plain"], ["plain"])
 
 
+def test_the_uploads_after_a_crash_bring_back_no_command_whose_ttl_has_passed(model):
+    """Ann keeps running, and Bob returns when the server has forgotten the command."""
+    cores = AgedServers(AccessSettings(), {330: RESTART}, keeps_cache=True)
+    cores.crashes = True
+    emit = "await room.emit('said', 'open', { ttl: 5000 }); await room.emit('said', 'plain')"
+    closing = [disrupt("restart", CLOSES_S, 240, member=1)]
+
+    journal, _ = play_absence(
+        model, 0, emit=emit, cores=cores, disruptions=closing, leaps=[], length_s=330
+    )
+
+    assert journal.received == ["plain"]
+
+
 @pytest.mark.parametrize("module", [RELEASE, False], ids=["released", "plain"])
 def test_other_peers_get_six_hours_even_beside_a_member_that_has_fetched_more(model, module):
     """rc.8 compares caches with each new partner."""
