@@ -14,7 +14,7 @@ more; run the modules with `python -m`:
     bench.service           the history service without our clients, beside JetStream
     bench.calls             calls, beside Socket.IO and NATS
     bench.values distant    changes of a value by a member on a slow line
-    bench.growth            piped lines, listeners, streams and uploads, beside the last release
+    bench.growth            piped lines, listeners, streams and uploads, beside another checkout
     bench.delivery          messages and publishes on a lossy link
     bench.pages             streams, messages and Yjs between pages, beside PeerJS and y-webrtc
     bench.feeds             feeds, and rooms without presence

@@ -1,4 +1,4 @@
-"""Measures how work grows with its input: python -m bench.growth [ROW ...] [--released]
+"""Measures how work grows with its input: python -m bench.growth [ROW ...] [--against DIR]
 
 send        `srpnode room send` with piped lines; CPU time of the command and the server
 gather      the same events from asyncio.gather() in Python; likewise
@@ -8,7 +8,7 @@ stream      a byte stream between two peers in one Node.js process; CPU time of 
 upload-python, upload-node, download-python, download-node
             an attachment; CPU time of the client and the server
 
-With --released, the last release runs the command and the server too. It needs `make released`.
+With --against, another checkout runs the rows too. Build both with `make build web OPTIMIZE=full`.
 With --nats, the server is the HTTP service, whose three NATS servers are not counted.
 """
 
@@ -19,12 +19,13 @@ import resource
 import subprocess
 import time
 from contextlib import ExitStack
+from pathlib import Path
 
 from bench.support import bulk
 from bench.support.servers import cpu_s_of
 from srpnode import Event, create_secret, join
 from tests.support.base.waiting import eventually_async
-from tests.support.clients.release import RELEASED, TODAY, Version
+from tests.support.clients.release import TODAY, Version
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.site import Site
 
@@ -111,14 +112,15 @@ def main() -> None:
     parser.add_argument("--stream-mb", nargs="+", type=int, default=[5, 50])
     parser.add_argument("--file-mb", nargs="+", type=int, default=[4, 40])
     parser.add_argument("--nats", action="store_true")
-    parser.add_argument("--released", action="store_true")
+    parser.add_argument("--against", type=lambda name: Path(name).resolve(), metavar="DIR")
     options = parser.parse_args()
     if not {*options.rows} <= {*ROWS}:
         parser.error(f"the rows are {', '.join(ROWS)}")
     print("| row | input | version | CPU seconds |\n|---|---:|---|---:|")
     measure("this tree", TODAY, options)
-    if options.released:
-        measure("last release", RELEASED, options)
+    if other := options.against:
+        python = ["env", f"PYTHONPATH={other}", *TODAY.python]
+        measure(other.name, Version(other, python), options)
 
 
 if __name__ == "__main__":
