@@ -14,6 +14,7 @@ With --nats, the server is the HTTP service, whose three NATS servers are not co
 
 import argparse
 import asyncio
+import itertools
 import os
 import resource
 import subprocess
@@ -91,17 +92,22 @@ async def listen(site: Site, names: list[str]) -> float:
 ROWS = {"send": send, "gather": gather, "read": read, "listeners": listeners, **bulk.ROWS}
 
 
-def measure(label: str, version: Version, options: argparse.Namespace) -> None:
+def measure(versions: dict[str, Version], options: argparse.Namespace) -> None:
+    """The versions take turns in each row, because the machine's speed drifts."""
+    sizes = {"listeners": options.names, **dict.fromkeys(bulk.ROWS, options.file_mb)}
+    sizes["stream"] = options.stream_mb
     with ExitStack() as stack:
-        nats = stack.enter_context(Cluster()) if options.nats else None
-        engine = ["[history]", f'engine = "{nats.url}"'] if nats else []
-        site = stack.enter_context(version.runs(Site(APPLICATION, *engine, gateway=False)))
-        sizes = {"listeners": options.names, **dict.fromkeys(bulk.ROWS, options.file_mb)}
-        sizes["stream"] = options.stream_mb
+        sites = {label: start(stack, each, options.nats) for label, each in versions.items()}
         for row in options.rows:
-            for size in sizes.get(row, options.lines):
-                cpu_s = ROWS[row](version, site, size)
+            for size, label in itertools.product(sizes.get(row, options.lines), versions):
+                cpu_s = ROWS[row](versions[label], sites[label], size)
                 print(f"| {row} | {size} | {label} | {cpu_s:.2f} |", flush=True)
+
+
+def start(stack: ExitStack, version: Version, has_nats: bool) -> Site:
+    nats = stack.enter_context(Cluster()) if has_nats else None
+    engine = ["[history]", f'engine = "{nats.url}"'] if nats else []
+    return stack.enter_context(version.runs(Site(APPLICATION, *engine, gateway=False)))
 
 
 def main() -> None:
@@ -117,10 +123,11 @@ def main() -> None:
     if not {*options.rows} <= {*ROWS}:
         parser.error(f"the rows are {', '.join(ROWS)}")
     print("| row | input | version | CPU seconds |\n|---|---:|---|---:|")
-    measure("this tree", TODAY, options)
+    versions = {"this tree": TODAY}
     if other := options.against:
         python = ["env", f"PYTHONPATH={other}", *TODAY.python]
-        measure(other.name, Version(other, python), options)
+        versions[other.name] = Version(other, python)
+    measure(versions, options)
 
 
 if __name__ == "__main__":
