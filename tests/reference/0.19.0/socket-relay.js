@@ -1,10 +1,10 @@
 // @ts-nocheck
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
-/*! From srpnode 0.18.0. SPDX-License-Identifier: Apache-2.0 */
+/*! From srpnode 0.19.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
-// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Three functions below meet the peer:
-// wrapMethods() replaces its methods, readPacket() sees each packet first, and startChecks() starts
-// the periodic checks, except that of pool.js. These are all the parts of the peer that we change:
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Four functions below meet the peer:
+// wrapMethods() and wrapMessages() replace its methods, readPacket() sees each packet first, and
+// startChecks() starts the periodic checks, except that of pool.js. We change these parts of it:
 //
 // what we change         in              the fault behind it
 // ---------------------  --------------  ----------------------------------------------------------
@@ -13,29 +13,48 @@
 // _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
 //   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
-// config                 saved.js        A saved state lacks the outbox and the evicted IDs.
+// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// Encryption.createId    readers.js      Nothing tells whether a peer ID outlasts the program.
 // getMetrics             index.js        rc.8 has this method only with its worker.
-// the limit of listeners index.js        Ours, or one for each room, cause a warning about a leak.
+// the limit of listeners index.js,       Ours, or one for each room, cause a warning about a leak.
+//                        members.js
 //
-// In wrapMethods():
+// In wrapMethods() and wrapMessages():
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
+//                        outbox.js       One user's event would leave under the next one's token.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
 //                                        that the receiver does not know.
 // mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
-//                        outgoing.js     Events go to random peers, which may all be dead.
+//                        outgoing.js     Events go to random peers and servers, which may be dead.
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // join                   rooms.js        Events of a room in another cluster come only by gossip.
+//                        members.js      A server introduces a member long after it has vanished.
 // stream                 partners.js     rc.8 cannot send to a member that it has removed.
-// _message2packets       moves.js        Only the next heartbeat shows a new endpoint.
+// _message2packets       outbox.js       An event that no server has got ends with the program.
+//                        moves.js        Only the next heartbeat shows a new endpoint.
 //                        fragments.js    Large messages of one size and millisecond share an ID.
+//                        signatures.js   A clear signature confirms guesses of the payload.
+//                        hellos.js       Nothing tells that a member has met us, or has restarted.
+//                        members.js      A greeting may come before the member can receive it.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
+//   _onStream            members.js      member's events, and the messages that precede `#join`.
+// query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
+// subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
+//   emit, _emit, peers                   event once more for each member.
+// a member's on          arrival.js      The listener is added too late for the first message.
 // streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
+// _onPublish             outbox.js       A partner's event from an outage never reaches a server.
+// close                  outbox.js       sent() would wait for ever.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
+// cache.delete           eviction.js     rc.8 expires the first fragments of an unfinished event.
+// cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
-// _onSync                outbox.js       The peer never learns whether a server has its event.
+// _onSync               confirmations.js The peer never learns whether a server has its event.
+// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onConnection          pool.js         A partner that returns to a punch socket gets another one.
 //                        servers.js      A server's ping from a new address keeps its old one.
@@ -58,22 +77,28 @@
 // socketPool and its     pool.js         The runtime does not read from these sockets. The peer
 //   sockets                              never closes them, and ignores their errors.
 // gate                   retries.js      The peer does not remember a failed punch.
+//                        members.js      It forgets a greeting before the last copy arrives.
+// unpublished            outbox.js       The peer would send an event whose ttl has passed.
 // peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
 //   write and proxy                      peer drops the messages of a member that it has removed.
 // a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
 // rates, connections,    leftovers.js    These tables only grow.
 //   syncs, streamBuffer
-// room.peers             index.js        0.5.4 encrypts an event once more for each member there.
 
 import { Buffer } from 'socket:buffer'
-import { randomBytes } from 'socket:crypto'
+import { randomBytes, sodium } from 'socket:crypto'
 import { lookup } from 'socket:dns/promises'
-import { Cache, NAT, Packet, network, sha256 } from 'socket:network'
+import { Cache, Encryption, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 const FURTHER_LISTENERS = 16 // of one event
+const SENT_ERRORS = {
+  unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
+  closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
+}
 
 const credentials = new WeakMap() // by peer, and by core
+const outboxes = new WeakMap() // by peer
 
 /**
  * @typedef {object} Emitter
@@ -91,20 +116,24 @@ const credentials = new WeakMap() // by peer, and by core
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token}} [access] for a private server
+ * @param {{token?: Token, clearSignatures?: boolean}} [settings] `token` is for a private server.
+ *   `clearSignatures` lets members without this module verify our packets, and anybody test guesses
+ *   of their payload.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
-export async function connect(options, nodes, access) {
+export async function connect(options, nodes, settings) {
   const entries = readEntries(nodes)
-  const credential = new TokenSupply(access?.token)
+  const credential = new TokenSupply(settings?.token)
   const onCore = core => credentials.set(core, credential)
   const { peer, core } = await startPeer(options, entries, onCore)
   if (!core && credentials.has(peer.peer)) {
-    reuseFirstPeer(peer, options, access?.token)
+    reuseFirstPeer(peer, options, settings?.token)
   } else if (CORE_METHODS.every(name => core?.[name])) {
     credentials.set(peer, credential)
-    attachParts(peer, core, entries, credential)
+    const { publicKey } = /** @type {any} */ (options).signingKeys
+    const signing = { key: publicKey, isClear: settings?.clearSignatures }
+    attachParts(peer, core, entries, credential, { signing, hasState: 'data' in options })
   } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
   }
@@ -120,27 +149,36 @@ export async function connect(options, nodes, access) {
 export function setToken(peer, token) {
   const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
   if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
+  outboxes.get(peer)?.endSession()
   credential.use(token, 'end')
   credential.renewIfDue(false)
 }
 
 /**
- * Call this right after `subcluster()`. It keeps `room.peers` empty, because 0.5.4 encrypts an
- * event once more for each member there, and keeps that member's first path for ever.
- * That disables `member.on()`, and rc.8's `room.stream()`.
- * It also lets members of 0.5.4 meet here if they have first met in another room.
+ * Waits until a server has confirmed all events that the program has emitted so far. It keeps
+ * waiting through an outage, and takes about a second otherwise.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up, and
+ *   with `closed` if the peer closes first
+ */
+export async function sent(peer) {
+  const outbox = outboxes.get(peer)
+  if (!outbox) throw new TypeError('sent() needs the peer that `await connect()` returns')
+  const code = await outbox.awaitConfirmations()
+  if (code !== 'confirmed') throw Object.assign(new Error(SENT_ERRORS[code]), { code })
+}
+
+/**
+ * Call this right after `subcluster()`.
  *
  * @param {Room} room
- * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. That is no roster: it
- *   keeps those who have left, and can include peers of other rooms and applications.
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. Unlike `room.peers`,
+ *   it keeps those who have left.
  */
 export function watchMembers(room) {
   const members = new Map()
-  watchedRooms.set(room, members)
-  room.on('#join', member => {
-    members.set(member.peerId, member)
-    room.peers.clear()
-  })
+  room.on('#join', member => members.set(member.peerId, member))
   return members
 }
 
@@ -159,12 +197,22 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
-/** @type {(peer: Bus, core: Core, entries: Entry[], credential: TokenSupply) => void} */
-function attachParts(peer, core, entries, credential) {
+/**
+ * @param {Bus} peer
+ * @param {Core} core
+ * @param {Entry[]} entries
+ * @param {TokenSupply} credential
+ * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
+ */
+function attachParts(peer, core, entries, credential, { signing, hasState }) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
-  const outbox = new Outbox(core, entries, probe)
-  const eviction = new Eviction(core, outbox)
+  const visits = new Visits(core, credential, hasState)
+  const eviction = new Eviction(core, visits, hasState)
+  const outbox = new Outbox(core, credential, eviction)
+  outboxes.set(peer, outbox)
+  const confirmations = new Confirmations(core, entries, outbox, probe)
+  const catchUp = new CatchUp(core, eviction, visits)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -175,15 +223,19 @@ function attachParts(peer, core, entries, credential) {
     entries,
     credential,
     outbox,
+    confirmations,
     eviction,
+    catchUp,
     relays,
     prover,
     gossip,
     partners,
+    members: new Members(peer, { core, entries, partners }, signing.key),
     moves
   }
 
   wrapMethods(parts)
+  wrapMessages(peer, parts, signing)
   peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
   peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
   peer.on('#join', (_packet, partner) => partners.add(partner))
@@ -194,25 +246,52 @@ function attachParts(peer, core, entries, credential) {
  * A call passes through the wrappers from left to right, and then reaches the peer's own method.
  * @param {Parts} parts
  */
-function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners, moves }) {
-  wrap(core, 'send', queuePunchesApart(core), proveAndRoute(core, prover))
-  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, outbox))
+function wrapMethods(parts) {
+  const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
+    parts
+  const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
+  wrap(core, 'send', queuePunchesApart(core), skipOtherUsers(outbox), proveAndRoute(core, prover))
+  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, confirmations, catchUp))
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
-  wrap(core, 'join', joinInOwnCluster(core))
   wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core, '_message2packets', moves.noteSent, makeHeadsUnique)
-  wrap(core, 'onPacket', composeOwnEvents(core))
   wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
   wrap(core.cache, 'insert', evictFirst(eviction))
-  wrap(core, '_onPublish', skipEvicted(eviction))
+  wrap(core.cache, 'delete', keepFragments(core))
+  wrap(core, '_onPublish', skipEvicted(eviction), carryFreshEvents(outbox, core, gossip))
   wrap(core, 'onDelete', rememberExpired(eviction))
+  wrap(core, 'cachePredicate', withholdRetained(core))
   wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
-  wrap(core, '_onSync', takeConfirmations(outbox), compareCommonRooms(core, gossip))
+  wrap(core, '_onSync', ...readers, compareCommonRooms(core, gossip))
   wrap(core, '_onIntro', pauseFailingPunches(core, entries))
   wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
   wrap(core, 'onInterval', sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
+  wrap(core, 'close', outbox.endWaits)
+}
+
+/**
+ * The same for the methods between a room's calls and its packets.
+ * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
+ */
+function wrapMessages(peer, { core, outbox, members, moves }, signing) {
+  const encoders = [makeHeadsUnique, disguiseHello, maskSignature(core, signing)]
+  const decoders = [unmaskSignature(core), unescapeMeta]
+  wrap(peer, 'subcluster', members.repairRoom)
+  wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
+  wrap(
+    core,
+    '_message2packets',
+    keepOwnEvents(outbox),
+    moves.noteSent,
+    members.keepGreetings,
+    ...encoders
+  )
+  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  wrap(core, '_onStream', members.takeHellos)
+  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'query', (query, question) => query(escapeJson(question)))
+  wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
 
 /**
@@ -220,7 +299,7 @@ function wrapMethods({ core, entries, outbox, eviction, prover, gossip, partners
  * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
  */
 function readPacket(peer, parts, packet, from) {
-  const { core, entries, outbox, relays, gossip, partners, moves } = parts
+  const { core, entries, confirmations, relays, gossip, partners, moves } = parts
   const { type } = packet
   gossip.read(packet, from)
   relays.read(packet, from)
@@ -231,9 +310,10 @@ function readPacket(peer, parts, packet, from) {
     // A relay sends connection pongs in the names of our partners.
     if (entry && !packet.message.isConnection) {
       entry.readPong(packet)
-      outbox.readPong(entry, packet)
+      confirmations.readPong(entry, packet)
       moves.readPong(entry, packet)
     }
+    parts.catchUp.readPong(packet, from)
     acceptReflection(core, packet)
   } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
     partners.readMessage(packet, from)
@@ -244,17 +324,20 @@ function readPacket(peer, parts, packet, from) {
     partners.expireDeadPath(packet)
   }
   partners.noteHeard(from)
+  parts.members.read(packet, entry)
   if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
 }
 
 /** @param {Parts} parts */
-function startChecks({ core, entries, credential, outbox, moves }) {
+function startChecks({ core, entries, credential, outbox, confirmations, members, moves }) {
   followNames(core, entries)
   runEachTick(core, [
     () => correctFutureTimes(core),
     () => dropLeftovers(core),
-    fetchAfterOutages(core, entries),
+    noticeOutages(core, entries),
     () => outbox.check(),
+    () => confirmations.check(),
+    () => members.check(),
     () => moves.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
@@ -359,11 +442,115 @@ function reportRefusals(core, entries, credential) {
   }
 }
 
+// --- arrival.js ---
+// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+//
+// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
+// 2. `#join` fires at that echo, or before the member's first message. Other software sends no
+//    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
+// 3. The first direct messages go out again at the two ticks after the echo. A member that echoes
+//    drops such copies.
+//
+// A server also introduces a member in the rooms that it had before a restart. So one that sends
+// hellos in other rooms must show itself in this room, or its arrival ends without any event.
+
+const ECHO_TICKS = 3
+const DOUBT_TICKS = 10
+const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
+const GREETING_COPIES = 2
+const GREETING_PACKETS = 64
+
+class Arrival {
+  /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
+  introductions = new Map()
+  hasShownItself = false // with a hello or a message in this room
+  #member
+  #fire
+  #isHeard
+  #ticks = 0
+  #isEchoed = false
+  #isInDoubt = false
+  #hasFired = false
+  #copiesLeft = GREETING_COPIES
+  #greeting = []
+  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
+  #listening = Promise.resolve()
+
+  /**
+   * @param {Bus} member
+   * @param {(event: string) => void} fire calls the room's listeners
+   * @param {() => boolean} isHeard whether the room has a listener for `#join`
+   */
+  constructor(member, fire, isHeard) {
+    this.#member = member
+    this.#fire = fire
+    this.#isHeard = isHeard
+    wrap(this.#member, 'on', (on, ...values) => {
+      const added = on(...values)
+      this.#listening = Promise.allSettled([this.#listening, added])
+      return added
+    })
+  }
+
+  get needsHello() {
+    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+  }
+
+  get isMistaken() {
+    return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
+  }
+
+  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  tick(sendsHellos) {
+    this.#ticks += 1
+    this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
+    if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
+    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
+    if (this.#copiesLeft === 0) this.#greeting = []
+    if (!this.#isEchoed || this.#copiesLeft === 0) return []
+    this.#copiesLeft -= 1
+    return this.#greeting
+  }
+
+  noteEcho() {
+    this.#isEchoed = true
+    this.#announce()
+  }
+
+  /** @param {Decoded[]} packets of a direct message to the member */
+  noteSent(packets) {
+    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
+    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
+  }
+
+  /** @param {() => unknown} callHandlers of a message from the member */
+  async deliver(callHandlers) {
+    this.#announce()
+    await this.#listening
+    callHandlers()
+  }
+
+  end() {
+    if (this.#isInDoubt && !this.#hasFired) return
+    this.#announce()
+    this.#fire('#leave')
+  }
+
+  /** A program may add its listener long after subcluster(), and no repeat would tell it. */
+  #announce() {
+    if (this.#hasFired || !this.#isHeard()) return
+    this.#hasFired = true
+    this.#fire('#join')
+  }
+}
+
 // --- base.js ---
 // What all parts share.
 
 const TICK_MS = 1000
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const TYPE_AT = 4 // in a datagram
+const PING = 1
 const PONG = 2
 const INTRO = 3
 const JOIN = 4
@@ -458,10 +645,146 @@ async function reportError(core, text, fields) {
   core.onError(Object.assign(new Error(text), fields))
 }
 
+// --- catchup.js ---
+// Fetches the events that the program lacks.
+//
+// An event that a server holds reaches the program, however long that was away. Only the device
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
+// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
+// mishap. This file has what the walks of all rooms share.
+
+const WINDOW_PACKETS = 32 // on their way, for all rooms together
+const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
+
+class CatchUp {
+  #core
+  #eviction
+  #visits
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {Map<string, Walk>} by room */
+  #walks = new Map()
+  #noticedMs = -Infinity
+
+  /**
+   * @param {Core} core
+   * @param {Eviction} eviction
+   * @param {Visits} visits
+   */
+  constructor(core, eviction, visits) {
+    this.#core = core
+    this.#eviction = eviction
+    this.#visits = visits
+  }
+
+  /** @param {RoomIds} join our own */
+  begin({ clusterId, subclusterId }) {
+    this.#followUser()
+    const key = nameRoom({ clusterId, subclusterId })
+    if (!this.#walks.has(key)) {
+      const room = { clusterId, subclusterId }
+      this.#walks.set(key, new Walk(this.#core, this, this.#visits, room, key))
+    }
+    this.#walks.get(key).begin()
+  }
+
+  /** Each user has times of their own, so a new one begins all walks anew. */
+  #followUser() {
+    if (!this.#visits.followUser()) return
+    const rooms = [...this.#walks.values()].map(each => each.room)
+    this.#walks.clear()
+    for (const room of rooms) this.begin(room)
+  }
+
+  /**
+   * A server that serves no pages looks for our missed events itself.
+   * @type {(pong: Decoded, from: Endpoint) => void}
+   */
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) return void this.#sources.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, { server })
+    this.#sources.get(server).cookie = pong.clock
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    if (this.#visits.awaitsUser) return
+    this.#followUser()
+    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
+    if (!walk) return
+    // The peer may take only 512 packets a minute from a sender, but we have asked for these.
+    for (const kind of 'RC') this.#core.rates.delete(`${kind}:${endpointOf(from)}`)
+    walk.readListing(listing)
+  }
+
+  /** @returns {Source[]} those that respond, and admit us */
+  listSources() {
+    const live = this.#core.peers.filter(each => this.#sources.has(each))
+    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
+  }
+
+  /** @returns {number} how many packets one walk may request at once */
+  shareWindow() {
+    const walking = [...this.#walks.values()].filter(each => each.isUnderWay)
+    return Math.ceil(WINDOW_PACKETS / walking.length)
+  }
+
+  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
+  listUnknown(ids) {
+    const unknown = new Set(ids.filter(id => !this.#eviction.hasDropped(id)))
+    for (const id of this.#core.cache.data.keys()) {
+      if (unknown.size === 0) break
+      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
+    }
+    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
+  }
+
+  reportGap() {
+    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
+    this.#noticedMs = steadyMs()
+    const text = 'the server does not reach back to the last visit, so events may be missing.'
+    reportError(this.#core, text, { code: 'events_missed' })
+  }
+}
+
+/** @type {(room: RoomIds) => string} */
+function nameRoom({ clusterId, subclusterId }) {
+  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
+  return `${shorten(clusterId)} ${shorten(subclusterId)}`
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function takeListings(catchUp) {
+  return async (onSync, packet, port, address) => {
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    if (listing) catchUp.readListing(listing, { address, port })
+  }
+}
+
 // --- comparisons.js ---
 // Limits a comparison of caches with a member to the rooms that the two have in common.
 //
 // rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+
+const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
+
+/**
+ * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
+ * command whose ttl has passed.
+ * @type {(core: Core) => Wrapper}
+ */
+function withholdRetained(core) {
+  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
+  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
+  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
+  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
+  return (isCurrent, packet) => restrict(isCurrent)(packet)
+}
 
 /** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
 function offerCommonRooms(core, entries, gossip) {
@@ -504,6 +827,147 @@ function restrictTo(other, core, gossip) {
     ? ms => restrict(core.cachePredicate(ms))
     : restrict(core.cachePredicate)
   return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
+}
+
+// --- confirmations.js ---
+// Brings each packet of the outbox to a server, and gets its confirmation.
+//
+// 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
+// 2. The server responds with its own summary. If that lacks the packet, we send it. It is silent
+//    while it writes the packet to its disk, so we ask up to three times.
+// 3. Without a response, the next server that sends a pong gets a copy.
+// 4. After the first copy we ask again, with growing pauses, and give up after a minute.
+//
+// A refusal stops the pauses, and a question counts only if we have heard from the server since the
+// last one. So neither a refusal nor an outage makes us give up.
+// A partner's packet gets no copy in step 3, and no question if the server sends it to us first.
+
+const BATCH_PACKETS = 8
+// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
+// for three minutes, even if it has evicted the packet.
+const PAUSE_TICKS = [1, 2, 4, 8, 16, 32, 2, 2]
+const QUESTIONS_BEFORE_COPY = 3
+const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
+// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
+const PROBE_WITHIN_MS = 2 * TICK_MS
+const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+
+class Confirmations {
+  #core
+  #entries
+  #outbox
+  #probe
+  #servedTicks = 0
+  #probeUntilMs = 0
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Outbox} outbox
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, outbox, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+    this.#probe = probe
+  }
+
+  /** The peer has just sent one of our events, perhaps to a dead server. */
+  noteSent() {
+    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const core = this.#core
+    if (!isOnline()) return
+    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
+    for (const id of Object.keys(core.unpublished)) {
+      const packet = core.cache.get(id)
+      if (packet?.hops === 0) core.mcast(packet)
+    }
+    const entry = findLive(core, this.#entries)
+    if (!entry) return
+    if (steadyMs() < this.#probeUntilMs) this.#probe(entry)
+    if (!core.natType) return // the peer would drop the responses
+    if (entry.verdict.isAdmitted) this.#servedTicks += 1
+    const due = this.#outbox.list().filter(each => this.#isDue(each))
+    // A server that refuses one of our clusters is still live, but may never take the packet.
+    const asked = this.#entries.find(each => !isSilent(core, each) && !each.verdict.refusal)
+    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(asked ?? entry, each)
+  }
+
+  /** @param {Waiting} waiting */
+  #isDue({ isCarried, isCopied, addedMs, questions, dueTick }) {
+    if (isCarried && Date.now() - addedMs < SENDERS_TURN_MS) return false
+    return dueTick <= this.#servedTicks && (isCopied || questions < QUESTIONS_BEFORE_COPY)
+  }
+
+  /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
+  async #ask(entry, waiting) {
+    if (waiting.questions === PAUSE_TICKS.length) {
+      const warning = 'a server does not confirm some events, so they may be lost.'
+      return this.#outbox.giveUp(waiting, warning)
+    }
+    waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
+    if (entry.lastUpdate !== waiting.heardMs) waiting.questions += 1
+    waiting.heardMs = entry.lastUpdate
+    this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
+  }
+
+  /**
+   * Returns false if the summary is no response to one of our questions.
+   * @type {(packet: Decoded, from: Endpoint) => boolean}
+   */
+  readSummary({ message }, from) {
+    const isFromServer = findAt(this.#entries, from) && message?.[0] === SHORT_ID_DIGITS
+    if (!isFromServer) return false
+    const { prefix, buckets } = Cache.decodeSummary(message)
+    const waiting = this.#outbox.find(prefix)
+    if (waiting && buckets.some(Boolean)) this.#outbox.confirm(waiting)
+    else if (waiting) this.#sendCopy(waiting, from)
+    return true
+  }
+
+  /** @type {(waiting: Waiting, to: Endpoint) => void} */
+  #sendCopy(waiting, { port, address }) {
+    this.#core.send(waiting.data, port, address)
+    if (!waiting.isCopied) Object.assign(waiting, { isCopied: true, questions: 0, dueTick: 0 })
+  }
+
+  /**
+   * A round trip of its own precedes each batch of copies. It paces the batches, and lets a server
+   * that has forgotten us validate us.
+   * @type {(entry: Entry, pong: Decoded) => void}
+   */
+  readPong(entry, pong) {
+    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
+    const reflectionId = this.#challenge
+    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
+    const uncopied = this.#outbox.list().filter(each => !each.isCopied)
+    for (const each of uncopied.slice(0, size)) this.#sendCopy(each, entry)
+    if (uncopied.length > size) this.#core.ping(entry, false, { message: { reflectionId } })
+  }
+}
+
+/** @type {(confirmations: Confirmations) => Wrapper} */
+function takeConfirmations(confirmations) {
+  return async (onSync, packet, port, address) => {
+    if (!confirmations.readSummary(packet, { address, port })) await onSync(packet, port, address)
+  }
+}
+
+/**
+ * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
+ * @type {(id: string) => Promise<Uint8Array>}
+ */
+function encodeQuestion(id) {
+  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
+  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
+  return Packet.encode(new Packet({ type: SYNC, message }))
 }
 
 // --- credential.js ---
@@ -552,6 +1016,7 @@ class TokenSupply {
   /** @type {ReturnType<typeof readToken> | null} */
   token = null
   onChange = () => {}
+  onUser = () => {}
   serial = 0 // counts the sources
   /** @type {TokenSource} */
   #source
@@ -559,6 +1024,13 @@ class TokenSupply {
   /** @param {import('./index.js').Token} given */
   constructor(given) {
     this.use(given)
+  }
+
+  /** @returns {string | undefined} '' without a token, and undefined until a function has one */
+  get user() {
+    const { fetch, handover } = this.#source
+    const isUnknown = fetch && (!this.token || handover === 'end')
+    return isUnknown ? undefined : (this.token?.user ?? '')
   }
 
   get isAwaited() {
@@ -571,9 +1043,11 @@ class TokenSupply {
    */
   use(given, handover = 'keep') {
     const isFunction = typeof given === 'function'
-    if (!isFunction) this.#change(given ? readToken(given) : null)
+    const token = given && !isFunction ? readToken(given) : null
     this.serial += 1
     this.#source = new TokenSource(isFunction ? given : undefined, handover)
+    if (isFunction) this.onUser()
+    else this.#change(token)
   }
 
   /**
@@ -620,6 +1094,7 @@ class TokenSupply {
   /** @param {TokenSupply['token']} token */
   #change(token) {
     this.token = token
+    this.onUser()
     this.onChange()
   }
 }
@@ -932,37 +1407,39 @@ class Entry {
 //
 // A full peer evicts its newest packet and sends it to the members, who take it for new and do the
 // same, for ever. We drop the oldest packets instead, and send nothing. We do so before the cache
-// is full, because a server looks for missed events only in a cache that can still grow.
+// is full, because a server of 0.18.0 looks for missed events only in a cache that can still grow.
 //
 // A server or a member may send a dropped packet again, so we remember its ID. The saved state has
-// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS.
+// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
+// IDs, we no longer ask the servers for packets of that time (visits.js).
 
 const EVICTED_SHARE = 1 / 8
-const REMEMBERED_IDS = 32_768 // more than a server's default cache holds; 0.5 MB in a saved state
+const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
 
 class Eviction {
   #cache
-  #outbox
   #ids
+  #visits
 
   /**
    * @param {Core} core
-   * @param {Outbox} outbox
+   * @param {Visits} visits
+   * @param {boolean} hasState
    */
-  constructor(core, outbox) {
+  constructor(core, visits, hasState) {
+    this.#visits = visits
     this.#cache = core.cache
-    this.#outbox = outbox
     // A program that has kept only the `config` of its state expects all events again.
-    this.#ids = new Set(core.cache.data.size > 0 ? core.config.srpEvicted : [])
+    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
     addToSavedState(core, 'srpEvicted', () => [...this.#ids])
     // The state of an earlier release may be full. A larger one is from a program that raises
     // `maxSize`, which it can do only after this.
     if (core.cache.data.size === core.cache.maxSize) this.makeRoom()
   }
 
-  /** @param {Decoded} packet */
-  hasDropped(packet) {
-    return this.#ids.has(shortenId(packet))
+  /** @param {string} id a short one */
+  hasDropped(id) {
+    return this.#ids.has(id)
   }
 
   /** Leaves room for one more packet, and for another one, so that the cache is never full. */
@@ -971,8 +1448,6 @@ class Eviction {
     const excess = data.size - (maxSize - 1)
     if (excess < 0) return
     for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
-      const isUnsent = packet.hops === 0
-      if (isUnsent) this.#outbox.add(packet)
       data.delete(id)
       this.remember(packet)
     }
@@ -981,7 +1456,9 @@ class Eviction {
   /** @param {Decoded} packet one that leaves the cache */
   remember(packet) {
     this.#ids.add(shortenId(packet))
-    if (this.#ids.size > REMEMBERED_IDS) this.#ids.delete(this.#ids.values().next().value)
+    if (this.#ids.size <= REMEMBERED_IDS) return
+    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
+    this.#visits.closePast()
   }
 }
 
@@ -996,7 +1473,7 @@ function evictFirst(eviction) {
 /** @type {(eviction: Eviction) => Wrapper} */
 function skipEvicted(eviction) {
   return async (onPublish, packet, ...rest) => {
-    if (!eviction.hasDropped(packet)) await onPublish(packet, ...rest)
+    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
   }
 }
 
@@ -1009,9 +1486,18 @@ async function skipExpired(mcast, packet, ...rest) {
   return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
 }
 
+/**
+ * rc.8 would expire a fragment, although the rest of its event may come only in a later visit.
+ * @type {(core: Core) => Wrapper}
+ */
+function keepFragments({ cache }) {
+  return (remove, id) => !(cache.data.get(id)?.index >= 0) && remove(id)
+}
+
 /** @type {(eviction: Eviction) => Wrapper} */
 function rememberExpired(eviction) {
   return (onDelete, packet) => {
+    if (packet.index >= 0) return // keepFragments() has kept it
     eviction.remember(packet)
     onDelete?.(packet) // from the program's options
   }
@@ -1034,14 +1520,42 @@ function makeHeadsUnique(split, type, message, fields) {
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
-/** @type {(meta: any) => object} */
+/**
+ * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
+ * @type {(meta: any) => object}
+ */
 function addNonce(meta) {
-  const content = meta?.toJSON?.() ?? meta
-  const unique = { ...content, srpNonce: makeChallenge() }
-  const text = JSON.stringify(unique)
-  // The peer takes the number of characters for that of the bytes, and so cuts the JSON short.
-  if (/\P{ASCII}/u.test(text)) warnOnce('a large message is lost unless its `meta` is all ASCII.')
-  return Array.isArray(content) || text.length > META_BYTES ? meta : unique
+  const content = escapeJson(meta?.toJSON?.() ?? meta)
+  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
+  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/**
+ * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
+ * short. That happens also when it passes a packet on.
+ * @type {(value: any) => any}
+ */
+function escapeJson(value) {
+  const text = JSON.stringify(value) ?? ''
+  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
+}
+
+/** @type {(value: any) => any} */
+function unescapeJson(value) {
+  if (typeof value?.srpJson !== 'string') return value
+  const { srpJson, ...added } = value
+  try {
+    const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+    return Array.isArray(content) ? content : { ...added, ...content }
+  } catch {
+    return value // anybody can send such a field
+  }
+}
+
+/** @type {Wrapper} */
+function unescapeMeta(deliver, packet, ...rest) {
+  packet.meta = unescapeJson(packet.meta)
+  return deliver(packet, ...rest)
 }
 
 /**
@@ -1162,6 +1676,11 @@ class Gossip {
     if (other) setNewest(this.#comparedMs, endpointOf(other), steadyMs(), REMEMBERED_MEMBERS)
   }
 
+  /** @param {Decoded} packet */
+  isOld(packet) {
+    return this.#oldEvents.has(packet)
+  }
+
   /** @param {Decoded} join our own */
   mark(join) {
     const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
@@ -1183,7 +1702,7 @@ class Gossip {
    * @type {(packet: Decoded, others: Partner[]) => Partner[]}
    */
   listReceivers(packet, others) {
-    if (this.#oldEvents.has(packet)) return others.filter(each => !each.indexed && !this.isLimited)
+    if (this.isOld(packet)) return others.filter(each => !each.indexed && !this.isLimited)
     if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
     const isOwn = packet.hops === 0
     const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
@@ -1222,6 +1741,91 @@ function skipStrangers(core, gossip) {
   }
 }
 
+// --- hellos.js ---
+// The hello, by which two members with this module agree that they have met in a room.
+//
+// It is a sealed direct message that poses as a fragment without a head, so no application sees it.
+// Its text has these words:
+//
+// sender  the start of the sender's peer ID, so that nobody can replay it under another name
+// id      random, and new whenever the sender begins to list the receiver; empty while it does not
+// echo    the last `id` that the sender has got from the receiver, or empty
+// asks    "1" if the receiver should respond. A response never asks.
+
+const HELLO_LABEL = 'srp/hello' // in `usr1`
+const HELLO_INDEX = 1
+const SENDER_DIGITS = 8
+
+/** @type {(packet: Decoded) => boolean} */
+function isHello({ usr1 }) {
+  return usr1?.length === HELLO_LABEL.length && String(usr1) === HELLO_LABEL
+}
+
+/**
+ * Returns the fields for a partner's write().
+ * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ */
+function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+  const text = [core.peerId.slice(0, SENDER_DIGITS), id, echo, Number(asks)].join(' ')
+  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+}
+
+/** @type {Wrapper} */
+async function disguiseHello(split, ...message) {
+  const packets = await split(...message)
+  if (isHello(packets[0])) packets[0].index = HELLO_INDEX
+  return packets
+}
+
+/** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
+function readHello(core, { message, subclusterId, usr4 }) {
+  try {
+    const text = core.encryption.open(message, subclusterId.toString('base64')).toString()
+    const [sender, id, echo, asks] = text.split(' ')
+    const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
+    return isOwnName ? { id, echo, asks: asks === '1' } : undefined
+  } catch {
+    return undefined
+  }
+}
+
+// --- items.js ---
+// Reads and writes localStorage, which may be missing, forbidden or full.
+
+/** @type {<T>(action: (storage: Storage) => T) => T | undefined} undefined if it fails */
+function useStorage(action) {
+  try {
+    return action(globalThis.localStorage)
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(key: string, text: string) => boolean} whether it has worked */
+function writeItem(key, text) {
+  const hasWorked = useStorage(storage => {
+    storage.setItem(key, text)
+    return true
+  })
+  return hasWorked ?? false
+}
+
+/** @param {string} key */
+function removeItem(key) {
+  useStorage(storage => storage.removeItem(key))
+}
+
+/** @type {(key: string) => string | undefined} */
+function readItem(key) {
+  return useStorage(storage => storage.getItem(key)) ?? undefined
+}
+
+/** @type {(prefix: string) => string[]} */
+function listKeys(prefix) {
+  const list = storage => Array.from({ length: storage.length }, (_, at) => storage.key(at))
+  return (useStorage(list) ?? []).filter(key => key?.startsWith(prefix))
+}
+
 // --- leftovers.js ---
 // Deletes what the peer would keep for ever.
 
@@ -1244,6 +1848,311 @@ function dropLeftovers({ connections, peers, rates, streamBuffer, syncs }) {
   for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
     if (isOld(comparedMs)) delete syncs[endpoint]
   }
+}
+
+// --- members.js ---
+// Keeps `room.peers` to those who are there, and fires `#join` and `#leave` in turn for each.
+//
+// The peer creates a member object, and fires `#join` again and again. We take the first of these
+// as an arrival (arrival.js). A member leaves all its rooms:
+//
+// * when its hello has a new ID, because it has restarted or has given us up;
+// * when it has been silent, and then responds to no hello while our server responds;
+// * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
+//
+// A server goes on introducing a member for minutes after it has vanished. So a member that has
+// not responded returns only with a sign of life.
+
+const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
+const QUESTION_EVERY_TICKS = 4 // after that silence
+const RESPONSE_TICKS = 35 // some NATs let nothing in until the member's next heartbeat
+const UNASKED_TICKS = 165 // the silence of a member that sends no hellos
+// A server introduces only some members of a large room at each join, so the limits grow with it.
+const ABSENT_TICKS_PER_MEMBER = 5
+const UNASKED_TICKS_PER_MEMBER = 30
+const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
+const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
+const ECHO_HOPS = 16 // of a join that a server writes about a member
+const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+
+class Members {
+  #peer
+  #core
+  #entries
+  #partners
+  #signingKey
+  /** @type {Map<string, Presence>} by peer ID */
+  #present = new Map()
+  #vanished = new Map() // its keys are peer IDs
+  #repaired = new WeakSet()
+  #joinedMs = 0
+
+  /**
+   * @param {Bus} peer
+   * @param {{core: Core, entries: Entry[], partners: Partners}} parts
+   * @param {Uint8Array} signingKey our public one
+   */
+  constructor(peer, { core, entries, partners }, signingKey) {
+    this.#peer = peer
+    this.#core = core
+    this.#entries = entries
+    this.#partners = partners
+    this.#signingKey = signingKey
+  }
+
+  /** @type {Wrapper} */
+  repairRoom = async (subcluster, options) => {
+    const room = await subcluster(options)
+    if (this.#repaired.has(room)) return room
+    this.#repaired.add(room)
+    this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
+    wrap(room, 'emit', (emit, name, value, more) =>
+      emit(name, value, { ...more, [IS_EVENT]: true })
+    )
+    wrap(room, '_emit', (fire, event, ...values) => {
+      if (event === '#join') this.#list(room, values[0], later => fire(later, ...values))
+      else if (event !== '#leave') fire(event, ...values)
+    })
+    return room
+  }
+
+  /** @type {(room: Bus, member: Bus, fire: (event: string) => void) => void} */
+  #list(room, member, fire) {
+    const { peerId } = member
+    const presence = this.#present.get(peerId) ?? this.#admit(member)
+    if (presence?.arrivals.has(room)) return
+    // A listener that throws must not disturb the other members.
+    const fireSafely = async event => fire(event)
+    const isHeard = () => room.listenerCount('#join') > 0
+    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
+    else room.peers.delete(peerId)
+    if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
+  }
+
+  /** @type {(member: Bus) => Presence | undefined} */
+  #admit({ peerId, _peer: partner }) {
+    if (!partner.write || this.#vanished.has(peerId)) return undefined
+    if (this.#present.size === REMEMBERED_MEMBERS) {
+      warnOnce(`the rooms list only ${REMEMBERED_MEMBERS} members. All others still get events.`)
+      return undefined
+    }
+    const presence = { peerId, id: makeChallenge(), silentTicks: 0, arrivals: new Map() }
+    this.#present.set(peerId, presence)
+    return presence
+  }
+
+  /** @param {Presence} presence */
+  #endArrivals({ peerId, arrivals }) {
+    const ended = [...arrivals.values()]
+    for (const room of arrivals.keys()) room.peers.delete(peerId)
+    arrivals.clear()
+    for (const arrival of ended) arrival.end()
+  }
+
+  /** @param {Presence} presence */
+  #remove(presence) {
+    this.#present.delete(presence.peerId)
+    if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
+    this.#endArrivals(presence)
+  }
+
+  /** @type {(room: Bus, peerId: string, hello: {asks: boolean, relay?: Entry}) => Promise<void>} */
+  async #sayHello(room, peerId, { asks, relay }) {
+    await Promise.resolve() // partners.js and the reader of a hello finish first
+    const { id, itsId: echo } = this.#present.get(peerId) ?? {}
+    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    const partner = this.#partners.find(peerId)
+    if (partner && relay)
+      await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
+    else await partner?.write(room.sharedKey, fields)
+  }
+
+  /** @type {Wrapper} */
+  takeHellos = async (onStream, packet, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (isForUs && isHello(packet)) return this.#takeHello(packet)
+    await onStream(packet, ...rest)
+    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
+  }
+
+  /** @param {Decoded} packet */
+  #takeHello(packet) {
+    const peerId = packet.usr4.toString('hex')
+    const room = this.#findRoom(packet)
+    const partner = this.#core.getPeer(peerId)
+    const hello = room && partner && readHello(this.#core, packet)
+    if (!hello) return
+    const earlier = this.#present.get(peerId)
+    if (hello.id && earlier?.itsId && hello.id !== earlier.itsId) this.#meetAgain(earlier, room)
+    const wasListed = earlier?.arrivals.has(room)
+    const arrival = this.#listSender(packet, partner)
+    if (!arrival) return
+    const presence = this.#present.get(peerId)
+    if (hello.id) presence.itsId = hello.id
+    if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
+    if (hello.echo === presence.id) arrival.noteEcho()
+  }
+
+  /**
+   * Our own ID stays, or the two would renew each other for ever. The member returns to its other
+   * rooms if it responds there.
+   * @type {(presence: Presence, room: Bus) => void}
+   */
+  #meetAgain(presence, room) {
+    const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    this.#endArrivals(presence)
+    for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
+  }
+
+  /**
+   * Often only one of two members has learnt of the other in a room, above all on linked servers.
+   * @type {(packet: Decoded, partner: Partner) => Arrival | undefined}
+   */
+  #listSender(packet, partner) {
+    const room = this.#findRoom(packet)
+    const isListed = room?.peers.get(partner.peerId)?._peer === partner
+    if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) presence.signingKey = packet.usr2
+    const arrival = presence?.arrivals.get(room)
+    if (arrival) arrival.hasShownItself = true
+    return arrival
+  }
+
+  /** @type {(packet: Decoded) => Bus | undefined} */
+  #findRoom(packet) {
+    return this.#peer.subclusters.get(packet.subclusterId.toString('base64'))
+  }
+
+  /** @type {Wrapper} */
+  deliverMessage = (deliver, packet, partner, ...rest) => {
+    const callHandlers = () => deliver(packet, partner, ...rest)
+    const arrival = this.#listSender(packet, partner)
+    return arrival ? arrival.deliver(callHandlers) : callHandlers()
+  }
+
+  /**
+   * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
+   * @type {Wrapper}
+   */
+  deliverEvent = (deliver, packet, port, address, isOwn) => {
+    const callHandlers = () => deliver(packet, port, address, isOwn)
+    const room = this.#findRoom(packet)
+    const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
+    const sender = !isOwn && [...this.#present.values()].find(isSender)
+    if (!sender) return callHandlers()
+    packet.streamFrom = sender.peerId
+    return sender.arrivals.get(room).deliver(callHandlers)
+  }
+
+  /** @type {Wrapper} */
+  keepGreetings = async (split, ...message) => {
+    const packets = await split(...message)
+    const [first] = packets
+    if (first.type !== STREAM || isHello(first)) return packets
+    const receiver = this.#present.get(first.usr3.toString('hex'))
+    receiver?.arrivals.get(this.#findRoom(first))?.noteSent(packets)
+    return packets
+  }
+
+  /** @type {Wrapper} */
+  noteJoin = (join, ...room) => {
+    this.#joinedMs = steadyMs()
+    return join(...room)
+  }
+
+  /** @type {(packet: Decoded, entry: Entry | undefined) => void} */
+  read(packet, entry) {
+    if (packet.type === INTRO && entry) this.#readIntroduction(packet, entry)
+    const author = findAuthor(packet)
+    this.#vanished.delete(author)
+    const presence = this.#present.get(author)
+    if (!presence) return
+    presence.silentTicks = 0
+    presence.isDirect = packet.type === PING || packet.type === PONG
+  }
+
+  /**
+   * An introduction follows the join of either end, and only the member's join shows that it lives.
+   * A symmetric NAT shows each entry another endpoint.
+   * @type {(packet: Decoded, entry: Entry) => void}
+   */
+  #readIntroduction(packet, entry) {
+    const presence = this.#present.get(packet.message?.requesterPeerId)
+    const arrival = presence?.arrivals.get(this.#findRoom(packet))
+    if (!arrival) return
+    const { address, port } = packet.message
+    const earlier = arrival.introductions.get(entry)
+    arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
+    const gapMs = steadyMs() - earlier?.atMs
+    const mayBeOurs = steadyMs() < this.#joinedMs + OWN_JOIN_MS
+    if (!presence.itsId && earlier && !findAt([earlier], { address, port })) {
+      this.#remove(presence)
+    } else if (!presence.itsId || !mayBeOurs) {
+      presence.silentTicks = 0
+    } else if (gapMs < REPEATED_JOIN_MS) {
+      presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
+    }
+  }
+
+  /** Runs once a tick. Without a server, a member's silence means nothing. */
+  check() {
+    const server = findLive(this.#core, this.#entries)
+    for (const presence of this.#present.values()) {
+      for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
+      presence.silentTicks = server ? presence.silentTicks + 1 : 0
+      this.#checkSilence(presence, server)
+    }
+  }
+
+  /** @type {(presence: Presence, room: Bus) => void} */
+  #checkArrival({ peerId, itsId, arrivals }, room) {
+    const arrival = arrivals.get(room)
+    for (const packet of arrival.tick(Boolean(itsId))) this.#sendAgain(peerId, packet)
+    if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
+    if (!arrival.isMistaken) return
+    arrivals.delete(room)
+    room.peers.delete(peerId)
+  }
+
+  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
+  async #sendAgain(peerId, packet) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
+  }
+
+  /** @type {(presence: Presence, server: Entry) => void} */
+  #checkSilence(presence, server) {
+    const { peerId, itsId, silentTicks, arrivals } = presence
+    const [room] = arrivals.keys()
+    const overdueTicks = silentTicks - allowedTicks(presence)
+    const isDue = overdueTicks >= 0 && overdueTicks % QUESTION_EVERY_TICKS === 0
+    if (itsId && room && isDue) this.#sayHello(room, peerId, { asks: true, relay: server })
+    if (overdueTicks < RESPONSE_TICKS) return
+    const isOurFault = Date.now() - server.lastUpdate > RESPONSE_TICKS * TICK_MS
+    if (isOurFault) presence.silentTicks = 0
+    else this.#remove(presence)
+  }
+}
+
+/** @type {(presence: Presence) => number} for how long the member may be silent */
+function allowedTicks({ itsId, isDirect, arrivals }) {
+  const sizes = [...arrivals.keys()].map(room => room.peers.size)
+  const members = isDirect && itsId ? 0 : Math.min(REMEMBERED_MEMBERS, ...sizes)
+  if (itsId) return Math.max(ABSENT_TICKS, members * ABSENT_TICKS_PER_MEMBER)
+  return Math.max(UNASKED_TICKS, members * UNASKED_TICKS_PER_MEMBER)
+}
+
+/**
+ * A server also writes connection pongs and joins in a member's name, which prove nothing.
+ * @type {(packet: Decoded) => string | undefined} the ID of the peer that has just sent it
+ */
+function findAuthor({ type, message, hops, usr4 }) {
+  if (type === STREAM) return usr4.toString('hex')
+  if (type === PONG && !message.isConnection) return message.responderPeerId
+  const isRealJoin = type === JOIN && (hops < ECHO_HOPS || message?.rendezvousPort)
+  return type === PING || isRealJoin ? message?.requesterPeerId : undefined
 }
 
 // --- moves.js ---
@@ -1298,9 +2207,9 @@ class Moves {
   }
 
   /** @type {Wrapper} */
-  noteSent = (split, ...message) => {
-    this.#conversation.noteSent()
-    return split(...message)
+  noteSent = (split, type, message, fields) => {
+    if (!isHello(fields)) this.#conversation.noteSent()
+    return split(type, message, fields)
   }
 
   /** An event of one of our rooms has arrived. */
@@ -1310,6 +2219,7 @@ class Moves {
 
   /** @param {Decoded} message a direct one */
   readMessage(message) {
+    if (isHello(message)) return
     const sender = this.#core.getPeer(message.usr4.toString('hex'))
     if (sender) this.#lastMessages.set(sender, message)
     this.#conversation.noteReceived()
@@ -1537,214 +2447,330 @@ async function resolveName(name, named) {
 }
 
 // --- outages.js ---
-// Fetches the events that the program has missed in an outage.
-
-const FETCH_TICKS = 2 // after a server has responded; it needs that time for our proof and joins
-const FETCH_PAUSE_MS = 60_000 // for outages that `navigator.onLine` does not report
+// Notices an outage, so that the program joins its rooms again as soon as a server responds.
 
 /**
- * Returns a check that compares our cache with a server's once the outage is over. A server may
- * offer its cache by itself, but only after minutes, and never if ours is very large.
+ * Returns a check that puts the verdicts in doubt. The joins that follow also fetch missed events.
  * @type {(core: Core, entries: Entry[]) => () => void}
  */
-function fetchAfterOutages(core, entries) {
+function noticeOutages(core, entries) {
   let wasOnline = isOnline()
-  let isDue = false
-  let earliestMs = 0
-  let servedTicks = 0
+  let wereSilent = false
   return () => {
     const hasReturned = isOnline() && !wasOnline
+    const areSilent = Boolean(core.natType) && entries.every(entry => isSilent(core, entry))
+    if (hasReturned || (areSilent && !wereSilent)) for (const each of entries) each.verdict.doubt()
+    // The peer does this after a long silence, but not once our pings have been answered.
+    if (hasReturned) core.requestReflection()
     wasOnline = isOnline()
-    if (hasReturned) {
-      earliestMs = 0
-      for (const entry of entries) entry.verdict.doubt()
-      // The peer does this after a long silence, but not once our pings have been answered.
-      core.requestReflection()
-    }
-    if (!core.natType) return // a server offers its cache to a new peer at once
-    const areSilent = entries.every(entry => isSilent(core, entry))
-    // The doubt makes us join again first, because the server may have forgotten our rooms.
-    if (areSilent && !isDue) for (const entry of entries) entry.verdict.doubt()
-    if (hasReturned || areSilent) isDue = true
-
-    const entry = entries.find(each => !isSilent(core, each) && each.verdict.isAdmitted)
-    servedTicks = isDue && entry && isOnline() ? servedTicks + 1 : 0
-    if (servedTicks < FETCH_TICKS || steadyMs() < earliestMs) return
-    isDue = false
-    earliestMs = steadyMs() + FETCH_PAUSE_MS
-    core.sync(entry)
+    wereSilent = areSilent
   }
 }
 
 // --- outbox.js ---
-// Brings each of the program's events to a server.
+// Keeps each of the program's events until a server has confirmed it, even if the program closes.
 //
-// The peer sends an event once, to three random others, which can all be dead or out of reach.
-// So each packet waits here until a server confirms it:
+// The peer sends an event once, to three random others, which can all be dead or out of reach. So
+// each packet waits here, and confirmations.js brings it to a server. These rules hold:
 //
-// 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
-// 2. The server responds with its own summary. If that lacks the packet, we send it.
-// 3. Without a confirmation, the next server that sends a pong gets a copy.
-// 4. After that copy we ask again, with growing pauses, and give up after a minute.
+// * A packet that waits here is also in localStorage (storage.js), and in the saved state as
+//   `config.srpOutbox`. Any window may send it, and the first confirmation removes it.
+// * A packet leaves only under the token of the user who has emitted it. One that was emitted
+//   without a token belongs to the next user. If a token function has not responded by the next
+//   login, logout or start, as in an outage, its packets belong to the last user of the device.
+// * A packet with a ttl of its own waits no longer than that.
+// * We also carry what a partner has just emitted, because it may quit before a server responds.
+//   Such packets have a limit of their own, stay out of localStorage, and nobody waits for them.
 //
-// A refusal stops the pauses, and a question counts only if we have heard from the server since the
-// last one. So neither a refusal nor an outage makes us give up.
-// The saved state has the waiting packets as `config.srpOutbox`, oldest first:
+// A stored packet has these fields:
 //
 //   datagram   the encoded packet, in base64
 //   addedMs    when it began to wait, as by `Date.now()`
+//   user       as in TokenSupply
+//   isCarried  whether a partner has emitted it
 //   isOverdue  whether it had waited for longer than a confirmation takes
 
 const WAITING_PACKETS = 10_000 // about 12 MB
-const BATCH_PACKETS = 8
-// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
-// for three minutes, even if it has evicted the packet.
-const PAUSE_TICKS = [2, 4, 8, 16, 32, 2, 2]
-const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const CARRIED_PACKETS = 2000
 const OVERDUE_MS = 5000
-const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
-// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
-const PROBE_WITHIN_MS = 2 * TICK_MS
+const ADOPTION_TICKS = 30 // between two looks for the packets of a window that has closed
 
 class Outbox {
-  #core
-  #entries
-  #probe
   /** @type {Map<string, Waiting>} by short ID */
-  #waiting = new Map()
-  #servedTicks = 0
-  #probeUntilMs = 0
-  #challenge = makeChallenge()
+  #own = new Map()
+  /** @type {Map<string, Waiting>} */
+  #carried = new Map()
+  #core
+  #credential
+  #eviction
+  #storage
+  #additions = new Set()
+  #hasUntoldLoss = false
+  #ticks = 0
 
   /**
    * @param {Core} core
-   * @param {Entry[]} entries
-   * @param {(entry: Entry) => unknown} probe
+   * @param {TokenSupply} credential
+   * @param {Eviction} eviction
    */
-  constructor(core, entries, probe) {
+  constructor(core, credential, eviction) {
     this.#core = core
-    this.#entries = entries
-    this.#probe = probe
-    for (const saved of core.config.srpOutbox ?? []) this.#restore(saved)
-    addToSavedState(core, 'srpOutbox', () => [...this.#waiting.values()].map(describeWaiting))
+    this.#credential = credential
+    this.#eviction = eviction
+    this.#storage = new OutboxStorage(Buffer.from(core.clusterId ?? '').toString('hex'))
+    if (credential.user === undefined) this.#adopt()
+    else this.#noteUser()
+    credential.onUser = () => this.#noteUser()
+
+    const listUnsent = () => Object.keys(core.unpublished).flatMap(id => core.cache.get(id) ?? [])
+    const unsentIds = new Set(listUnsent().map(shortenId))
+    for (const saved of core.config.srpOutbox ?? []) this.#restoreSaved(saved, unsentIds)
+    this.add(Promise.resolve(listUnsent()))
+    const list = () => [...this.#own.values(), ...this.#carried.values()]
+    addToSavedState(core, 'srpOutbox', () => list().map(each => this.#describe(each)))
   }
 
-  /** @param {Decoded} packet */
-  async add(packet) {
-    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
-    // mcast() reports a packet that cannot be encoded.
-    const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
-    const addedMs = this.#core.unpublished[packet.packetId.toString('hex')] ?? Date.now()
-    if (data) this.#keep(shortenId(packet), data, addedMs)
+  /** @returns {Waiting[]} the packets that may leave now, our own first */
+  list() {
+    const own = [...this.#own.values()].filter(each => this.#mayLeave(each))
+    return [...own, ...this.#carried.values()]
   }
 
-  /**
-   * A program often saves its state just before the confirmation. Hours later, a server would take
-   * such a packet for new. So only an overdue packet outlives the longest lifetime of an event.
-   * @param {SavedPacket} saved
-   */
-  #restore({ datagram, addedMs, isOverdue }) {
-    const data = Buffer.from(datagram, 'base64')
-    const isDue = isOverdue || Date.now() < addedMs + Packet.ttl
-    if (isDue) this.#keep(shortenId(Packet.decode(data)), data, addedMs)
-    else warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+  /** @type {(id: string) => Waiting | undefined} */
+  find(id) {
+    return this.#own.get(id) ?? this.#carried.get(id)
   }
 
-  /** @type {(id: string, data: Uint8Array, addedMs: number) => void} */
-  #keep(id, data, addedMs) {
-    this.#waiting.set(id, { id, data, addedMs, isCopied: false, questions: 0, dueTick: 0 })
-    if (this.#waiting.size <= WAITING_PACKETS) return
-    this.#waiting.delete(this.#waiting.keys().next().value)
-    warnOnce('too many events wait for a server, so the oldest may be lost.')
+  /** @param {Uint8Array} data a datagram */
+  withholds(data) {
+    if (this.#own.size === 0 || data[TYPE_AT] !== PUBLISH) return false
+    const waiting = this.#own.get(shortenId(Packet.decode(data)))
+    return Boolean(waiting) && !this.#mayLeave(waiting)
+  }
+
+  /** @param {Waiting} waiting */
+  #mayLeave({ user }) {
+    return !user || user === this.#credential.token?.user
+  }
+
+  /** @param {Promise<Decoded[]>} split the packets of a message, once the peer has made them */
+  async add(split) {
+    const addition = this.#addEach(split, this.#credential.user)
+    this.#additions.add(addition)
+    await addition.finally(() => this.#additions.delete(addition))
+  }
+
+  /** @type {(split: Promise<Decoded[]>, user: string | undefined) => Promise<void>} */
+  async #addEach(split, user) {
+    for (const packet of await split) {
+      if (packet.type !== PUBLISH || this.#own.has(shortenId(packet))) continue
+      // mcast() reports a packet that cannot be encoded.
+      const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
+      if (data) this.#store(this.#keep(data, Date.now(), user || this.#credential.user))
+      else this.#hasUntoldLoss = true
+    }
+  }
+
+  /** @type {(data: Uint8Array, addedMs: number, user: string | undefined) => Waiting} */
+  #keep(data, addedMs, user) {
+    const waiting = { ...makeWaiting(data, addedMs), user }
+    waiting.outcome = new Promise(resolve => (waiting.settle = resolve))
+    this.#own.set(waiting.id, waiting)
+    if (this.#own.size > WAITING_PACKETS) {
+      const [oldest] = this.#own.values()
+      this.giveUp(oldest, 'too many events wait for a server, so the oldest may be lost.')
+    }
+    return waiting
+  }
+
+  /** @type {(data: Uint8Array, addedMs?: number) => void} */
+  carry(data, addedMs = Date.now()) {
+    const waiting = { ...makeWaiting(data, addedMs), isCarried: true, isCopied: true }
+    if (!this.find(waiting.id)) setNewest(this.#carried, waiting.id, waiting, CARRIED_PACKETS)
+  }
+
+  /** @param {string} id of a packet that a server has sent to us */
+  stopCarrying(id) {
+    this.#carried.delete(id)
+  }
+
+  /** @param {Waiting} waiting */
+  confirm(waiting) {
+    this.#remove(waiting)
+    waiting.settle?.('confirmed')
+  }
+
+  /** @type {(waiting: Waiting, warning: string) => void} */
+  giveUp(waiting, warning) {
+    this.#remove(waiting)
+    if (waiting.isCarried) return
+    this.#hasUntoldLoss = true
+    waiting.settle('unconfirmed')
+    warnOnce(warning)
+  }
+
+  /** @param {Waiting} waiting */
+  #remove({ id }) {
+    this.#carried.delete(id)
+    if (this.#own.delete(id)) this.#storage.remove(id)
+  }
+
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
+  async awaitConfirmations() {
+    const core = this.#core
+    await waitOneTick(core) // for an emit() that the program has not awaited
+    await Promise.allSettled(this.#additions)
+    const earlier = [...this.#own.values()]
+    // The events of another user would wait for ever, so we must know who is logged in.
+    const isInDoubt = each => each.user && this.#credential.user === undefined && this.find(each.id)
+    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
+    const isAwaited = each => !each.user || (this.#credential.user ?? each.user) === each.user
+    const awaited = earlier.filter(isAwaited)
+    if (core.closing && awaited.length > 0) return 'closed'
+    const outcomes = await Promise.all(awaited.map(each => each.outcome))
+    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
+    this.#hasUntoldLoss = false
+    return outcomes.find(outcome => outcome !== 'confirmed') ?? 'confirmed'
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    for (const each of this.#own.values()) each.settle('closed')
+    return close()
   }
 
   /** Runs once a tick. */
   check() {
-    const core = this.#core
-    if (!isOnline()) return
-    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
-    for (const id of Object.keys(core.unpublished)) {
-      const packet = core.cache.get(id)
-      if (packet?.hops === 0) core.mcast(packet)
-    }
-    const entry = findLive(core, this.#entries)
-    if (!entry) return
-    if (steadyMs() < this.#probeUntilMs) this.#probe(entry)
-    if (!core.natType) return // the peer would drop the responses
-    if (entry.verdict.isAdmitted) this.#servedTicks += 1
-    const isDue = each =>
-      each.questions === 0 || (each.isCopied && each.dueTick <= this.#servedTicks)
-    const due = [...this.#waiting.values()].filter(isDue)
-    // A server that refuses one of our clusters is still live, but may never take the packet.
-    const asked = this.#entries.find(each => !isSilent(core, each) && !each.verdict.refusal)
-    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(asked ?? entry, each)
+    // A server that has got such a packet from its sender may have forgotten it by now.
+    for (const each of this.#carried.values()) if (hasExpired(each)) this.#remove(each)
+    for (const each of this.#own.values()) if (isTooLate(each)) this.#discard(each)
+    this.#ticks += 1
+    if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
   }
 
-  /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
-  async #ask(entry, waiting) {
-    if (waiting.questions === PAUSE_TICKS.length) {
-      this.#waiting.delete(waiting.id)
-      return warnOnce('a server does not confirm some events, so they may be lost.')
-    }
-    waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
-    if (entry.lastUpdate !== waiting.heardMs) waiting.questions += 1
-    waiting.heardMs = entry.lastUpdate
-    this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
+  /** Runs before a login or a logout. */
+  endSession() {
+    for (const each of this.#own.values()) each.user ??= this.#storage.lastUser
   }
 
-  /**
-   * Returns false if the summary is no response to one of our questions.
-   * @type {(packet: Decoded, from: Endpoint) => boolean}
-   */
-  readSummary({ message }, from) {
-    const isFromServer = findAt(this.#entries, from) && message?.[0] === SHORT_ID_DIGITS
-    if (!isFromServer) return false
-    const { prefix, buckets } = Cache.decodeSummary(message)
-    const waiting = this.#waiting.get(prefix)
-    if (buckets.some(Boolean)) this.#waiting.delete(prefix)
-    else if (waiting) this.#core.send(waiting.data, from.port, from.address)
-    return true
+  #noteUser() {
+    const { user } = this.#credential
+    this.#storage.noteUser(user)
+    for (const each of this.#own.values()) {
+      if (each.user || !user) continue
+      each.user = user
+      this.#store(each)
+    }
+    this.#adopt()
+  }
+
+  /** Takes the stored packets of an earlier start, or of another window. */
+  #adopt() {
+    const { user } = this.#credential
+    for (const saved of this.#storage.list(id => !this.#own.has(id))) {
+      if (!saved.user || saved.user === user) this.#restore(saved)
+    }
   }
 
   /**
-   * A round trip of its own precedes each batch of copies. It paces the batches, and lets a server
-   * that has forgotten us validate us.
-   * @type {(entry: Entry, pong: Decoded) => void}
+   * A program often saves its state just before the confirmation. Hours later, a server might take
+   * such a packet for new. If it had no confirmation after all, localStorage has it.
+   * @type {(saved: SavedPacket, unsentIds: Set<string>) => void}
    */
-  readPong(entry, pong) {
-    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
-    const reflectionId = this.#challenge
-    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
-    const uncopied = [...this.#waiting.values()].filter(each => !each.isCopied)
-    for (const each of uncopied.slice(0, size)) {
-      this.#core.send(each.data, entry.port, entry.address)
-      Object.assign(each, { isCopied: true, questions: 0 })
+  #restoreSaved(saved, unsentIds) {
+    const data = Buffer.from(saved.datagram, 'base64')
+    const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
+    const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
+    if (saved.isCarried) this.carry(data, saved.addedMs)
+    else if (isDue) this.#restore(saved)
+    else if (!this.#storage.exists) {
+      warnOnce('the state was saved before a server confirmed an event, which has now expired.')
     }
-    if (uncopied.length > size) this.#core.ping(entry, false, { message: { reflectionId } })
+  }
+
+  /** @param {SavedPacket} saved */
+  #restore({ datagram, addedMs, user }) {
+    const data = Buffer.from(datagram, 'base64')
+    const restored = makeWaiting(data, addedMs)
+    if (this.#own.has(restored.id)) return
+    if (isTooLate(restored)) this.#discard(restored)
+    else this.#keep(data, addedMs, user || this.#credential.user)
+  }
+
+  /** @param {Waiting} waiting one that the peer must not send from its cache either */
+  #discard(waiting) {
+    this.#own.delete(waiting.id)
+    this.#storage.remove(waiting.id)
+    waiting.settle?.('unconfirmed')
+    const packet = Packet.decode(waiting.data)
+    const id = packet.packetId.toString('hex')
+    this.#eviction.remember(packet) // a member may send it back
+    this.#core.cache.data.delete(id)
+    delete this.#core.unpublished[id]
+  }
+
+  /** @param {Waiting} waiting */
+  #store(waiting) {
+    this.#storage.put(waiting.id, this.#describe(waiting))
+  }
+
+  /** @type {(waiting: Waiting) => SavedPacket} */
+  #describe({ data, addedMs, user = this.#storage.lastUser, isCarried }) {
+    const datagram = Buffer.from(data).toString('base64')
+    return { datagram, addedMs, user, isCarried, isOverdue: Date.now() - addedMs > OVERDUE_MS }
+  }
+}
+
+/** @type {(data: Uint8Array, addedMs: number) => Waiting} */
+function makeWaiting(data, addedMs) {
+  const packet = Packet.decode(data)
+  const progress = { isCopied: false, questions: 0, dueTick: 0 }
+  return { id: shortenId(packet), data, addedMs, ttlMs: packet.ttl, ...progress }
+}
+
+/** @type {(waiting: Waiting) => boolean} */
+function hasExpired({ addedMs, ttlMs }) {
+  return Date.now() > addedMs + Math.min(ttlMs, Packet.ttl)
+}
+
+/** @type {(waiting: Waiting) => boolean} even a short ttl leaves the time for a confirmation */
+function isTooLate({ addedMs, ttlMs }) {
+  return ttlMs < Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
+}
+
+/**
+ * Only the program's own messages pass this method. The event is stored when `emit()` resolves.
+ * @type {(outbox: Outbox) => Wrapper}
+ */
+function keepOwnEvents(outbox) {
+  return async (split, ...values) => {
+    const packets = split(...values)
+    await outbox.add(packets)
+    return packets
   }
 }
 
 /** @type {(outbox: Outbox) => Wrapper} */
-function takeConfirmations(outbox) {
-  return async (onSync, packet, port, address) => {
-    if (!outbox.readSummary(packet, { address, port })) await onSync(packet, port, address)
+function skipOtherUsers(outbox) {
+  return (send, data, ...rest) => {
+    if (!outbox.withholds(data)) send(data, ...rest)
   }
 }
 
 /**
- * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
- * @type {(id: string) => Promise<Uint8Array>}
+ * An event with one hop comes from its sender, unless a comparison of caches has brought it.
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
  */
-function encodeQuestion(id) {
-  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
-  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
-  return Packet.encode(new Packet({ type: SYNC, message }))
-}
-
-/** @type {(waiting: Waiting) => SavedPacket} */
-function describeWaiting({ data, addedMs }) {
-  const datagram = Buffer.from(data).toString('base64')
-  return { datagram, addedMs, isOverdue: Date.now() - addedMs > OVERDUE_MS }
+function carryFreshEvents(outbox, core, gossip) {
+  return (onPublish, packet, port, address, data) => {
+    const isFromServer = findAt(core.peers, { address, port })?.indexed
+    const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
+    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
+    if (isFromServer) outbox.stopCarrying(shortenId(packet))
+    else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
+    return onPublish(packet, port, address, data)
+  }
 }
 
 // --- outgoing.js ---
@@ -1772,20 +2798,70 @@ function chooseSocket(core, to, given) {
   return receiver ? (receiver.socket ?? core.socket) : given
 }
 
-/** @type {(gossip: Gossip, outbox: Outbox) => Wrapper} */
-function noteOwnPackets(gossip, outbox) {
+/** @type {(gossip: Gossip, confirmations: Confirmations, catchUp: CatchUp) => Wrapper} */
+function noteOwnPackets(gossip, confirmations, catchUp) {
   return (mcast, packet, ...rest) => {
     const isOwn = packet.hops === 0
-    if (isOwn && packet.type === PUBLISH) outbox.add(packet)
+    if (isOwn && packet.type === PUBLISH) confirmations.noteSent()
     if (isOwn && packet.type === JOIN) gossip.mark(packet)
+    if (isOwn && packet.type === JOIN) catchUp.begin(packet)
     return mcast(packet, ...rest)
   }
+}
+
+// --- pages.js ---
+// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+
+const FIRST_CURSOR = '00'.repeat(8)
+const TOKEN_BYTES = 8
+const SERVES_PAGES = 0x80 // among the traits in a pong
+const REQUEST_LABEL = 8 // in `usr1`
+const LISTING_LABEL = 2
+const LISTING =
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
+
+/** @type {(pong: Decoded) => boolean} */
+function servesPages(pong) {
+  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(packet: Decoded) => boolean} of a sync packet */
+function isListing({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === LISTING_LABEL
+}
+
+/** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
+function encodeRequest(room, { token, cursor, wanted, cookie, sinceS }) {
+  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
+  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
+  const message = Buffer.from(text, 'hex')
+  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(packet: Decoded) => Listing | undefined} */
+function decodeListing({ message }) {
+  const fields = LISTING.exec(message?.toString('hex'))?.groups
+  if (!fields) return undefined
+  const { token, cursor, more, sent, tags, times } = fields
+  const ids = (tags.match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
+  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
+  const hasMore = more !== '00'
+  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
 }
 
 // --- partners.js ---
 // Keeps a working path to each member, and accepts its direct messages.
 
 const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
+
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the
+// event once more for each.
+const IS_EVENT = Symbol('event')
 
 class Partners {
   #core
@@ -1813,9 +2889,16 @@ class Partners {
   /** @param {Partner} partner one that has fired `#join` */
   add(partner) {
     if (!partner?.write) return
-    const value = (...message) => this.#write(partner, message)
+    // In 0.5.4, a member object keeps the partner of its first `#join`.
+    const value = (sharedKey, fields) =>
+      fields[IS_EVENT] ? [] : this.#write(this.find(partner.peerId) ?? partner, [sharedKey, fields])
     if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
     setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} the one of its last `#join` */
+  find(peerId) {
+    return this.#known.get(peerId)
   }
 
   /**
@@ -1857,6 +2940,15 @@ class Partners {
     const entry = findAt(this.#entries, partner.proxy ?? partner)
     if (entry && Date.now() - entry.lastUpdate > TICK_MS) this.#probe(entry)
     return Object.getPrototypeOf(partner).write.apply(partner, message)
+  }
+
+  /**
+   * The partner keeps its path, on which it may return after a sleep.
+   * @type {(relay: Entry, partner: Partner, message: unknown[]) => Promise<Decoded[]>}
+   */
+  writeThrough(relay, partner, message) {
+    const detour = { ...partner, proxy: this.#relays.choose(partner.peerId, relay) }
+    return Object.getPrototypeOf(partner).write.apply(detour, message)
   }
 
   /** @param {number} heardMs */
@@ -2033,8 +3125,8 @@ class PunchSocket {
 // --- proof.js ---
 // Proves the access token to the servers.
 
-const TYPE_AT = 4
 const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
+const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
 
 /**
  * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
@@ -2074,6 +3166,7 @@ class Prover {
     const pong = data[TYPE_AT] === PONG && Packet.decode(data)
     if (!pong?.message?.pingId) return undefined
     pong.usr2 = Buffer.from([HAS_OUTBOX])
+    pong.nextId = Buffer.from([REQUESTS_PAGES])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     const entry = findAt(this.#entries, to)
     if (entry) this.#lastResponses.set(entry, data)
@@ -2143,6 +3236,75 @@ function queuePunchesApart(core) {
     // A punch that fails is no error, because the two members then use a relay.
     if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
   }
+}
+
+// --- readers.js ---
+// Keeps the visits of a program without a saved state in localStorage.
+//
+// All windows and users share that storage, but each must get the whole week. So each reader has a
+// key of its own, with the user of its token if it has one:
+//
+//   srpVisits PEER_ID USER        {rooms, lastS, owner}: the times of visits.js, the newest of
+//                                 them, and this key
+//   srpVisits window INDEX USER   a copy, if the program has drawn its peer ID in this start
+//
+// Socket's sample draws a new peer ID at each start, so only its window tells who has returned.
+// If a drawn ID comes back, the program stores its IDs, and the copy must not serve another user.
+
+const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
+const READER_KEY = 'srpVisits '
+const READERS_MAX = 32
+const DRAWN_IDS_MAX = 1024
+
+/** @type {Map<string, boolean>} */
+const drawnIds = new Map()
+
+wrap(Encryption, 'createId', async (createId, seed) => {
+  const id = await createId(seed)
+  if (!seed) setNewest(drawnIds, id, true, DRAWN_IDS_MAX)
+  return id
+})
+
+/**
+ * Returns the reader's keys. The first that has a value tells where to continue.
+ * @type {(peerId: string, user: string | undefined) => string[]}
+ */
+function nameReader(peerId, user = '') {
+  const index = globalThis.__args?.index
+  const names = drawnIds.has(peerId) && index >= 0 ? [peerId, `window ${index}`] : [peerId]
+  return names.map(name => `${READER_KEY}${name} ${user}`.trim())
+}
+
+/**
+ * Also deletes the other readers that have not come for a long time, or are too many.
+ * @type {(keys: string[]) => Record<string, Times> | undefined}
+ */
+function loadReader(keys) {
+  const readers = listKeys(READER_KEY).map(parseReader)
+  readers.sort((one, other) => other.lastS - one.lastS)
+  for (const [rank, { key, lastS, owner }] of readers.entries()) {
+    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
+    const isOurCopy = owner === keys[0]
+    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
+  }
+  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+}
+
+/** @type {(key: string) => {key: string, lastS: number, owner?: string, rooms?: any}} */
+function parseReader(key) {
+  try {
+    const { lastS, owner, rooms } = JSON.parse(readItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, rooms }
+  } catch {
+    return { key, lastS: 0 } // a damaged value makes a first visit
+  }
+}
+
+/** @type {(keys: string[], reader: {lastS: number, rooms: Record<string, Times>}) => void} */
+function storeReader(keys, reader) {
+  const text = JSON.stringify({ ...reader, owner: keys[0] })
+  // If the storage is full, the next start gets more events again.
+  for (const key of keys) writeItem(key, text)
 }
 
 // --- relays.js ---
@@ -2272,8 +3434,6 @@ function pauseFailingPunches(core, entries) {
 const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
 const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
 
-const watchedRooms = new WeakMap() // with their members
-
 /**
  * Members of two linked servers may be introduced in only one of their rooms. Then only their own
  * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
@@ -2295,9 +3455,7 @@ async function meetInEveryRoom(peer, core, packet) {
   const namesMember =
     type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
   if (!namesMember) return
-  const room = peer.subclusters.get(packet.subclusterId.toString('base64'))
-  // In 0.5.4, a further item of `room.peers` would spoil the room's events.
-  const members = watchedRooms.get(room) ?? (isVersion054 ? undefined : room?.peers)
+  const members = peer.subclusters.get(packet.subclusterId.toString('base64'))?.peers
   if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
   const peerId = packet.message?.requesterPeerId
   for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
@@ -2430,6 +3588,46 @@ function creditEntriesByAddress(core, entries) {
   }
 }
 
+// --- signatures.js ---
+// Hides the signature of a payload under the room's key.
+//
+// The peer signs a payload from its 65th byte on, and sends the signature in the clear, so anybody
+// can test guesses of those bytes. We XOR it with a keyed hash of the sealed payload. The last bit
+// of an Ed25519 signature is never set, so that bit marks a masked one.
+
+const SIGNATURE_BYTES = 64
+const MASKED_BIT = 0x80
+
+/** @type {(core: Core, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
+function toggleMask(core, { sig, subclusterId }, sealed) {
+  const keys = core.encryption.keys[Buffer.from(subclusterId).toString('base64')]
+  if (!keys) return sig
+  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, sealed, keys.privateKey)
+  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
+  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
+}
+
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function maskSignature(core, { isClear }) {
+  return (split, type, sealed, fields) => {
+    if (isClear || !fields.sig) return split(type, sealed, fields)
+    return split(type, sealed, { ...fields, sig: toggleMask(core, fields, sealed) })
+  }
+}
+
+/**
+ * The handlers get a copy, because the cache may hold the packet.
+ * @type {(core: Core) => Wrapper}
+ */
+function unmaskSignature(core) {
+  return (deliver, packet, ...rest) => {
+    const copy = packet.copy()
+    const isMasked = packet.sig[SIGNATURE_BYTES - 1] & MASKED_BIT
+    if (isMasked) copy.sig = toggleMask(core, packet, packet.message)
+    return deliver(copy, ...rest)
+  }
+}
+
 // --- start.js ---
 // Creates the peer, also from stored options or a saved state.
 
@@ -2524,6 +3722,91 @@ function listen(core) {
   })
 }
 
+// --- storage.js ---
+// The outbox's copy in localStorage, which all windows and users of an application share.
+//
+//   srpOutbox CLUSTER ID   a packet that waits for a server, as JSON; outbox.js lists its fields
+//   srpUser CLUSTER        the user of the last token, until a logout
+
+const PACKET_KEY = 'srpOutbox '
+const KEPT_DAYS = 30
+const DAY_MS = 86_400_000
+const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
+const UNSTORED = 'localStorage cannot take an event, which is lost if the program closes too soon.'
+
+class OutboxStorage {
+  exists = useStorage(Boolean) // Node.js has none
+  #prefix
+  #userKey
+  #characters = 0
+
+  /** @param {string} cluster its ID in hex */
+  constructor(cluster) {
+    this.#prefix = `${PACKET_KEY}${cluster} `
+    this.#userKey = `srpUser ${cluster}`
+    /** @type {string | undefined} */
+    this.lastUser = readItem(this.#userKey)
+  }
+
+  /** @param {string | undefined} user */
+  noteUser(user) {
+    this.lastUser = user
+    removeItem(this.#userKey)
+    if (user) writeItem(this.#userKey, user)
+  }
+
+  /** @type {(id: string, saved: SavedPacket) => void} */
+  put(id, saved) {
+    if (!this.exists) return
+    this.remove(id)
+    const text = JSON.stringify(saved)
+    const fits = this.#characters + text.length <= STORED_CHARACTERS
+    if (fits && writeItem(this.#prefix + id, text)) this.#characters += text.length
+    else warnOnce(UNSTORED)
+  }
+
+  /** @param {string} id */
+  remove(id) {
+    this.#characters -= readItem(this.#prefix + id)?.length ?? 0
+    removeItem(this.#prefix + id)
+  }
+
+  /**
+   * Returns the wanted packets, oldest first. It also deletes the aged and the damaged ones.
+   * @type {(isWanted: (id: string) => boolean) => SavedPacket[]}
+   */
+  list(isWanted) {
+    const wanted = []
+    this.#characters = 0
+    for (const key of listKeys(PACKET_KEY)) {
+      const text = readItem(key)
+      if (text === undefined) continue // another window has just had its confirmation
+      const saved = parsePacket(key, text)
+      if (!saved || Date.now() - saved.addedMs > KEPT_DAYS * DAY_MS) {
+        removeItem(key)
+        const reason = saved ? `has waited for ${KEPT_DAYS} days` : 'in localStorage is damaged'
+        warnOnce(`an event ${reason}, and is given up.`)
+        continue
+      }
+      this.#characters += text.length
+      const isOurs = key.startsWith(this.#prefix)
+      if (isOurs && isWanted(key.slice(this.#prefix.length))) wanted.push(saved)
+    }
+    return wanted.sort((one, other) => one.addedMs - other.addedMs)
+  }
+}
+
+/** @type {(key: string, text: string) => SavedPacket | undefined} none if it is damaged */
+function parsePacket(key, text) {
+  try {
+    const saved = JSON.parse(text)
+    const id = shortenId(Packet.decode(Buffer.from(saved.datagram, 'base64')))
+    return key.endsWith(` ${id}`) && Number.isFinite(saved.addedMs) ? saved : undefined
+  } catch {
+    return undefined
+  }
+}
+
 // --- verdict.js ---
 // Whether one entry admits the program.
 
@@ -2537,9 +3820,10 @@ const DENIAL_CODES = {
   6: 'subject_full',
   7: 'node_full'
 }
-// The packet ID of a server's pong has the label, and a mark with these bits.
+// The packet ID of a server's pong has the label, its traits, and a mark with these bits.
 const LABEL = 'srp1'
 const LABEL_AT = 20
+const TRAITS_AT = 24
 const MARK_AT = 25
 const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
@@ -2572,7 +3856,7 @@ class Verdict {
     return this.#believed === DENIED
   }
 
-  /** @returns {string | undefined} its code. Servers up to 0.14.0 seldom tell that of a denial. */
+  /** @returns {string | undefined} its code, or a general one if the server has told none */
   get refusal() {
     return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
   }
@@ -2629,12 +3913,305 @@ function showsQuota(pong) {
   return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
 }
 
+/** @type {(pong: Decoded) => {traits: number, mark: number}} */
+function readTrailer({ packetId }) {
+  const hasLabel = packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length) === LABEL
+  return hasLabel
+    ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
+    : { traits: 0, mark: 0 }
+}
+
 /** @type {(pong: Decoded) => string | undefined} */
 function readRefusal(pong) {
   if (showsQuota(pong)) return 'quota'
-  const label = pong.packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length)
-  const mark = label === LABEL ? pong.packetId[MARK_AT] : 0
+  const { mark } = readTrailer(pong)
   if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
   if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
   if (mark & MARK_APPLICATION_FULL) return 'application_full'
+}
+
+// --- visits.js ---
+// Remembers how far the program has read each room, so that its next start continues there.
+//
+// All times are seconds of the servers' wall clock. Each room has three:
+//
+//   completeS  We have had all packets that arrived before it.
+//   sinceS     The next start begins there: at the first unread packet, but at least six hours
+//              back. 0 makes a first visit.
+//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
+//
+// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
+
+const ROOMS_MAX = 256
+const TIME_MAX = 2 ** 32 - 1
+
+class Visits {
+  #core
+  #credential
+  #hasState
+  /** @type {string[]} the reader's keys in localStorage */
+  #keys = []
+  /** @type {Record<string, Times>} */
+  #rooms = {}
+  #isStoreDue = false
+
+  /**
+   * @param {Core} core
+   * @param {TokenSupply} credential
+   * @param {boolean} hasState
+   */
+  constructor(core, credential, hasState) {
+    this.#core = core
+    this.#credential = credential
+    this.#hasState = hasState
+    if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
+    addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
+  }
+
+  /** Until a token function has responded, we do not know whose times apply. */
+  get awaitsUser() {
+    return !this.#hasState && this.#credential.user === undefined && this.#credential.isAwaited
+  }
+
+  /** Loads the times of the current user. Returns whether that is another one than before. */
+  followUser() {
+    const keys = nameReader(this.#core.peerId, this.#credential.token?.user)
+    if (this.#hasState || keys[0] === this.#keys[0]) return false
+    this.#keys = keys
+    this.#rooms = selectRecent(loadReader(keys))
+    // This start has forgotten no IDs.
+    for (const times of Object.values(this.#rooms)) times.floorS = 0
+    return true
+  }
+
+  /** @type {(room: string) => Times} it follows the later changes */
+  open(room) {
+    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
+  }
+
+  /**
+   * Only the last page may turn the times back, which follows a clock that was set back.
+   * @type {(times: Times, listing: Listing) => void} for a page that we have finished
+   */
+  advance(times, { hasMore, completeS, sinceS }) {
+    if (hasMore && completeS < times.completeS) return
+    Object.assign(times, { completeS, sinceS, floorS: Math.min(times.floorS, completeS) })
+    if (this.#hasState || this.#isStoreDue) return
+    this.#isStoreDue = true
+    this.#core._setTimeout(() => this.#store(), TICK_MS) // once for all rooms of a heartbeat
+  }
+
+  #store() {
+    this.#isStoreDue = false
+    const rooms = selectRecent(this.#rooms)
+    const [newest] = Object.values(rooms)
+    if (newest) storeReader(this.#keys, { lastS: newest.completeS, rooms })
+  }
+
+  /** We have forgotten IDs, so we would take earlier packets for new. */
+  closePast() {
+    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
+  }
+}
+
+/**
+ * Returns a copy of the rooms that are worth keeping, newest first.
+ * @type {(rooms: Record<string, Times> | undefined) => Record<string, Times>}
+ */
+function selectRecent(rooms) {
+  const isTime = value => Number.isInteger(value) && value >= 0 && value <= TIME_MAX
+  const isSound = times => [times?.sinceS, times?.completeS, times?.floorS].every(isTime)
+  const read = Object.entries(rooms ?? {}).filter(([, times]) => isSound(times) && times.completeS)
+  read.sort(([, one], [, other]) => other.completeS - one.completeS)
+  const recent = read.filter(([, times]) => times.completeS > read[0][1].completeS - KEPT_S)
+  return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
+}
+
+// --- walk.js ---
+// Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
+//
+// 1. We request the page, and the server lists the IDs of its packets.
+// 2. We request the same page again, with the packets that we lack, until we have them all.
+// 3. The cursor moves on, and we continue while more follows.
+//
+// So we have had each packet before a cursor, and at most one request is under way.
+// Each identity of a server has a cache of its own, and we have a place in each. The first walk
+// reads them all, and later walks take one in turn.
+//
+// A server that does not know a cursor begins at a time that we name (visits.js). That costs only
+// listings, so we save no cursors.
+
+const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
+const LEAST_TIMEOUT_MS = 400
+const TIMEOUT_GROWTH = 1.5
+const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
+const TIMEOUTS_PER_SOURCE = 2
+const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ABSENCE_MS = 180_000 // without a listing
+
+class Walk {
+  #core
+  #catchUp
+  #visits
+  #times
+  #firstSinceS
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {Source | undefined} */
+  #source
+  /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
+  #request
+  #timeouts = 0
+  /** @type {Map<string, number>} how often a server has sent each packet of the page */
+  #copies = new Map()
+  #hasSkipped = false
+  #listedMs = -Infinity
+
+  /**
+   * @param {Core} core
+   * @param {CatchUp} catchUp
+   * @param {Visits} visits
+   * @param {RoomIds} room
+   * @param {string} key of the room
+   */
+  constructor(core, catchUp, visits, room, key) {
+    this.#core = core
+    this.#catchUp = catchUp
+    this.room = room
+    this.#visits = visits
+    this.#times = visits.open(key)
+    this.#firstSinceS = this.#times.sinceS
+  }
+
+  get isUnderWay() {
+    return Boolean(this.#request)
+  }
+
+  begin() {
+    if (this.isUnderWay && this.#timeouts === 0) return
+    if (!this.isUnderWay) this.#turnToNextSource()
+    this.#timeouts = 0
+    this.#requestPage()
+  }
+
+  #turnToNextSource() {
+    const sources = this.#catchUp.listSources()
+    this.#source = sources[(sources.indexOf(this.#source) + 1) % sources.length]
+  }
+
+  /** @param {Listed[]} wanted */
+  async #requestPage(wanted = []) {
+    const source = this.#source
+    this.#rest()
+    if (!source || !isOnline() || this.#core.closing) return
+    const token = randomBytes(TOKEN_BYTES).toString('hex')
+    const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
+    const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
+    this.#request = { token, wanted, sentMs: steadyMs(), timer }
+
+    const { server, cookie } = source
+    const place = this.#findPlace()
+    const sinceS = Math.max(place.sinceS, this.#times.floorS)
+    const request = { token, cursor: place.cursor, wanted, cookie, sinceS }
+    this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
+  }
+
+  /** @returns {Place} ours at the current source */
+  #findPlace() {
+    const first = { cursor: FIRST_CURSOR, sinceS: this.#firstSinceS, movedMs: steadyMs() }
+    const place = this.#places.get(this.#source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(this.#source, place)
+    return place
+  }
+
+  #rest() {
+    if (this.#request) this.#core._clearTimeout(this.#request.timer)
+    this.#request = undefined
+  }
+
+  /** It asks only for the listing, because the packets may still be on a slow line. */
+  #repeat() {
+    this.#timeouts += 1
+    if (this.#timeouts === TIMEOUTS_MAX) return this.#rest()
+    if (this.#timeouts % TIMEOUTS_PER_SOURCE === 0) this.#turnToNextSource()
+    this.#requestPage()
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => boolean} */
+  isAnsweredBy({ token }, from) {
+    return token === this.#request?.token && Boolean(findAt([this.#source.server], from))
+  }
+
+  /** @param {Listing} listing it follows the packets that the server has sent */
+  readListing(listing) {
+    const { wanted, sentMs } = this.#request
+    this.#request.token = undefined
+    this.#timeouts = 0
+    noteRoundTrip(this.#source, steadyMs() - sentMs)
+    this.#noticeGap(listing)
+
+    const countCopies = id => this.#copies.get(id) ?? 0
+    for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
+    const unknown = this.#catchUp.listUnknown(listing.ids)
+    const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
+    const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
+    if (lacking.length === 0) this.#finishPage(listing, unknown.length > 0)
+    else if (!isServerAtLimit) this.#requestPage(lacking.slice(0, this.#catchUp.shareWindow()))
+  }
+
+  /** @param {Listing} listing */
+  #noticeGap({ completeS, reachS }) {
+    if (completeS === 0) return
+    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
+    this.#listedMs = steadyMs()
+    const leftS = this.#times.completeS // 0 in a first visit
+    if (wasAway && leftS !== 0 && leftS < reachS) this.#catchUp.reportGap()
+  }
+
+  /** @type {(listing: Listing, isIncomplete: boolean) => void} */
+  #finishPage(listing, isIncomplete) {
+    if (isIncomplete && !this.#core.firewall) {
+      this.#hasSkipped = true
+      warnOnce('some events of a server never arrive. The next start tries again.')
+    }
+    this.#copies.clear()
+    this.#movePlace(listing)
+    if (!listing.hasMore) {
+      const unread = this.#catchUp.listSources().find(each => !this.#places.has(each))
+      if (!unread) return this.#rest()
+      this.#source = unread
+    }
+    this.#requestPage()
+  }
+
+  /** @param {Listing} listing of a page that we have finished */
+  #movePlace(listing) {
+    const place = this.#places.get(this.#source)
+    const { cursor, hasMore, completeS, sinceS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    // A server that awaits the cache of another one names no time. Older packets may yet come.
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+    } else if (!this.#hasSkipped) {
+      if (!hasMore) place.sinceS = sinceS
+      this.#visits.advance(this.#times, listing)
+    }
+  }
+}
+
+/** @type {(source: Source) => number} */
+function chooseTimeoutMs({ roundTripMs }) {
+  return roundTripMs === undefined ? FIRST_TIMEOUT_MS : Math.max(2 * roundTripMs, LEAST_TIMEOUT_MS)
+}
+
+/**
+ * The samples include the time that the packets need on the line. One across a sleep is cut short.
+ * @type {(source: Source, sampleMs: number) => void}
+ */
+function noteRoundTrip(source, sampleMs) {
+  const cutMs = Math.min(sampleMs, chooseTimeoutMs(source) * TIMEOUT_GROWTH ** TIMEOUTS_MAX)
+  source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
 }
