@@ -32,6 +32,27 @@ Object.defineProperty(globalThis, 'localStorage', { get: () => running?.host.sto
 Object.defineProperty(globalThis, '__args', { get: () => running && { index: running.window } })
 Date.now = () => running?.host.wallMs ?? 0
 
+/** One direction of a line with a rate. Datagrams wait in a queue, which drops them when full. */
+class Bottleneck {
+  dropped = 0
+  #freeMs = 0
+
+  constructor(bitsPerSecond, queueMs) {
+    Object.assign(this, { bitsPerSecond, queueMs })
+  }
+
+  /** Returns when the datagram has passed, or undefined if it is dropped. */
+  enqueue(data, nowMs) {
+    if (this.#freeMs > nowMs + this.queueMs) {
+      this.dropped++
+      return undefined
+    }
+    const takesMs = (8000 * (data.length + HEADER_BYTES)) / this.bitsPerSecond
+    this.#freeMs = Math.max(this.#freeMs, nowMs) + takesMs
+    return this.#freeMs
+  }
+}
+
 export class Host {
   sockets = new Map() // listeners by port
   storage = new Storage() // undefined on a device without `localStorage`
@@ -46,6 +67,9 @@ export class Host {
   isOffline = false // its line is cut, and the device does not know
   isLinkUp = true // without a link, each send fails
   loss = 0 // the share of datagrams that its line drops, in each direction
+  uplink = null // see limitRate()
+  downlink = null
+  offeredBytes = 0 // unlike `sentBytes`, with those that its line has dropped
   #flows = new Map() // when each was last used
   #outerPorts = new Map()
   #innerPorts = new Map()
@@ -119,6 +143,12 @@ export class Host {
     plan(untilMs, false)
   }
 
+  /** Gives the line a rate in each direction, and a queue that holds `queueMs` of traffic. */
+  limitRate(bitsPerSecond, queueMs = 100) {
+    this.uplink = new Bottleneck(bitsPerSecond, queueMs)
+    this.downlink = new Bottleneck(bitsPerSecond, queueMs)
+  }
+
   /** A line without loss draws no random numbers. */
   #drawLoss() {
     return this.isOffline || !this.isLinkUp || (this.loss > 0 && uniform(0, 1) < this.loss)
@@ -126,7 +156,10 @@ export class Host {
 
   send(data, innerPort, port, address) {
     this.sentDatagrams++
+    this.offeredBytes += data.length + HEADER_BYTES
     if (this.#drawLoss()) return
+    const leavesMs = this.uplink ? this.uplink.enqueue(data, this.clock.ms) : this.clock.ms
+    if (leavesMs === undefined) return
     const outerPort = this.#map(innerPort, port, address)
     const flow = this.#nameFlow(outerPort, port, address)
     this.#flows.set(flow, this.clock.ms)
@@ -136,10 +169,17 @@ export class Host {
     if (!target || (target === this && this.nat !== 'none')) return
 
     // Jitter does not reorder the datagrams of a host.
-    const sentMs = this.clock.ms + this.delayMs * uniform(1, 1 + JITTER)
+    const sentMs = leavesMs + this.delayMs * uniform(1, 1 + JITTER)
     this.#lastSentMs = Math.max(this.#lastSentMs, sentMs)
     const source = { address: this.#outerAddresses.get(flow) ?? this.address, port: outerPort }
-    this.clock.at(this.#lastSentMs + target.delayMs, () => target.#receive(data, port, source))
+    this.clock.at(this.#lastSentMs + target.delayMs, () => target.#arrive(data, port, source))
+  }
+
+  #arrive(data, port, source) {
+    if (!this.downlink) return this.#receive(data, port, source)
+    const passedMs = this.downlink.enqueue(data, this.clock.ms)
+    if (passedMs !== undefined) this.clock.at(passedMs, () => this.#receive(data, port, source))
+    return false
   }
 
   #receive(data, port, source) {
