@@ -1780,7 +1780,8 @@ async function disguiseHello(split, ...message) {
 /** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
 function readHello(core, { message, subclusterId, usr4 }) {
   try {
-    const text = core.encryption.open(message, subclusterId.toString('base64')).toString()
+    const opened = core.encryption.open(message, subclusterId.toString('base64'))
+    const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
     const [sender, id, echo, asks] = text.split(' ')
     const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
     return isOwnName ? { id, echo, asks: asks === '1' } : undefined
