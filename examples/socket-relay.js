@@ -3823,6 +3823,7 @@ const DENIAL_CODES = {
 }
 // The packet ID of a server's pong has the label, its traits, and a mark with these bits.
 const LABEL = 'srp1'
+const FEATURES_AT = 18
 const LABEL_AT = 20
 const TRAITS_AT = 24
 const MARK_AT = 25
@@ -3830,6 +3831,8 @@ const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
 const MARK_CLUSTER_REFUSED = 0x20
 const MARK_APPLICATION_FULL = 0x40
+const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
+const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
 
 /**
  * The states are admitted, in doubt and refused.
@@ -3844,6 +3847,8 @@ class Verdict {
   isInDoubt = false
   doubtedMs = 0
   lastPongMs = 0
+  /** The server's bits, such as TAKES_LISTS. */
+  features = 0
   #shown // the refusal in the last echo
   #refusals = 0
   #countedMs = 0
@@ -3887,7 +3892,8 @@ class Verdict {
     this.lastPongMs = steadyMs()
     const shown = readRefusal(pong)
     const isNews = shown !== this.#believed
-    if (pong.message.rejected !== undefined) this.#denialCode = DENIAL_CODES[pong.usr1[0]]
+    if (pong.message.rejected === undefined) this.features = readFeatures(pong)
+    else this.#denialCode = DENIAL_CODES[pong.usr1[0]]
     if (!isEchoed) {
       if (isNews) this.doubt()
       return
@@ -3920,6 +3926,12 @@ function readTrailer({ packetId }) {
   return hasLabel
     ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
     : { traits: 0, mark: 0 }
+}
+
+/** @type {(pong: Decoded) => number} */
+function readFeatures(pong) {
+  const [high, low] = pong.packetId.subarray(FEATURES_AT)
+  return readTrailer(pong).mark & MARK_FEATURES ? (high << 8) | low : 0
 }
 
 /** @type {(pong: Decoded) => string | undefined} */
