@@ -22,15 +22,15 @@ export type Token = string | (() => string | Promise<string>) | null | undefined
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token, clearSignatures?: boolean}} [settings] `token` is for a private server.
- *   `clearSignatures` lets members without this module verify our packets, and anybody test guesses
- *   of their payload.
+ * @param {{token?: Token, clearSignatures?: boolean | 'accept'}} [settings] `token` is for a private
+ *   server. `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
+ *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
 export declare function connect(options: object, nodes: string | readonly (string | object)[], settings?: {
     token?: Token;
-    clearSignatures?: boolean;
+    clearSignatures?: boolean | 'accept';
 }): Promise<Peer>;
 /**
  * Presents another token to the servers at once, for example after a login.

@@ -34,7 +34,9 @@
 // _message2packets       outbox.js       An event that no server has got ends with the program.
 //                        moves.js        Only the next heartbeat shows a new endpoint.
 //                        fragments.js    Large messages of one size and millisecond share an ID.
-//                        signatures.js   A clear signature confirms guesses of the payload.
+//                        signatures.js   A signature covers only a part of the payload, and
+//                                        confirms guesses of that part.
+//                        meta.js         A large message's `meta` travels in the clear.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        members.js      A greeting may come before the member can receive it.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
@@ -116,9 +118,9 @@ const outboxes = new WeakMap() // by peer
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token, clearSignatures?: boolean}} [settings] `token` is for a private server.
- *   `clearSignatures` lets members without this module verify our packets, and anybody test guesses
- *   of their payload.
+ * @param {{token?: Token, clearSignatures?: boolean | 'accept'}} [settings] `token` is for a private
+ *   server. `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
+ *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
  */
@@ -131,8 +133,8 @@ export async function connect(options, nodes, settings) {
     reuseFirstPeer(peer, options, settings?.token)
   } else if (CORE_METHODS.every(name => core?.[name])) {
     credentials.set(peer, credential)
-    const { publicKey } = /** @type {any} */ (options).signingKeys
-    const signing = { key: publicKey, isClear: settings?.clearSignatures }
+    const { signingKeys } = /** @type {any} */ (options)
+    const signing = readSigning(signingKeys, settings?.clearSignatures)
     attachParts(peer, core, entries, credential, { signing, hasState: 'data' in options })
   } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
@@ -275,8 +277,13 @@ function wrapMethods(parts) {
  * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
  */
 function wrapMessages(peer, { core, outbox, members, moves }, signing) {
-  const encoders = [makeHeadsUnique, disguiseHello, maskSignature(core, signing)]
-  const decoders = [unmaskSignature(core), unescapeMeta]
+  const encoders = [
+    encryptMeta(core, signing),
+    makeHeadsUnique,
+    disguiseHello,
+    signMessages(core, signing)
+  ]
+  const decoders = [verifyMessages(core, signing), decryptMeta(core)]
   wrap(peer, 'subcluster', members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
   wrap(
@@ -582,6 +589,11 @@ function isOnline() {
 /** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
 function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
+}
+
+/** @type {(core: Core, fields: Decoded) => Uint8Array | undefined} the room's private key */
+function findRoomKey({ encryption }, { subclusterId }) {
+  return encryption.keys[Buffer.from(subclusterId).toString('base64')]?.privateKey
 }
 
 /** @type {(at: Endpoint) => string} */
@@ -1552,12 +1564,6 @@ function unescapeJson(value) {
   }
 }
 
-/** @type {Wrapper} */
-function unescapeMeta(deliver, packet, ...rest) {
-  packet.meta = unescapeJson(packet.meta)
-  return deliver(packet, ...rest)
-}
-
 /**
  * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
  * @type {(core: Core) => Wrapper}
@@ -2154,6 +2160,83 @@ function findAuthor({ type, message, hops, usr4 }) {
   if (type === PONG && !message.isConnection) return message.responderPeerId
   const isRealJoin = type === JOIN && (hops < ECHO_HOPS || message?.rendezvousPort)
   return type === PING || isRealJoin ? message?.requesterPeerId : undefined
+}
+
+// --- meta.js ---
+// Encrypts the `meta` of a large message, which the peer sends in the clear.
+//
+// It must fit into the first fragment, as ASCII text in JSON, and base64 would take a quarter of
+// that space. So a stream cipher maps each character to another of the same 94. Each message has
+// its own key stream, from the room's key and the random start of the sealed payload.
+// Like a clear `meta`, the result is not authenticated.
+
+const SMALL_MESSAGE_BYTES = 1024 // such a message has no `meta` on the wire
+const META_CHARACTERS = 956 // the rest of the first fragment holds the size and the time
+const SEED_BYTES = 32
+const ASCII = String.fromCharCode(...Array.from({ length: 96 }, (_, at) => 0x20 + at))
+const PLAIN_ALPHABET = ASCII.replace(/[~\x7f]/g, '') // JSON can escape these two
+const CIPHER_ALPHABET = ASCII.replace(/["\\]/g, '') // and would have to escape these
+
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function encryptMeta(core, { sendsClear }) {
+  return async (split, kind, sealed, fields) => {
+    const hasMeta = fields.meta && sealed?.length > SMALL_MESSAGE_BYTES
+    const roomKey = hasMeta && findRoomKey(core, fields)
+    if (!roomKey) return split(kind, sealed, fields)
+    const text = writeMeta(fields.meta)
+    if (sendsClear) return split(kind, sealed, fields)
+    const shifts = deriveShifts(roomKey, sealed, text.length)
+    const srp = shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET)
+    return split(kind, sealed, { ...fields, meta: { srp } })
+  }
+}
+
+/** @type {(core: Core) => Wrapper} */
+function decryptMeta(core) {
+  return (deliver, packet, ...rest) => {
+    packet.meta = readEncrypted(core, packet) ?? unescapeJson(packet.meta)
+    return deliver(packet, ...rest)
+  }
+}
+
+/** @type {(meta: unknown) => string} */
+function writeMeta(meta) {
+  const escapeCharacter = each => `\\u00${each.charCodeAt(0).toString(16)}`
+  const text = JSON.stringify(escapeJson(meta)).replace(/[~\x7f]/g, escapeCharacter)
+  if (text.length <= META_CHARACTERS) return text
+  const message =
+    `\`meta\` takes ${text.length} bytes, but only ${META_CHARACTERS} fit. ` +
+    'Put the rest into the payload.'
+  throw Object.assign(new RangeError(message), { code: 'too_large' })
+}
+
+/** @type {(core: Core, packet: Decoded) => unknown} nothing for a clear or a damaged `meta` */
+function readEncrypted(core, packet) {
+  const { srp, ...added } = packet.meta ?? {}
+  if (typeof srp !== 'string') return undefined
+  try {
+    const shifts = deriveShifts(findRoomKey(core, packet), packet.message, srp.length)
+    const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
+    const meta = unescapeJson(
+      JSON.parse(shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET))
+    )
+    return meta.constructor === Object ? { ...added, ...meta } : meta
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(roomKey: Uint8Array, sealed: Uint8Array, count: number) => number[]} */
+function deriveShifts(roomKey, sealed, count) {
+  const seed = sodium.crypto_generichash(SEED_BYTES, sealed.subarray(0, SEED_BYTES), roomKey)
+  const stream = sodium.randombytes_buf_deterministic(4 * count, seed)
+  const words = new DataView(stream.buffer, stream.byteOffset)
+  return Array.from({ length: count }, (_, at) => words.getUint32(4 * at) % PLAIN_ALPHABET.length)
+}
+
+/** @type {(text: string, shifts: number[], from: string, to: string) => string} */
+function shiftText(text, shifts, from, to) {
+  return shifts.map((shift, at) => to[(from.indexOf(text[at]) + shift) % to.length]).join('')
 }
 
 // --- moves.js ---
@@ -3590,43 +3673,78 @@ function creditEntriesByAddress(core, entries) {
 }
 
 // --- signatures.js ---
-// Hides the signature of a payload under the room's key.
+// Makes `packet.verified` mean that the holder of the key in `usr2` has sent this payload, under
+// this name, to this room, as an event or as a direct message to this member.
 //
-// The peer signs a payload from its 65th byte on, and sends the signature in the clear, so anybody
-// can test guesses of those bytes. We XOR it with a keyed hash of the sealed payload. The last bit
-// of an Ed25519 signature is never set, so that bit marks a masked one.
+// The peer signs only the payload, from its 65th byte on, so one signature fits all short events.
+// It also lets anybody test guesses of those bytes. We sign a hash under the room's key instead.
 
 const SIGNATURE_BYTES = 64
-const MASKED_BIT = 0x80
+const PUBLIC_KEY_BYTES = 32
+const STATEMENT_LABEL = 'srpnode\0message' // the key also signs other statements
+const MASKED_BIT = 0x80 // in the last byte; Ed25519 never sets it
 
-/** @type {(core: Core, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
-function toggleMask(core, { sig, subclusterId }, sealed) {
-  const keys = core.encryption.keys[Buffer.from(subclusterId).toString('base64')]
-  if (!keys) return sig
-  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, sealed, keys.privateKey)
-  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
-  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
+/** @type {(roomKey: Uint8Array, type: number, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
+function makeStatement(roomKey, type, { clusterId, usr1, usr3, usr4 }, sealed) {
+  const named = type === STREAM ? [clusterId, usr1, usr3, usr4] : [clusterId, usr1]
+  const withLengths = named.flatMap(field => [[field.length], field])
+  const covered = Buffer.concat([[type], ...withLengths, sealed].map(part => Buffer.from(part)))
+  const hash = sodium.crypto_generichash(SIGNATURE_BYTES, covered, roomKey)
+  return Buffer.concat([Buffer.from(STATEMENT_LABEL), Buffer.from(hash)])
 }
 
 /** @type {(core: Core, signing: Signing) => Wrapper} */
-function maskSignature(core, { isClear }) {
-  return (split, type, sealed, fields) => {
-    if (isClear || !fields.sig) return split(type, sealed, fields)
-    return split(type, sealed, { ...fields, sig: toggleMask(core, fields, sealed) })
+function signMessages(core, { privateKey, sendsClear }) {
+  return (split, kind, sealed, fields) => {
+    if (sendsClear || !fields.sig) return split(kind, sealed, fields)
+    const statement = makeStatement(findRoomKey(core, fields), kind.type, fields, sealed)
+    const sig = Buffer.from(sodium.crypto_sign_detached(statement, privateKey))
+    return split(kind, sealed, { ...fields, sig })
   }
 }
 
 /**
- * The handlers get a copy, because the cache may hold the packet.
- * @type {(core: Core) => Wrapper}
+ * The handlers get a copy, because the cache may hold the packet. The peer then checks whatever
+ * signature the copy has, by its own rule.
+ * @type {(core: Core, signing: Signing) => Wrapper}
  */
-function unmaskSignature(core) {
+function verifyMessages(core, { acceptsClear }) {
   return (deliver, packet, ...rest) => {
-    const copy = packet.copy()
-    const isMasked = packet.sig[SIGNATURE_BYTES - 1] & MASKED_BIT
-    if (isMasked) copy.sig = toggleMask(core, packet, packet.message)
+    const copy = Packet.from(packet.copy()) // rc.8 would copy an untyped packet again
+    const roomKey = findRoomKey(core, packet)
+    if (roomKey && isSigned(roomKey, packet)) copy.verified = true
+    const needsPeersCheck = roomKey && acceptsClear && !copy.verified
+    copy.sig = needsPeersCheck ? unmask(roomKey, packet) : Buffer.alloc(0)
     return deliver(copy, ...rest)
   }
+}
+
+/** @type {(roomKey: Uint8Array, packet: Decoded) => boolean} */
+function isSigned(roomKey, packet) {
+  const { type, sig, usr2, message } = packet
+  if (sig.length !== SIGNATURE_BYTES || usr2.length !== PUBLIC_KEY_BYTES) return false
+  if (!(message instanceof Uint8Array)) return false // the peer has parsed a stranger's JSON
+  const statement = makeStatement(roomKey, type, packet, message)
+  return sodium.crypto_sign_verify_detached(sig, statement, usr2)
+}
+
+/**
+ * The module of 0.19.0 has XORed the peer's signature with a keyed hash of the sealed payload.
+ * @type {(roomKey: Uint8Array, packet: Decoded) => Uint8Array}
+ */
+function unmask(roomKey, { sig, message }) {
+  const isMasked = sig[SIGNATURE_BYTES - 1] & MASKED_BIT
+  if (!isMasked || !(message instanceof Uint8Array)) return sig
+  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, message, roomKey)
+  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
+  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
+}
+
+/** @type {(keys: {publicKey: Uint8Array, privateKey: Uint8Array}, setting: unknown) => Signing} */
+function readSigning({ publicKey, privateKey }, clearSignatures) {
+  const acceptsClear = Boolean(clearSignatures)
+  const sendsClear = acceptsClear && clearSignatures !== 'accept'
+  return { key: publicKey, privateKey, acceptsClear, sendsClear }
 }
 
 // --- start.js ---

@@ -121,7 +121,7 @@ MEMBER = (
     PUBLIC,
 )
 SOCKET_PEERS = option("--socket-peers", "the room has members that use the Socket runtime")
-CLEAR_SIGNATURES = "with --socket-peers: leave signatures unmasked, for older programs"
+CLEAR_SIGNATURES = "with --socket-peers: use Socket's weak signatures, for older programs"
 TICKET_HOST = (
     TOKEN,
     option("--via HOST", VIA, required=True, **NODES),

@@ -12,6 +12,7 @@ import logging
 import operator
 import os
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -25,6 +26,7 @@ SIGNATURE_BYTES = 64
 # A new kind of statement must begin with "srpnode\0".
 STATEMENT = re.compile(rb"srpnode(\0| hello| author)| {64}TLS 1\.3, |([0-9a-f]{64} ){3}")
 ESCAPE = b"srpnode\0payload"
+MESSAGE_LABEL = b"srpnode\0message"
 MASKED = 0x80  # in the last byte of a signature; Ed25519 never sets this bit
 
 
@@ -211,16 +213,24 @@ class Sealer:
                 "not sealed with this subcluster's key, or changed on its way"
             ) from error
 
-    def mask(self, signature: bytes, sealed: bytes) -> bytes:
-        """Hides the signature of a sealed message from non-members, as socket-relay.js does."""
+    def make_statement(self, kind: int, named: Iterable[bytes], sealed: bytes) -> bytes:
+        """What a sender signs in a room with Socket peers, as socket-relay.js does.
+
+        named    the cluster ID and the event's ID; in a direct message, also receiver and sender
+        """
+        code = hashlib.blake2b(bytes([kind]), key=self._keys.private_key)
+        for each in named:
+            code.update(bytes([len(each)]) + each)
+        code.update(sealed)
+        return MESSAGE_LABEL + code.digest()
+
+    def unmask(self, signature: bytes, sealed: bytes) -> bytes:
+        """Removes the mask that 0.19.0 has put on a signature. A clear one stays as it is."""
+        if len(signature) != SIGNATURE_BYTES or not signature[-1] & MASKED:
+            return signature
         pad = bytearray(hashlib.blake2b(sealed, key=self._keys.private_key).digest())
         pad[-1] |= MASKED
         return bytes(map(operator.xor, signature, pad))
-
-    def unmask(self, signature: bytes, sealed: bytes) -> bytes:
-        """The reverse of mask(). A clear signature stays as it is."""
-        is_masked = len(signature) == SIGNATURE_BYTES and signature[-1] & MASKED
-        return self.mask(signature, sealed) if is_masked else signature
 
     def authenticate(self, *fields: bytes) -> bytes:
         """A code of 24 bytes for these fields. Only members of the subcluster can compute it."""

@@ -15,8 +15,8 @@ class Message(bytes):
     public_key    the sender's Ed25519 key, 32 bytes
     author        the same key if its owner provably made the whole event, else None
     verified      a member of the room made payload, name, key and time, and sent it recently
-    signed        the signature is valid. It covers the payload from byte 64 on. Events of reference
-                  peers are signed, but never verified
+    signed        the signature is valid. With `socket_peers`, it covers payload, name and room.
+                  Events of Socket programs can be signed, but never verified
     sent_s        the time of sending in seconds since 1970, by the sender's clock; 0 if unverified
     peer_id       the sender's peer ID, 64 hex digits; "" for a published event
     source        (address, port) of the peer that sent it to us: the sender or a relay

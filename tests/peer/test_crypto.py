@@ -7,7 +7,8 @@ import os
 import pytest
 
 from srpnode import Encryption
-from srpnode.peer.crypto import Sealer, SealError, sign, verify
+from srpnode.core import codec
+from srpnode.peer.crypto import Sealer, SealError, sign, verify, verify_whole
 from tests.support.wire.vectors import load
 
 
@@ -41,7 +42,11 @@ def test_messages_of_the_reference_open(number: int) -> None:
     message = vector["message"]
     assert sealer.open(vector["sealed"]) == message
     assert verify(message, vector["sig"], vector["user_public_key"])
-    assert sealer.mask(vector["sig"], vector["sealed"]) == vector["masked_sig"]
+    for kind, route in (codec.PUBLISH, b""), (codec.STREAM, vector["route"]):
+        named = filter(None, [vector["cluster_id"], vector["event_id"], route[:32], route[32:]])
+        statement = sealer.make_statement(kind, named, vector["sealed"])
+        sig = vector["direct_sig" if route else "event_sig"]
+        assert verify_whole(statement, sig, vector["user_public_key"])
     for sig in vector["sig"], vector["masked_sig"]:
         assert sealer.unmask(sig, vector["sealed"]) == vector["sig"]
     again = sealer.seal(message)

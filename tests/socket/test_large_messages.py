@@ -57,6 +57,16 @@ def test_a_meta_that_nearly_fills_the_first_fragment_arrives(model, size):
     assert run.errors == []
 
 
+def test_emit_rejects_a_meta_that_does_not_fit(model):
+    habit = """
+    const meta = { title: 'x'.repeat(945) }
+    room.emit('large', 'x'.repeat(3000), { meta }).catch(({ code }) => note(code))"""
+
+    run = play(model, habit, is_idle=True, length_s=5)
+
+    assert list_notes(run.journals[0]) == ["too_large"]
+
+
 @pytest.mark.parametrize(
     ("meta", "expected"),
     [

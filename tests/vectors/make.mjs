@@ -234,6 +234,11 @@ for (const [i, size] of [0, 1, 63, 64, 65, 100, 864].entries()) {
   const sig = Encryption.sign(message, user.privateKey)
   const mask = sodium.crypto_generichash(64, box, pair.privateKey)
   mask[63] |= 0x80
+  const [cluster, event, route] = [bytes(`cluster ${i}`, 32 - 5 * i), await sha256('greeting', { bytes: true }), bytes(`route ${i}`, 64)]
+  const signWhole = (type, ...named) => {
+    const covered = Buffer.concat([Buffer.of(type), ...named.flatMap(each => [Buffer.of(each.length), each]), box])
+    return sodium.crypto_sign_detached(Buffer.concat([Buffer.from('srpnode\0message'), sodium.crypto_generichash(64, covered, pair.privateKey)]), user.privateKey)
+  }
   sealed.push({
     shared_key: hex(shared),
     message: hex(message),
@@ -241,10 +246,14 @@ for (const [i, size] of [0, 1, 63, 64, 65, 100, 864].entries()) {
     user_public_key: hex(user.publicKey),
     sig: hex(sig),
     masked_sig: hex(mask.map((byte, at) => byte ^ sig[at])),
-    event_id: hex(await sha256('greeting', { bytes: true }))
+    event_id: hex(event),
+    cluster_id: hex(cluster),
+    route: hex(route),
+    event_sig: hex(signWhole(5, cluster, event)),
+    direct_sig: hex(signWhole(6, cluster, event, route.subarray(0, 32), route.subarray(32)))
   })
 }
-write('sealed', 'Messages sealed for the key pair of a shared key, and signed by a user. sig covers the message from byte 64 on. masked_sig is its form on the wire, from our extension.', sealed)
+write('sealed', 'Messages sealed for the key pair of a shared key, and signed by a user. sig covers the message from byte 64 on. masked_sig is its form in 0.19.0. event_sig and direct_sig are ours, and cover the whole message; route is receiver and sender.', sealed)
 
 // ----------------------------------------------------------- strategies
 

@@ -1,5 +1,7 @@
 // What all parts share.
 
+import { Buffer } from 'socket:buffer'
+
 export const TICK_MS = 1000
 export const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
 export const TYPE_AT = 4 // in a datagram
@@ -35,6 +37,11 @@ export function isOnline() {
 /** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
 export function findAt(list, { address, port }) {
   return list.find(each => each.address === address && each.port === port)
+}
+
+/** @type {(core: Core, fields: Decoded) => Uint8Array | undefined} the room's private key */
+export function findRoomKey({ encryption }, { subclusterId }) {
+  return encryption.keys[Buffer.from(subclusterId).toString('base64')]?.privateKey
 }
 
 /** @type {(at: Endpoint) => string} */

@@ -49,12 +49,6 @@ export function unescapeJson(value) {
   }
 }
 
-/** @type {Wrapper} */
-export function unescapeMeta(deliver, packet, ...rest) {
-  packet.meta = unescapeJson(packet.meta)
-  return deliver(packet, ...rest)
-}
-
 /**
  * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
  * @type {(core: Core) => Wrapper}

@@ -5,7 +5,7 @@
 
 import { fromHex, toBytes, toHex } from '../src/base/bytes.js'
 import { decode, encode, split } from '../src/wire/packet.js'
-import { Encryption, Sealer, verify } from '../src/wire/crypto.js'
+import { Encryption, Sealer, verify, verifyWhole } from '../src/wire/crypto.js'
 import { decodeSummary, encodeSummary, summarize } from '../src/wire/summary.js'
 
 /** Our names of the fields, and theirs in the vectors. */
@@ -89,7 +89,19 @@ async function checkSealed(vector) {
   expect(toHex(sealer.open(fromHex(vector.sealed))), vector.message, 'opened')
   expect(verify(message, fromHex(vector.sig), fromHex(vector.user_public_key)), true, 'signature')
   const theirs = fromHex(vector.sealed)
-  expect(toHex(sealer.mask(fromHex(vector.sig), theirs)), vector.masked_sig, 'masked')
+  const named = [vector.cluster_id, vector.event_id].map(fromHex)
+  const route = vector.route.match(/.{64}/g).map(fromHex)
+  const statements = {
+    event_sig: sealer.makeStatement(5, named, theirs),
+    direct_sig: sealer.makeStatement(6, [...named, ...route], theirs)
+  }
+  for (const [name, statement] of Object.entries(statements)) {
+    expect(
+      verifyWhole(statement, fromHex(vector[name]), fromHex(vector.user_public_key)),
+      true,
+      name
+    )
+  }
   for (const sig of [vector.sig, vector.masked_sig]) {
     expect(toHex(sealer.unmask(fromHex(sig), theirs)), vector.sig, 'unmasked')
   }

@@ -8,7 +8,7 @@ room that has chosen to have such members accepts an event without one.
 
 The protocol's signature of the payload would let an observer test guesses. So `sig` signs a
 constant, and the author's proof (authorship.py) covers the event. Socket peers check `sig`, so
-their rooms sign the payload, and mask that signature under the room key.
+their rooms sign a keyed hash of the whole message instead.
 """
 
 from __future__ import annotations
@@ -34,7 +34,9 @@ from srpnode.peer.crypto import (
     SealError,
     check_length,
     sign,
+    sign_whole,
     verify,
+    verify_whole,
 )
 from srpnode.peer.errors import TooLargeError
 from srpnode.peer.message import Message
@@ -63,8 +65,8 @@ class SocketPeers(Enum):
     """Whether a room has Socket peers, and how they get our signatures."""
 
     NONE = auto()
-    MASKED = auto()
-    CLEAR = auto()
+    WHOLE = auto()  # of the whole message, as in socket-relay.js
+    CLEAR = auto()  # the protocol's own
 
 
 class Packer:
@@ -135,24 +137,29 @@ class Packer:
             "subcluster_id": self.subcluster_id,
             "usr1": event_id,
             "usr2": self._signing_keys.public_key,
-            "sig": self._sign(plain, sealed),
             "ttl": codec.TTL_MS if ttl_s is None else max(1, round(1000 * ttl_s)),
             **(
                 {"usr3": route[0], "usr4": route[1], "hops": 1} if route else {"clock": position[0]}
             ),
         }
+        common["sig"] = self._sign(common, plain, sealed)
         proof = Proof(position[0], time_ms, position[1])
         if not route:
             proof = proof.sign(common, sha256(sealed).digest(), private_key)
         return self._split(common, sealed, proof, route)
 
-    def _sign(self, plain: bytes, sealed: bytes) -> bytes:
+    def _sign(self, common: dict[str, Any], plain: bytes, sealed: bytes) -> bytes:
         if self._socket_peers is SocketPeers.NONE:
             return self._constant_sig
-        signature = sign(plain, self._signing_keys.private_key)
+        private_key = self._signing_keys.private_key
         if self._socket_peers is SocketPeers.CLEAR:
-            return signature
-        return self._sealer.mask(signature, sealed)
+            return sign(plain, private_key)
+        return sign_whole(self._make_statement(common["kind"], common, sealed), private_key)
+
+    def _make_statement(self, kind: int, first: Mapping[str, Any], sealed: bytes) -> bytes:
+        route = (first["usr3"], first["usr4"]) if kind == codec.STREAM else ()
+        named = first["cluster_id"], first["usr1"], *route
+        return self._sealer.make_statement(kind, named, sealed)
 
     def _split(
         self, common: dict[str, Any], sealed: bytes, proof: Proof, route: tuple[bytes, ...]
@@ -345,17 +352,28 @@ class Packer:
         # The author's proof covers more than `sig` does.
         is_proved = own is not None or message.author is not None
         message.signed = is_proved or self._is_signed(message, first, sealed, digest)
-        message.verified = message.signed and bool(tag_ms)
+        message.verified = bool(tag_ms) and (
+            message.signed or self._has_partial_signature(message, first, sealed)
+        )
         message.id = sha256(digest + (message.author or b"")).digest()
         message.digests = (digest, _exact_key(first, digest)) if tag_ms else (digest,)
         return message
 
     def _is_signed(self, plain: bytes, first: Frame, sealed: bytes, digest: bytes) -> bool:
-        """Checks the payload's signature, or else the proof of an event whose tag is too old."""
-        if verify(plain, self._sealer.unmask(first["sig"], sealed), first["usr2"]):
+        """Checks `sig`, or else the proof of an event whose tag is too old."""
+        if self._socket_peers is not SocketPeers.NONE:
+            statement = self._make_statement(first["type"], first, sealed)
+            if verify_whole(statement, first["sig"], first["usr2"]):
+                return True
+        accepts_partial = self._socket_peers is not SocketPeers.WHOLE
+        if accepts_partial and self._has_partial_signature(plain, first, sealed):
             return True
         proof = read_proof(first)
         return proof is not None and proof.holds(first, digest)
+
+    def _has_partial_signature(self, plain: bytes, first: Frame, sealed: bytes) -> bool:
+        """The protocol's own signature covers only the payload, from its 65th byte on."""
+        return verify(plain, self._sealer.unmask(first["sig"], sealed), first["usr2"])
 
     def _is_vouched(self, first: Frame, digest: bytes) -> bool:
         """Whether a member has published this first packet, for a payload with this digest."""

@@ -30,7 +30,7 @@ export class Message extends Uint8Array {
   /** @type {Uint8Array} */
   publicKey = new Uint8Array() // the sender's Ed25519 key
   verified = false // a member sent payload, name, key and time, in the last 30 hours
-  signed = false // the signature fits the payload from byte 64 on. Reference peers offer no more
+  signed = false // the holder of `publicKey` has signed it. Socket peers offer no more
   sentMs = 0 // since 1970, by the sender's clock; 0 if unverified
   keptMs = 0 // peers cache it for at most this time after it came
   peerId = '' // the sender's, hex, if the event was streamed

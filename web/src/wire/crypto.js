@@ -30,6 +30,7 @@ const SIGNATURE_BYTES = 64
 const STATEMENT = /^(srpnode(\0| hello| author)| {64}TLS 1\.3, |([\da-f]{64} ){3})/
 const STATEMENT_PREFIX_BYTES = 195
 const ESCAPE = toBytes('srpnode\0payload')
+const MESSAGE_LABEL = toBytes('srpnode\0message')
 const INSPECT = Symbol.for('nodejs.util.inspect.custom')
 const PERSON = toBytes('srpnode event'.padEnd(16, '\0'))
 const MASKED = 0x80 // in the last byte of a signature; Ed25519 never sets this bit
@@ -201,10 +202,20 @@ export function sign(message, privateKey) {
  * @param {Uint8Array} publicKey
  */
 export function verify(message, signature, publicKey) {
-  if (signature.length !== SIGNATURE_BYTES || publicKey.length !== 32) return false
   const part = message.subarray(SIGNATURE_BYTES)
   const forms = isStatement(part) ? [concat(ESCAPE, part), part] : [part]
-  return forms.some(form => sodium.crypto_sign_verify_detached(signature, form, publicKey))
+  return forms.some(form => verifyWhole(form, signature, publicKey))
+}
+
+/**
+ * Checks a detached Ed25519 signature.
+ * @param {Uint8Array} message
+ * @param {Uint8Array} signature
+ * @param {Uint8Array} publicKey
+ */
+export function verifyWhole(message, signature, publicKey) {
+  if (signature.length !== SIGNATURE_BYTES || publicKey.length !== 32) return false
+  return sodium.crypto_sign_verify_detached(signature, message, publicKey)
 }
 
 /**
@@ -273,24 +284,29 @@ export class Sealer {
   }
 
   /**
-   * Hides the signature of a sealed message from non-members, as socket-relay.js does.
-   * @param {Uint8Array} signature
+   * What a sender signs in a room with Socket peers, as socket-relay.js does.
+   * @param {number} type
+   * @param {Uint8Array[]} named  the cluster ID and the event's ID; in a direct message, also
+   *   receiver and sender
    * @param {Uint8Array} sealed
    */
-  mask(signature, sealed) {
-    const pad = blake2b(sealed, { key: this.keys.privateKey, dkLen: SIGNATURE_BYTES })
-    pad[SIGNATURE_BYTES - 1] |= MASKED
-    return pad.map((byte, at) => byte ^ signature[at])
+  makeStatement(type, named, sealed) {
+    const hash = blake2b.create({ key: this.keys.privateKey, dkLen: SIGNATURE_BYTES })
+    hash.update(Uint8Array.of(type))
+    for (const field of named) hash.update(Uint8Array.of(field.length)).update(field)
+    return concat(MESSAGE_LABEL, hash.update(sealed).digest())
   }
 
   /**
-   * The reverse of mask(). A clear signature stays as it is.
+   * Removes the mask that 0.19.0 has put on a signature. A clear one stays as it is.
    * @param {Uint8Array} signature
    * @param {Uint8Array} sealed
    */
   unmask(signature, sealed) {
-    const isMasked = signature.length === SIGNATURE_BYTES && signature.at(-1) & MASKED
-    return isMasked ? this.mask(signature, sealed) : signature
+    if (signature.length !== SIGNATURE_BYTES || !(signature.at(-1) & MASKED)) return signature
+    const pad = blake2b(sealed, { key: this.keys.privateKey, dkLen: SIGNATURE_BYTES })
+    pad[SIGNATURE_BYTES - 1] |= MASKED
+    return pad.map((byte, at) => byte ^ signature[at])
   }
 
   /**

@@ -14,7 +14,7 @@ export const INBOX_KEY = sha256(toBytes('srpnode\0inbox'))
  * @typedef {object} Rules
  * @property {boolean} [presence]  false: no join, gossip or sessions
  * @property {boolean} [socketPeers]  it accepts untagged events, and signs payloads
- * @property {boolean} [clearSignatures]  it does not mask those signatures
+ * @property {boolean} [clearSignatures]  it writes and accepts Socket's own weak signatures
  * @property {boolean} [sessionsOnly]  no direct messages under the room key, even with Socket peers
  * @property {boolean} [publishes]  false: a SessionRoom, which opens no log and saves no state
  * @property {'writer' | 'reader'} [role]  what only the owner may be

@@ -9,7 +9,7 @@
  *
  * The protocol's signature of the payload would let an observer test guesses. So `sig` signs a
  * constant, and the author's stamp (authorship.js) covers the event. Socket peers check `sig`, so
- * their rooms sign the payload, and mask that signature under the room key.
+ * their rooms sign a keyed hash of the whole message instead.
  */
 
 import sodium from 'libsodium-wrappers'
@@ -33,7 +33,7 @@ import { encodeValue } from '../base/values.js'
 import { openLetter, sealLetter, subclusterIdOf } from './ownership.js'
 import { PUBLISH, QUERY, STREAM, TTL_MS, decode, encode, split } from './packet.js'
 import { Composer } from './reassembly.js'
-import { Sealer, sign, verify } from './crypto.js'
+import { Sealer, sign, verify, verifyWhole } from './crypto.js'
 import {
   TAG_AGE_MAX_MS,
   clockAt,
@@ -124,6 +124,7 @@ export class Packer {
     const plain = toPayload(value)
     const sealed = this.sealer.seal(plain)
     const [usr3, usr4] = route
+    /** @type {Partial<Packet>} */
     const common = {
       type: usr3 ? STREAM : PUBLISH,
       clusterId: this.clusterId,
@@ -131,10 +132,11 @@ export class Packer {
       clock,
       usr1,
       usr2: this.signingKeys.publicKey,
-      sig: this.sign(plain, sealed),
+      sig: undefined,
       ttl: ttlMs,
       ...(usr3 && { usr3, usr4, hops: 1 })
     }
+    common.sig = this.sign(common, plain, sealed)
     const time = Math.round(this.clock.time())
     const digest = sha256(sealed)
     const { privateKey } = this.signingKeys
@@ -144,13 +146,44 @@ export class Packer {
   }
 
   /**
+   * @param {Partial<Packet>} common
    * @param {Uint8Array} plain
    * @param {Uint8Array} sealed
    */
-  sign(plain, sealed) {
+  sign(common, plain, sealed) {
+    const { privateKey } = this.signingKeys
+    if (!this.rules.socketPeers) return sign(CONSTANT, privateKey)
+    if (this.rules.clearSignatures) return sign(plain, privateKey)
+    return sodium.crypto_sign_detached(this.makeStatement(common, sealed), privateKey)
+  }
+
+  /**
+   * @param {Partial<Packet>} first
+   * @param {Uint8Array} sealed
+   */
+  makeStatement({ type, clusterId, usr1, usr3, usr4 }, sealed) {
+    const route = type === STREAM ? [usr3, usr4] : []
+    return this.sealer.makeStatement(type, [clusterId, usr1, ...route], sealed)
+  }
+
+  /**
+   * The protocol's own signature covers only the payload, from its 65th byte on. Beside a tag, that
+   * is enough for `verified`.
+   * @param {Packet} first
+   * @param {Uint8Array} plain
+   * @param {Uint8Array} sealed
+   * @param {boolean} hasTag
+   * @returns {{signed: boolean, verified: boolean}}
+   */
+  checkSignature(first, plain, sealed, hasTag) {
     const { socketPeers, clearSignatures } = this.rules
-    const signature = sign(socketPeers ? plain : CONSTANT, this.signingKeys.privateKey)
-    return socketPeers && !clearSignatures ? this.sealer.mask(signature, sealed) : signature
+    if (socketPeers && verifyWhole(this.makeStatement(first, sealed), first.sig, first.usr2)) {
+      return { signed: true, verified: hasTag }
+    }
+    const acceptsPartial = !socketPeers || Boolean(clearSignatures)
+    if (!acceptsPartial && !hasTag) return { signed: false, verified: false }
+    const isValid = verify(plain, this.sealer.unmask(first.sig, sealed), first.usr2)
+    return { signed: isValid && acceptsPartial, verified: isValid && hasTag }
   }
 
   /**
@@ -334,8 +367,8 @@ export class Packer {
     const stamp = isStamped ? verifyStamp(claimed, first, digest) : null
     const opened = this.sealer.open(sealed, isCovered || Boolean(stamp))
     const plain = opened && (this.rules.role ? stamp && this.applyRule(opened, first) : opened)
-    const isSigned = () => verify(plain, this.sealer.unmask(first.sig, sealed), first.usr2)
-    const message = plain && toMessage(plain, first, digest, { sentMs, stamp, isSigned })
+    const check = () => this.checkSignature(first, plain, sealed, sentMs > 0)
+    const message = plain && toMessage(plain, first, digest, { sentMs, stamp, check })
     if (opened) free(opened)
     return message
   }
@@ -442,9 +475,10 @@ function promiseOf(head) {
  * @param {object} origin
  * @param {number} origin.sentMs  from the tag; 0 without a valid one
  * @param {import('./authorship.js').Stamp | null} origin.stamp  verified
- * @param {() => boolean} [origin.isSigned]  checks `sig`, which proves less than a stamp does
+ * @param {() => {signed: boolean, verified: boolean}} [origin.check]  of `sig`, which proves less
+ *   than a stamp does
  */
-function toMessage(plain, first, digest, { sentMs, stamp, isSigned }) {
+function toMessage(plain, first, digest, { sentMs, stamp, check }) {
   const message = new Message(plain)
   message.eventId = toHex(first.usr1)
   // Views would keep the whole datagram or record in memory for as long as history() has the event.
@@ -452,8 +486,9 @@ function toMessage(plain, first, digest, { sentMs, stamp, isSigned }) {
   message.id = sha256(stamp ? concat(digest, first.usr2) : digest)
   message.publicKey = first.usr2.slice()
   message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
-  message.signed = Boolean(stamp) || isSigned()
-  message.verified = message.signed && sentMs > 0
+  const { signed, verified } = stamp ? { signed: true, verified: sentMs > 0 } : check()
+  message.signed = signed
+  message.verified = verified
   message.sentMs = sentMs
   message.keptMs = first.type === STREAM ? 0 : first.ttl
   message.hops = first.hops
