@@ -49,6 +49,15 @@ export declare function setToken(peer: Peer, token: Token): void;
  */
 export declare function sent(peer: Peer): Promise<void>;
 /**
+ * Waits until the room's handlers have got every event that a server holds at the time of the
+ * call. It keeps waiting while the device is offline, or no server responds and admits it.
+ *
+ * @param {Room} room the result of `subcluster()`, with its handlers added
+ * @returns {Promise<void>} rejects with the code `closed` if the peer closes first, and with
+ *   `unsupported` if all servers are too old, or are not srpnode
+ */
+export declare function caughtUp(room: Room): Promise<void>;
+/**
  * Call this right after `subcluster()`.
  *
  * @param {Room} room

@@ -14,7 +14,8 @@
 //   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
 // config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
-// Encryption.createId    readers.js      Nothing tells whether a peer ID outlasts the program.
+// Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
+//   createKeyPair                        the program.
 // getMetrics             index.js        rc.8 has this method only with its worker.
 // the limit of listeners index.js,       Ours, or one for each room, cause a warning about a leak.
 //                        members.js
@@ -46,13 +47,14 @@
 // subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
 //   emit, _emit, peers                   event once more for each member.
 // a member's on          arrival.js      The listener is added too late for the first message.
-// streamBuffer.clear     fragments.js    rc.8 drops a large direct message when another one begins.
+// _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
+//   getState
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
 // _onPublish             outbox.js       A partner's event from an outage never reaches a server.
-// close                  outbox.js       sent() would wait for ever.
+// close                  outbox.js,      sent() and caughtUp() would wait for ever.
+//                        catchup.js
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
-// cache.delete           eviction.js     rc.8 expires the first fragments of an unfinished event.
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
@@ -85,7 +87,7 @@
 //   write and proxy                      peer drops the messages of a member that it has removed.
 // a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
 // rates, connections,    leftovers.js    These tables only grow.
-//   syncs, streamBuffer
+//   syncs
 
 import { Buffer } from 'socket:buffer'
 import { randomBytes, sodium } from 'socket:crypto'
@@ -98,7 +100,12 @@ const SENT_ERRORS = {
   unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
   closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
 }
+const CAUGHT_UP_ERRORS = {
+  closed: 'The peer has closed before the room has caught up.',
+  unsupported: 'No server lists the events of a room. Update srpnode on your servers.'
+}
 
+const catchUps = new WeakMap() // by room
 const credentials = new WeakMap() // by peer, and by core
 const outboxes = new WeakMap() // by peer
 
@@ -172,6 +179,21 @@ export async function sent(peer) {
 }
 
 /**
+ * Waits until the room's handlers have got every event that a server holds at the time of the
+ * call. It keeps waiting while the device is offline, or no server responds and admits it.
+ *
+ * @param {Room} room the result of `subcluster()`, with its handlers added
+ * @returns {Promise<void>} rejects with the code `closed` if the peer closes first, and with
+ *   `unsupported` if all servers are too old, or are not srpnode
+ */
+export async function caughtUp(room) {
+  const catchUp = catchUps.get(room)
+  if (!catchUp) throw new TypeError('caughtUp() needs the room that `await subcluster()` returns')
+  const code = await catchUp.awaitEnd(room.subclusterId)
+  if (code !== 'complete') throw Object.assign(new Error(CAUGHT_UP_ERRORS[code]), { code })
+}
+
+/**
  * Call this right after `subcluster()`.
  *
  * @param {Room} room
@@ -209,12 +231,13 @@ function reuseFirstPeer(peer, options, token) {
 function attachParts(peer, core, entries, credential, { signing, hasState }) {
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
-  const visits = new Visits(core, credential, hasState)
+  const visits = new Visits(core, credential, hasState, signing.key)
   const eviction = new Eviction(core, visits, hasState)
   const outbox = new Outbox(core, credential, eviction)
   outboxes.set(peer, outbox)
   const confirmations = new Confirmations(core, entries, outbox, probe)
-  const catchUp = new CatchUp(core, eviction, visits)
+  const largeEvents = new LargeEvents(core, eviction)
+  const catchUp = new CatchUp(core, eviction, visits, largeEvents)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -227,6 +250,8 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
     outbox,
     confirmations,
     eviction,
+    largeEvents,
+    largeMessages: new LargeMessages(core),
     catchUp,
     relays,
     prover,
@@ -257,9 +282,10 @@ function wrapMethods(parts) {
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core.streamBuffer, 'clear', keepRecentFragments(core))
+  wrap(core, '_onStream', parts.largeMessages.takeFragments)
+  wrap(core, '_onPublish', parts.largeEvents.takeFragments)
+  wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
-  wrap(core.cache, 'delete', keepFragments(core))
   wrap(core, '_onPublish', skipEvicted(eviction), carryFreshEvents(outbox, core, gossip))
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
@@ -269,14 +295,14 @@ function wrapMethods(parts) {
   wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
   wrap(core, 'onInterval', sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
-  wrap(core, 'close', outbox.endWaits)
+  wrap(core, 'close', outbox.endWaits, catchUp.endWaits)
 }
 
 /**
  * The same for the methods between a room's calls and its packets.
  * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
  */
-function wrapMessages(peer, { core, outbox, members, moves }, signing) {
+function wrapMessages(peer, { core, catchUp, outbox, members, moves }, signing) {
   const encoders = [
     encryptMeta(core, signing),
     makeHeadsUnique,
@@ -284,7 +310,7 @@ function wrapMessages(peer, { core, outbox, members, moves }, signing) {
     signMessages(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
-  wrap(peer, 'subcluster', members.repairRoom)
+  wrap(peer, 'subcluster', noteRooms(catchUp), members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
   wrap(
     core,
@@ -299,6 +325,15 @@ function wrapMessages(peer, { core, outbox, members, moves }, signing) {
   wrap(core, 'onStream', ...decoders, members.deliverMessage)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))
   wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function noteRooms(catchUp) {
+  return async (subcluster, options) => {
+    const room = await subcluster(options)
+    catchUps.set(room, catchUp)
+    return room
+  }
 }
 
 /**
@@ -336,7 +371,8 @@ function readPacket(peer, parts, packet, from) {
 }
 
 /** @param {Parts} parts */
-function startChecks({ core, entries, credential, outbox, confirmations, members, moves }) {
+function startChecks(parts) {
+  const { core, entries, credential, outbox, confirmations, members, moves } = parts
   followNames(core, entries)
   runEachTick(core, [
     () => correctFutureTimes(core),
@@ -346,6 +382,9 @@ function startChecks({ core, entries, credential, outbox, confirmations, members
     () => confirmations.check(),
     () => members.check(),
     () => moves.check(),
+    () => parts.largeEvents.check(),
+    () => parts.largeMessages.check(),
+    () => parts.catchUp.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
     reportRefusals(core, entries, credential),
@@ -551,6 +590,130 @@ class Arrival {
   }
 }
 
+// --- assembly.js ---
+// Collects the fragments of large messages until each message is whole.
+//
+// A large message is a head, which tells the number of fragments, and the fragments, which name
+// their head. They arrive in any order. Each costs constant time here, and these rules hold:
+//
+// * A message leaves when it is whole, so each one here lacks a packet.
+// * At most UNFINISHED_PACKETS wait. Beyond that, the message that has been idle longest is lost.
+// * A message that stays idle for the whole lifetime expires.
+
+const UNFINISHED_PACKETS = 50_000 // six messages of the largest size
+const PAYLOAD_BYTES = 1024 // of a fragment
+
+class Assembly {
+  /** @type {Map<string, Unfinished>} by the ID of the head, the longest idle first */
+  #messages = new Map()
+  /** @type {Set<string>} the short IDs of all packets */
+  #ids = new Set()
+  #lifetimeMs
+  #onLoss
+
+  /**
+   * @param {number} lifetimeMs
+   * @param {(message: Unfinished) => void} onLoss is called if a message has to give way
+   */
+  constructor(lifetimeMs, onLoss) {
+    this.#lifetimeMs = lifetimeMs
+    this.#onLoss = onLoss
+  }
+
+  /** @param {string} id a short one */
+  has(id) {
+    return this.#ids.has(id)
+  }
+
+  /** @returns {Unfinished[]} */
+  list() {
+    return [...this.#messages.values()]
+  }
+
+  /**
+   * Returns false for a packet that no message can use, such as a second one with the same index.
+   * @param {Decoded} packet a head or a fragment
+   */
+  fits(packet) {
+    const isRepeated = this.#messages.get(nameHead(packet))?.parts.has(packet.index)
+    if (isRepeated || this.has(shortenId(packet))) return false
+    return packet.index === 0 ? isValidHead(packet.message) : packet.index < UNFINISHED_PACKETS
+  }
+
+  /**
+   * @param {Decoded} packet one that fits
+   * @returns {Decoded[] | undefined} the head and the fragments in order, if they are now all there
+   */
+  add(packet) {
+    const headId = nameHead(packet)
+    const message = this.#messages.get(headId) ?? makeUnfinished(headId, packet)
+    message.parts.set(packet.index, packet)
+    message.grownMs = packet.timestamp
+    while (message.parts.has(message.run)) message.run += 1
+    this.#ids.add(shortenId(packet))
+    this.#messages.delete(headId)
+    this.#messages.set(headId, message)
+
+    const length = message.parts.get(0)?.message.indexes + 1
+    if (message.run >= length) {
+      this.#remove(message)
+      return Array.from({ length }, (_, index) => message.parts.get(index))
+    }
+    if (this.#ids.size > UNFINISHED_PACKETS) this.#loseIdlest()
+    return undefined
+  }
+
+  #loseIdlest() {
+    const [idlest] = this.#messages.values()
+    this.#remove(idlest)
+    this.#onLoss(idlest)
+  }
+
+  /** Runs once a tick. */
+  expire() {
+    for (const message of this.#messages.values()) {
+      if (Date.now() - message.grownMs <= this.#lifetimeMs) return
+      this.#remove(message)
+    }
+  }
+
+  /** @param {Unfinished} message */
+  #remove({ headId, parts }) {
+    this.#messages.delete(headId)
+    for (const packet of parts.values()) this.#ids.delete(shortenId(packet))
+  }
+}
+
+/** @type {(packet: Decoded) => string} the whole ID of the head of its message */
+function nameHead({ index, packetId, previousId }) {
+  return (index === 0 ? packetId : previousId).toString('hex')
+}
+
+/** @type {(headId: string, packet: Decoded) => Unfinished} */
+function makeUnfinished(headId, { subclusterId }) {
+  return { headId, subclusterId, parts: new Map(), run: 0 }
+}
+
+/** @type {(content: any) => boolean} anybody who knows the room's ID can send a head */
+function isValidHead(content) {
+  const { indexes, size, meta } = content ?? {}
+  const isCount = (value, most) => Number.isInteger(value) && value > 0 && value <= most
+  const hasSize = isCount(indexes, UNFINISHED_PACKETS - 1) && isCount(size, indexes * PAYLOAD_BYTES)
+  return hasSize && meta instanceof Object
+}
+
+/**
+ * Returns the packet that the handlers get. It has the head's fields, and the last `nextId`.
+ * @type {(core: Core, packets: Decoded[]) => Promise<Decoded>}
+ */
+function composeMessage(core, [head, ...fragments]) {
+  // compose() changes the head's `meta`, which mcast() may still be encoding.
+  const packets = [{ ...head, message: structuredClone(head.message) }, ...fragments]
+  const parts = new Map(packets.map(each => [each.packetId.toString('hex'), each]))
+  const { index, previousId, nextId } = fragments.at(-1)
+  return core.cache.compose({ ...head, index, previousId, nextId }, parts)
+}
+
 // --- base.js ---
 // What all parts share.
 
@@ -663,30 +826,39 @@ async function reportError(core, text, fields) {
 // An event that a server holds reaches the program, however long that was away. Only the device
 // knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
 // Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
-// mishap. This file has what the walks of all rooms share.
+// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
+// event begins walks too. This file has what the walks of all rooms share.
 
 const WINDOW_PACKETS = 32 // on their way, for all rooms together
 const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
+const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
 
 class CatchUp {
   #core
   #eviction
   #visits
+  #largeEvents
   /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
   #sources = new WeakMap()
   /** @type {Map<string, Walk>} by room */
   #walks = new Map()
+  /** @type {Set<Waiter>} */
+  #waiters = new Set()
+  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
+  #pageless = new WeakSet()
   #noticedMs = -Infinity
 
   /**
    * @param {Core} core
    * @param {Eviction} eviction
    * @param {Visits} visits
+   * @param {LargeEvents} largeEvents
    */
-  constructor(core, eviction, visits) {
+  constructor(core, eviction, visits, largeEvents) {
     this.#core = core
     this.#eviction = eviction
     this.#visits = visits
+    this.#largeEvents = largeEvents
   }
 
   /** @param {RoomIds} join our own */
@@ -695,7 +867,7 @@ class CatchUp {
     const key = nameRoom({ clusterId, subclusterId })
     if (!this.#walks.has(key)) {
       const room = { clusterId, subclusterId }
-      this.#walks.set(key, new Walk(this.#core, this, this.#visits, room, key))
+      this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
     }
     this.#walks.get(key).begin()
   }
@@ -709,15 +881,79 @@ class CatchUp {
   }
 
   /**
-   * A server that serves no pages looks for our missed events itself.
-   * @type {(pong: Decoded, from: Endpoint) => void}
+   * Waits for the end of a walk whose last page we request from now on.
+   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
    */
+  async awaitEnd(subclusterId) {
+    if (this.#core.closing) return 'closed'
+    const outcome = await new Promise(settle => {
+      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
+      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+    })
+    if (outcome !== 'complete') return outcome
+    await this.#largeEvents.awaitDeliveries()
+    // The peer opens each event in a promise of its own.
+    if (!this.#core.closing) await new Promise(resolve => this.#core._setTimeout(resolve, 0))
+    return outcome
+  }
+
+  /** @type {(room: RoomIds) => Waiter[]} */
+  #listWaiters({ subclusterId }) {
+    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
+  noteEnd(room, askedMs) {
+    // The room's events carry the peer's cluster, also if the program has joined it in another one.
+    if (Buffer.compare(room.clusterId, this.#core.clusterId)) return
+    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
+    this.#release(served, 'complete')
+  }
+
+  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
+  #release(waiters, outcome) {
+    for (const waiter of waiters) {
+      this.#waiters.delete(waiter)
+      waiter.settle(outcome)
+    }
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    this.#release([...this.#waiters], 'closed')
+    return close()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const isGrowing = ({ grownMs }) =>
+      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
+    const isAwaited = room => this.#listWaiters(room).length > 0
+    this.#resumeWalks(({ room }) => isAwaited(room) || this.listUnfinished(room).some(isGrowing))
+
+    const servers = this.#core.peers.filter(each => each.indexed)
+    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
+    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
+  }
+
+  /** @param {(walk: Walk) => boolean} isDue */
+  #resumeWalks(isDue) {
+    if (!this.#core.natType) return // the peer would drop the responses
+    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
+  }
+
+  /** @type {(pong: Decoded, from: Endpoint) => void} */
   readPong(pong, from) {
     /** @type {Partner} */
     const server = findAt(this.#core.peers, from)
     // A relay sends connection pongs in the names of our partners.
     if (!server?.indexed || pong.message.isConnection) return
-    if (!servesPages(pong)) return void this.#sources.delete(server)
+    if (!servesPages(pong)) {
+      this.#sources.delete(server)
+      this.#pageless.add(server)
+      return
+    }
+    this.#pageless.delete(server)
     if (!this.#sources.has(server)) this.#sources.set(server, { server })
     this.#sources.get(server).cookie = pong.clock
   }
@@ -728,8 +964,7 @@ class CatchUp {
     this.#followUser()
     const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
     if (!walk) return
-    // The peer may take only 512 packets a minute from a sender, but we have asked for these.
-    for (const kind of 'RC') this.#core.rates.delete(`${kind}:${endpointOf(from)}`)
+    liftRateLimit(this.#core, from) // we have asked for these packets
     walk.readListing(listing)
   }
 
@@ -747,7 +982,8 @@ class CatchUp {
 
   /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
   listUnknown(ids) {
-    const unknown = new Set(ids.filter(id => !this.#eviction.hasDropped(id)))
+    const isElsewhere = id => this.#eviction.hasDropped(id) || this.#largeEvents.has(id)
+    const unknown = new Set(ids.filter(id => !isElsewhere(id)))
     for (const id of this.#core.cache.data.keys()) {
       if (unknown.size === 0) break
       unknown.delete(id.slice(0, SHORT_ID_DIGITS))
@@ -755,10 +991,15 @@ class CatchUp {
     return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
   }
 
+  /** @param {RoomIds} room */
+  listUnfinished(room) {
+    return this.#largeEvents.listUnfinished(room)
+  }
+
   reportGap() {
     if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
     this.#noticedMs = steadyMs()
-    const text = 'the server does not reach back to the last visit, so events may be missing.'
+    const text = 'the server does not reach back far enough, so events may be missing.'
     reportError(this.#core, text, { code: 'events_missed' })
   }
 }
@@ -834,7 +1075,9 @@ function isLimitedFor(other, gossip) {
  * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
  */
 function restrictTo(other, core, gossip) {
-  const restrict = isCurrent => packet => isCurrent(packet) && gossip.isMember(other, packet)
+  // The partner gets our large events from a server, at its own pace.
+  const isShared = packet => gossip.isMember(other, packet) && packet.index <= GOSSIPED_FRAGMENTS
+  const restrict = isCurrent => packet => isCurrent(packet) && isShared(packet)
   const predicate = core.dgram
     ? ms => restrict(core.cachePredicate(ms))
     : restrict(core.cachePredicate)
@@ -1418,8 +1661,7 @@ class Entry {
 // Keeps a full cache quiet.
 //
 // A full peer evicts its newest packet and sends it to the members, who take it for new and do the
-// same, for ever. We drop the oldest packets instead, and send nothing. We do so before the cache
-// is full, because a server of 0.18.0 looks for missed events only in a cache that can still grow.
+// same, for ever. We drop the oldest packets instead, and send nothing.
 //
 // A server or a member may send a dropped packet again, so we remember its ID. The saved state has
 // these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
@@ -1444,9 +1686,6 @@ class Eviction {
     // A program that has kept only the `config` of its state expects all events again.
     this.#ids = new Set(hasState ? core.config.srpEvicted : [])
     addToSavedState(core, 'srpEvicted', () => [...this.#ids])
-    // The state of an earlier release may be full. A larger one is from a program that raises
-    // `maxSize`, which it can do only after this.
-    if (core.cache.data.size === core.cache.maxSize) this.makeRoom()
   }
 
   /** @param {string} id a short one */
@@ -1454,10 +1693,10 @@ class Eviction {
     return this.#ids.has(id)
   }
 
-  /** Leaves room for one more packet, and for another one, so that the cache is never full. */
+  /** Leaves room for one more packet. */
   makeRoom() {
     const { data, maxSize } = this.#cache
-    const excess = data.size - (maxSize - 1)
+    const excess = data.size - maxSize
     if (excess < 0) return
     for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
       data.delete(id)
@@ -1465,7 +1704,13 @@ class Eviction {
     }
   }
 
-  /** @param {Decoded} packet one that leaves the cache */
+  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
+  keep(packet) {
+    this.makeRoom()
+    this.#cache.data.set(packet.packetId.toString('hex'), packet)
+  }
+
+  /** @param {Decoded} packet one that leaves the cache, or never enters it */
   remember(packet) {
     this.#ids.add(shortenId(packet))
     if (this.#ids.size <= REMEMBERED_IDS) return
@@ -1498,18 +1743,9 @@ async function skipExpired(mcast, packet, ...rest) {
   return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
 }
 
-/**
- * rc.8 would expire a fragment, although the rest of its event may come only in a later visit.
- * @type {(core: Core) => Wrapper}
- */
-function keepFragments({ cache }) {
-  return (remove, id) => !(cache.data.get(id)?.index >= 0) && remove(id)
-}
-
 /** @type {(eviction: Eviction) => Wrapper} */
 function rememberExpired(eviction) {
   return (onDelete, packet) => {
-    if (packet.index >= 0) return // keepFragments() has kept it
     eviction.remember(packet)
     onDelete?.(packet) // from the program's options
   }
@@ -1520,7 +1756,6 @@ function rememberExpired(eviction) {
 
 const FRAGMENT_BYTES = 1024
 const META_BYTES = 940 // the rest of the first fragment holds the size and the times
-const INCOMPLETE_MS = 2000 // after the newest fragment of a message
 
 /**
  * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
@@ -1561,26 +1796,6 @@ function unescapeJson(value) {
     return Array.isArray(content) ? content : { ...added, ...content }
   } catch {
     return value // anybody can send such a field
-  }
-}
-
-/**
- * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
- * @type {(core: Core) => Wrapper}
- */
-function keepRecentFragments({ streamBuffer }) {
-  return () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
-}
-
-/**
- * Drops each direct message whose newest fragment is older than `ageMs`.
- * @type {(fragments: Map<string, Decoded>, ageMs: number) => void}
- */
-function dropStaleFragments(fragments, ageMs) {
-  const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
-  const newestMs = new Map([...fragments.values()].map(each => [headOf(each), each.timestamp]))
-  for (const [id, fragment] of fragments) {
-    if (Date.now() - newestMs.get(headOf(fragment)) > ageMs) fragments.delete(id)
   }
 }
 
@@ -1839,16 +2054,15 @@ function listKeys(prefix) {
 const LEFTOVER_MS = 120_000 // the peer counts its rates for each minute
 
 /**
- * The peer has a rate for each sender, and the fragments of each lost direct message. For each
- * former partner, 0.5.4 has a connection, and rc.8 the time of a comparison.
+ * The peer has a rate for each sender. For each former partner, 0.5.4 has a connection, and rc.8
+ * the time of a comparison.
  * @param {Core} core
  */
-function dropLeftovers({ connections, peers, rates, streamBuffer, syncs }) {
+function dropLeftovers({ connections, peers, rates, syncs }) {
   const isOld = ms => Date.now() - ms > LEFTOVER_MS
   for (const [sender, rate] of rates) {
     if (isOld(rate.mtime)) rates.delete(sender)
   }
-  dropStaleFragments(streamBuffer, LEFTOVER_MS)
   for (const partner of connections?.keys() ?? []) {
     if (isOld(partner.lastUpdate) && !peers.includes(partner)) connections.delete(partner)
   }
@@ -3206,6 +3420,126 @@ class PunchSocket {
   }
 }
 
+// --- progress.js ---
+// Knows how far we have read one room, and so where each walk resumes.
+//
+// Within a start we have a place at each source: a cursor, before which we have had every packet,
+// and a time for a server that does not know the cursor. Between starts we keep only the room's
+// times (visits.js), because beginning at a time costs no more than some listings.
+//
+// A finished page moves the place and the times on, with three exceptions:
+//
+// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
+//   the cursor, and the next walk reads it all again.
+// * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
+// * A start without a saved state has lost the fragments of an unfinished event. So the next start
+//   begins no later than it would have when we first saw that event.
+
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
+const ABSENCE_MS = 180_000 // without a listing
+const STALLED_MS = 60_000 // an event without a new fragment
+
+class Progress {
+  #visits
+  #times
+  #firstSinceS
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
+  #timesBefore = new WeakMap()
+  /** @type {WeakSet<Unfinished>} */
+  #judged = new WeakSet()
+  #hasSkipped = false
+  #listedMs = -Infinity
+
+  /**
+   * @param {Visits} visits
+   * @param {string} key of the room
+   */
+  constructor(visits, key) {
+    this.#visits = visits
+    this.#times = visits.open(key)
+    this.#firstSinceS = this.#times.sinceS
+  }
+
+  /** @param {Source} source */
+  hasBegun(source) {
+    return this.#places.has(source)
+  }
+
+  /** @type {(source: Source) => {cursor: string, sinceS: number}} for the next request */
+  resumeAt(source) {
+    const first = { cursor: FIRST_CURSOR, sinceS: this.#firstSinceS, movedMs: steadyMs() }
+    const place = this.#places.get(source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(source, place)
+    return { cursor: place.cursor, sinceS: Math.max(place.sinceS, this.#times.floorS - ROUNDING_S) }
+  }
+
+  /**
+   * Returns whether the server has lost packets that we lack.
+   * @type {(listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  noticeGap({ completeS, reachS, hasMore }, unfinished) {
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
+    if (completeS === 0) return false
+    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
+    this.#listedMs = steadyMs()
+    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
+    return broken.length > 0 || (wasAway && isOutOfReach(this.#times, reachS))
+  }
+
+  /**
+   * Returns true once for an event whose fragments the server may have evicted.
+   * @type {(event: Unfinished, reachS: number) => boolean}
+   */
+  #judgeLost(event, reachS) {
+    if (this.#judged.has(event) || Date.now() - event.grownMs < STALLED_MS) return false
+    const isLost = isOutOfReach(this.#timesBefore.get(event), reachS)
+    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
+    if (isLost || !hasHead(event)) this.#judged.add(event)
+    return isLost
+  }
+
+  noteSkipped() {
+    this.#hasSkipped = true
+  }
+
+  /**
+   * Returns whether the page was the last one, and the source can have no older packet for us.
+   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  finishPage(source, listing, unfinished) {
+    const place = this.#places.get(source)
+    const { cursor, hasMore, completeS, sinceS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+      return false
+    }
+    if (this.#hasSkipped) return !hasMore
+    if (!hasMore) place.sinceS = sinceS
+    const heldS = unfinished.filter(hasHead).map(each => this.#timesBefore.get(each).sinceS)
+    const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
+    this.#visits.advance(this.#times, { ...listing, sinceS: nextS })
+    return !hasMore
+  }
+}
+
+/** @type {(times: Times, reachS: number) => boolean} a first visit has missed nothing */
+function isOutOfReach({ completeS }, reachS) {
+  return completeS !== 0 && completeS < reachS
+}
+
+/** @type {(event: Unfinished) => boolean} */
+function hasHead({ parts }) {
+  return parts.has(0)
+}
+
 // --- proof.js ---
 // Proves the access token to the servers.
 
@@ -3328,19 +3662,20 @@ function queuePunchesApart(core) {
 // All windows and users share that storage, but each must get the whole week. So each reader has a
 // key of its own, with the user of its token if it has one:
 //
-//   srpVisits PEER_ID USER        {rooms, lastS, owner}: the times of visits.js, the newest of
-//                                 them, and this key
-//   srpVisits window INDEX USER   a copy, if the program has drawn its peer ID in this start
+//   srpVisits PEER_ID USER              {rooms, lastS, owner, signer}: the times of visits.js, the
+//                                       newest of them, this key, and the public signing key
+//   srpVisits window INDEX SIGNER USER  a copy, if the program has drawn its peer ID in this start
+//   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
 //
-// Socket's sample draws a new peer ID at each start, so only its window tells who has returned.
-// If a drawn ID comes back, the program stores its IDs, and the copy must not serve another user.
+// Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
+// ID or key comes back, the program stores it, and the copy must not serve another user.
 
 const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READER_KEY = 'srpVisits '
 const READERS_MAX = 32
 const DRAWN_IDS_MAX = 1024
 
-/** @type {Map<string, boolean>} */
+/** @type {Map<string, boolean>} peer IDs and public signing keys */
 const drawnIds = new Map()
 
 wrap(Encryption, 'createId', async (createId, seed) => {
@@ -3349,21 +3684,42 @@ wrap(Encryption, 'createId', async (createId, seed) => {
   return id
 })
 
+// A further `await` would let subcluster() resolve before the peer has the room's keys.
+wrap(Encryption, 'createKeyPair', (createKeyPair, seed) => {
+  const made = createKeyPair(seed)
+  const note = ({ publicKey }) => setNewest(drawnIds, nameSigner(publicKey), true, DRAWN_IDS_MAX)
+  if (!seed) made.then(note, () => {}) // the caller gets the error
+  return made
+})
+
+/** @type {(publicKey: Uint8Array) => string} */
+function nameSigner(publicKey) {
+  return Buffer.from(publicKey).toString('hex')
+}
+
 /**
- * Returns the reader's keys. The first that has a value tells where to continue.
- * @type {(peerId: string, user: string | undefined) => string[]}
+ * The first of the reader's `keys` that has a value tells where to continue. `firstKey` had the
+ * copy in the start that drew the signing keys.
+ * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
  */
-function nameReader(peerId, user = '') {
+function nameReader(peerId, signingKey, user = '') {
   const index = globalThis.__args?.index
-  const names = drawnIds.has(peerId) && index >= 0 ? [peerId, `window ${index}`] : [peerId]
-  return names.map(name => `${READER_KEY}${name} ${user}`.trim())
+  const signer = nameSigner(signingKey)
+  const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
+  const own = makeKey(peerId)
+  if (!drawnIds.has(peerId) || !(index >= 0)) return { signer, keys: [own] }
+  const ofWindow = makeKey(`window ${index}`)
+  if (drawnIds.has(signer)) return { signer, keys: [own, ofWindow] }
+  return { signer, keys: [own, makeKey(`window ${index} ${signer}`)], firstKey: ofWindow }
 }
 
 /**
  * Also deletes the other readers that have not come for a long time, or are too many.
- * @type {(keys: string[]) => Record<string, Times> | undefined}
+ * @type {(reader: Reader) => Record<string, Times> | undefined}
  */
-function loadReader(keys) {
+function loadReader(reader) {
+  const { keys } = reader
+  claimFirstCopy(reader)
   const readers = listKeys(READER_KEY).map(parseReader)
   readers.sort((one, other) => other.lastS - one.lastS)
   for (const [rank, { key, lastS, owner }] of readers.entries()) {
@@ -3374,21 +3730,209 @@ function loadReader(keys) {
   return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
 }
 
-/** @type {(key: string) => {key: string, lastS: number, owner?: string, rooms?: any}} */
+/**
+ * Moves the window's copy to the signer that has written it. One of 0.19.0 names no signer.
+ * @param {Reader} reader
+ */
+function claimFirstCopy({ keys, signer, firstKey }) {
+  const text = firstKey && readItem(firstKey)
+  if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
+  removeItem(firstKey)
+  if (!readItem(keys[1])) writeItem(keys[1], text)
+}
+
+/** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
 function parseReader(key) {
   try {
-    const { lastS, owner, rooms } = JSON.parse(readItem(key))
-    return { key, lastS: Number(lastS) || 0, owner, rooms }
+    const { lastS, owner, signer, rooms } = JSON.parse(readItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, signer, rooms }
   } catch {
     return { key, lastS: 0 } // a damaged value makes a first visit
   }
 }
 
-/** @type {(keys: string[], reader: {lastS: number, rooms: Record<string, Times>}) => void} */
-function storeReader(keys, reader) {
-  const text = JSON.stringify({ ...reader, owner: keys[0] })
+/** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
+function storeReader({ keys, signer }, visits) {
+  const text = JSON.stringify({ ...visits, owner: keys[0], signer })
   // If the storage is full, the next start gets more events again.
   for (const key of keys) writeItem(key, text)
+}
+
+// --- reassembly.js ---
+// Takes the fragments that we receive away from the peer, and hands it only whole messages.
+//
+// The peer keeps the fragments of an event in its cache. It searches the whole cache for each one,
+// and evicts the head of a very large event before the rest is there. rc.8 also drops an unfinished
+// direct message when another one begins. So both kinds wait in an Assembly instead.
+//
+// The saved state lists the fragments of unfinished events in `data`, after the cached packets.
+
+// The members pass on the first fragments of an event, and cache an event that has no more.
+const GOSSIPED_FRAGMENTS = 16
+const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
+const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
+
+class LargeEvents {
+  #core
+  #eviction
+  #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
+  /** @type {Set<Promise<void>>} */
+  #deliveries = new Set()
+
+  /**
+   * @param {Core} core
+   * @param {Eviction} eviction
+   */
+  constructor(core, eviction) {
+    this.#core = core
+    this.#eviction = eviction
+    this.#restore()
+  }
+
+  /** Takes the unfinished events out of the cache of a saved state. */
+  #restore() {
+    const { data } = this.#core.cache
+    const fragments = [...data.values()].filter(each => each.index >= 0 && !this.#isPast(each))
+    for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
+    for (const [id] of this.#listEntries()) data.delete(id)
+  }
+
+  /** @param {Decoded} packet whose event may have been delivered or given up */
+  #isPast(packet) {
+    return this.#eviction.hasDropped(nameHead(packet).slice(0, SHORT_ID_DIGITS))
+  }
+
+  /** @returns {[string, Decoded][]} as in the cache */
+  #listEntries() {
+    const packets = this.#assembly.list().flatMap(({ parts }) => [...parts.values()])
+    return packets.map(each => [each.packetId.toString('hex'), each])
+  }
+
+  /** @type {Wrapper} */
+  addToState = getState => {
+    const state = getState()
+    return { ...state, data: [...state.data, ...this.#listEntries()] }
+  }
+
+  /** @param {string} id a short one */
+  has(id) {
+    return this.#assembly.has(id)
+  }
+
+  /** @type {(room: RoomIds) => Unfinished[]} */
+  listUnfinished({ subclusterId }) {
+    return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @returns {Promise<unknown>} resolves when the peer has got the events that are whole by now */
+  awaitDeliveries() {
+    return Promise.allSettled(this.#deliveries)
+  }
+
+  /** @type {Wrapper} */
+  takeFragments = async (onPublish, packet, port, address, data) => {
+    const core = this.#core
+    if (!isReadableFragment(core, packet)) return onPublish(packet, port, address, data)
+    const isCached = core.cache.data.has(packet.packetId.toString('hex'))
+    if (isCached || this.has(shortenId(packet))) return
+    // Without its ID, each walk would ask for the packet again.
+    if (this.#isPast(packet) || !this.#assembly.fits(packet)) return this.#eviction.remember(packet)
+
+    liftRateLimit(core, { address, port })
+    const packets = this.#assembly.add(packet)
+    if (packets) this.#retire(packets)
+    this.#passOn(packet, { address, port })
+    if (!packets) return
+    const delivery = this.#deliver(packets, { address, port })
+    this.#deliveries.add(delivery)
+    await delivery.finally(() => this.#deliveries.delete(delivery))
+  }
+
+  /**
+   * A server gives a large event to each member itself, so further copies would only fill the lines.
+   * @type {(packet: Decoded, from: Endpoint) => void}
+   */
+  #passOn(packet, from) {
+    const core = this.#core
+    /** @type {Partner} */
+    const sender = findAt(core.peers, from)
+    const isServed = sender?.indexed && packet.index > GOSSIPED_FRAGMENTS
+    if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
+  }
+
+  /** @param {Decoded[]} packets of a whole event */
+  #retire(packets) {
+    if (packets.at(-1).index <= GOSSIPED_FRAGMENTS) {
+      for (const packet of packets) this.#eviction.keep(packet)
+    } else {
+      // The head's ID stands for the whole event, so it must be forgotten last.
+      for (const packet of [...packets].reverse()) this.#eviction.remember(packet)
+    }
+  }
+
+  /** @type {(packets: Decoded[], from: Endpoint) => Promise<void>} */
+  async #deliver(packets, { port, address }) {
+    this.#core.onPacket(await composeMessage(this.#core, packets), port, address)
+  }
+
+  /** @param {Unfinished} event */
+  #giveUp({ headId, parts }) {
+    for (const packet of parts.values()) this.#eviction.remember(packet)
+    this.#eviction.remember({ packetId: Buffer.from(headId, 'hex') })
+    const text = 'too many large events are unfinished at once, so one of them is lost.'
+    reportError(this.#core, text, { code: 'events_missed' })
+  }
+
+  /** Runs once a tick. */
+  check() {
+    this.#assembly.expire()
+  }
+}
+
+class LargeMessages {
+  #core
+  #assembly = new Assembly(MESSAGE_LIFETIME_MS, () => this.#reportLoss())
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** @type {Wrapper} */
+  takeFragments = async (onStream, packet, port, address, data) => {
+    const core = this.#core
+    const isForUs = packet.usr3.toString('hex') === core.peerId
+    if (!isForUs || !isReadableFragment(core, packet)) return onStream(packet, port, address, data)
+    const id = packet.packetId.toString('hex')
+    if (core.gate.has(id) || !this.#assembly.fits(packet)) return
+    core.gate.set(id, 1)
+    liftRateLimit(core, { address, port })
+    const packets = this.#assembly.add(packet)
+    if (packets) await onStream(await composeMessage(core, packets), port, address, data)
+  }
+
+  #reportLoss() {
+    const text = 'too many large direct messages are unfinished at once, so one of them is lost.'
+    reportError(this.#core, text, { code: 'events_missed' })
+  }
+
+  /** Runs once a tick. */
+  check() {
+    this.#assembly.expire()
+  }
+}
+
+/** @type {(core: Core, packet: Decoded) => boolean} */
+function isReadableFragment(core, { index, subclusterId }) {
+  return index >= 0 && core.encryption.has(subclusterId.toString('base64'))
+}
+
+/**
+ * The peer may take only 512 packets a minute from a sender, depending on that sender's first one.
+ * @type {(core: Core, from: Endpoint) => void}
+ */
+function liftRateLimit(core, from) {
+  for (const kind of 'RC') core.rates.delete(`${kind}:${endpointOf(from)}`)
 }
 
 // --- relays.js ---
@@ -4129,8 +4673,9 @@ class Visits {
   #core
   #credential
   #hasState
-  /** @type {string[]} the reader's keys in localStorage */
-  #keys = []
+  #signingKey
+  /** @type {Reader | undefined} */
+  #reader
   /** @type {Record<string, Times>} */
   #rooms = {}
   #isStoreDue = false
@@ -4139,8 +4684,10 @@ class Visits {
    * @param {Core} core
    * @param {TokenSupply} credential
    * @param {boolean} hasState
+   * @param {Uint8Array} signingKey our public one
    */
-  constructor(core, credential, hasState) {
+  constructor(core, credential, hasState, signingKey) {
+    this.#signingKey = signingKey
     this.#core = core
     this.#credential = credential
     this.#hasState = hasState
@@ -4155,10 +4702,10 @@ class Visits {
 
   /** Loads the times of the current user. Returns whether that is another one than before. */
   followUser() {
-    const keys = nameReader(this.#core.peerId, this.#credential.token?.user)
-    if (this.#hasState || keys[0] === this.#keys[0]) return false
-    this.#keys = keys
-    this.#rooms = selectRecent(loadReader(keys))
+    const reader = nameReader(this.#core.peerId, this.#signingKey, this.#credential.token?.user)
+    if (this.#hasState || reader.keys[0] === this.#reader?.keys[0]) return false
+    this.#reader = reader
+    this.#rooms = selectRecent(loadReader(reader))
     // This start has forgotten no IDs.
     for (const times of Object.values(this.#rooms)) times.floorS = 0
     return true
@@ -4185,7 +4732,7 @@ class Visits {
     this.#isStoreDue = false
     const rooms = selectRecent(this.#rooms)
     const [newest] = Object.values(rooms)
-    if (newest) storeReader(this.#keys, { lastS: newest.completeS, rooms })
+    if (newest) storeReader(this.#reader, { lastS: newest.completeS, rooms })
   }
 
   /** We have forgotten IDs, so we would take earlier packets for new. */
@@ -4216,10 +4763,7 @@ function selectRecent(rooms) {
 //
 // So we have had each packet before a cursor, and at most one request is under way.
 // Each identity of a server has a cache of its own, and we have a place in each. The first walk
-// reads them all, and later walks take one in turn.
-//
-// A server that does not know a cursor begins at a time that we name (visits.js). That costs only
-// listings, so we save no cursors.
+// reads them all, and later walks take one in turn. progress.js has these places.
 
 const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
 const LEAST_TIMEOUT_MS = 400
@@ -4227,17 +4771,11 @@ const TIMEOUT_GROWTH = 1.5
 const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
 const TIMEOUTS_PER_SOURCE = 2
 const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
-const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
-const ABSENCE_MS = 180_000 // without a listing
 
 class Walk {
   #core
   #catchUp
-  #visits
-  #times
-  #firstSinceS
-  /** @type {Map<Source, Place>} */
-  #places = new Map()
+  #progress
   /** @type {Source | undefined} */
   #source
   /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
@@ -4245,23 +4783,18 @@ class Walk {
   #timeouts = 0
   /** @type {Map<string, number>} how often a server has sent each packet of the page */
   #copies = new Map()
-  #hasSkipped = false
-  #listedMs = -Infinity
 
   /**
    * @param {Core} core
    * @param {CatchUp} catchUp
-   * @param {Visits} visits
    * @param {RoomIds} room
-   * @param {string} key of the room
+   * @param {Progress} progress
    */
-  constructor(core, catchUp, visits, room, key) {
+  constructor(core, catchUp, room, progress) {
     this.#core = core
     this.#catchUp = catchUp
     this.room = room
-    this.#visits = visits
-    this.#times = visits.open(key)
-    this.#firstSinceS = this.#times.sinceS
+    this.#progress = progress
   }
 
   get isUnderWay() {
@@ -4291,19 +4824,8 @@ class Walk {
     this.#request = { token, wanted, sentMs: steadyMs(), timer }
 
     const { server, cookie } = source
-    const place = this.#findPlace()
-    const sinceS = Math.max(place.sinceS, this.#times.floorS)
-    const request = { token, cursor: place.cursor, wanted, cookie, sinceS }
+    const request = { token, wanted, cookie, ...this.#progress.resumeAt(source) }
     this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
-  }
-
-  /** @returns {Place} ours at the current source */
-  #findPlace() {
-    const first = { cursor: FIRST_CURSOR, sinceS: this.#firstSinceS, movedMs: steadyMs() }
-    const place = this.#places.get(this.#source) ?? first
-    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
-    this.#places.set(this.#source, place)
-    return place
   }
 
   #rest() {
@@ -4330,54 +4852,38 @@ class Walk {
     this.#request.token = undefined
     this.#timeouts = 0
     noteRoundTrip(this.#source, steadyMs() - sentMs)
-    this.#noticeGap(listing)
+    const unfinished = this.#catchUp.listUnfinished(this.room)
+    if (this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
 
     const countCopies = id => this.#copies.get(id) ?? 0
     for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
     const unknown = this.#catchUp.listUnknown(listing.ids)
     const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
-    if (lacking.length === 0) this.#finishPage(listing, unknown.length > 0)
+    if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
+    if (lacking.length === 0) this.#finishPage(listing, unfinished)
     else if (!isServerAtLimit) this.#requestPage(lacking.slice(0, this.#catchUp.shareWindow()))
   }
 
-  /** @param {Listing} listing */
-  #noticeGap({ completeS, reachS }) {
-    if (completeS === 0) return
-    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
-    this.#listedMs = steadyMs()
-    const leftS = this.#times.completeS // 0 in a first visit
-    if (wasAway && leftS !== 0 && leftS < reachS) this.#catchUp.reportGap()
+  #noteSkipped() {
+    if (this.#core.firewall) return
+    this.#progress.noteSkipped()
+    warnOnce('some events of a server never arrive. The next start tries again.')
   }
 
-  /** @type {(listing: Listing, isIncomplete: boolean) => void} */
-  #finishPage(listing, isIncomplete) {
-    if (isIncomplete && !this.#core.firewall) {
-      this.#hasSkipped = true
-      warnOnce('some events of a server never arrive. The next start tries again.')
-    }
+  /** @type {(listing: Listing, unfinished: Unfinished[]) => void} */
+  #finishPage(listing, unfinished) {
+    const askedMs = this.#request.sentMs
+    const isFinal = this.#progress.finishPage(this.#source, listing, unfinished)
     this.#copies.clear()
-    this.#movePlace(listing)
-    if (!listing.hasMore) {
-      const unread = this.#catchUp.listSources().find(each => !this.#places.has(each))
-      if (!unread) return this.#rest()
+    if (listing.hasMore) return void this.#requestPage()
+    const unread = this.#catchUp.listSources().find(each => !this.#progress.hasBegun(each))
+    if (unread) {
       this.#source = unread
-    }
-    this.#requestPage()
-  }
-
-  /** @param {Listing} listing of a page that we have finished */
-  #movePlace(listing) {
-    const place = this.#places.get(this.#source)
-    const { cursor, hasMore, completeS, sinceS } = listing
-    Object.assign(place, { cursor, movedMs: steadyMs() })
-    // A server that awaits the cache of another one names no time. Older packets may yet come.
-    place.isProvisional ||= completeS === 0
-    if (place.isProvisional) {
-      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
-    } else if (!this.#hasSkipped) {
-      if (!hasMore) place.sinceS = sinceS
-      this.#visits.advance(this.#times, listing)
+      this.#requestPage()
+    } else {
+      this.#rest()
+      if (isFinal) this.#catchUp.noteEnd(this.room, askedMs)
     }
   }
 }

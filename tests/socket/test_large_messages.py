@@ -5,7 +5,6 @@ import json
 import pytest
 
 from tests.socket.scenes import PHONE, list_notes, play
-from tests.support.lab.model.runner import Model
 
 pytestmark = pytest.mark.full
 
@@ -94,20 +93,3 @@ def test_a_meta_that_is_not_ascii_arrives(model, receiver):
     copies = 2 if receiver == "room" else 1
     assert [list_notes(each) for each in run.journals] == [["café 猫"] * copies] * 2
     assert run.errors == []
-
-
-def test_a_direct_message_that_stays_incomplete_leaves_the_buffer_of_rc_8():
-    """Only the peer's internals show the buffer."""
-    habit = """
-    const send = core.send
-    const loseFullFragments = (data, ...to) => data.length < 1024 && send(data, ...to)
-    let partner
-    room.on('#join', member => (partner = member))
-    setTimeout(() => (core.send = loseFullFragments), 5000)
-    for (const ms of [6000, 7000, 20_000]) setTimeout(() => partner.emit('a', 'x'.repeat(1000)), ms)
-    for (const ms of [12_000, 24_000]) setTimeout(() => note(core.streamBuffer.size), ms)"""
-
-    with Model("0.6.0-rc.8") as model:
-        run = play(model, habit, is_idle=True)
-
-    assert [list_notes(each) for each in run.journals] == [[4, 2]] * 2

@@ -5,7 +5,6 @@ import { makeChallenge } from './entry.js'
 
 const FRAGMENT_BYTES = 1024
 const META_BYTES = 940 // the rest of the first fragment holds the size and the times
-const INCOMPLETE_MS = 2000 // after the newest fragment of a message
 
 /**
  * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
@@ -46,26 +45,6 @@ export function unescapeJson(value) {
     return Array.isArray(content) ? content : { ...added, ...content }
   } catch {
     return value // anybody can send such a field
-  }
-}
-
-/**
- * rc.8 clears this buffer at the head of each direct message, although others may be incomplete.
- * @type {(core: Core) => Wrapper}
- */
-export function keepRecentFragments({ streamBuffer }) {
-  return () => dropStaleFragments(streamBuffer, INCOMPLETE_MS)
-}
-
-/**
- * Drops each direct message whose newest fragment is older than `ageMs`.
- * @type {(fragments: Map<string, Decoded>, ageMs: number) => void}
- */
-export function dropStaleFragments(fragments, ageMs) {
-  const headOf = each => (each.index === 0 ? each.packetId : each.previousId).toString('hex')
-  const newestMs = new Map([...fragments.values()].map(each => [headOf(each), each.timestamp]))
-  for (const [id, fragment] of fragments) {
-    if (Date.now() - newestMs.get(headOf(fragment)) > ageMs) fragments.delete(id)
   }
 }
 

@@ -1,20 +1,17 @@
 // Deletes what the peer would keep for ever.
 
-import { dropStaleFragments } from './fragments.js'
-
 const LEFTOVER_MS = 120_000 // the peer counts its rates for each minute
 
 /**
- * The peer has a rate for each sender, and the fragments of each lost direct message. For each
- * former partner, 0.5.4 has a connection, and rc.8 the time of a comparison.
+ * The peer has a rate for each sender. For each former partner, 0.5.4 has a connection, and rc.8
+ * the time of a comparison.
  * @param {Core} core
  */
-export function dropLeftovers({ connections, peers, rates, streamBuffer, syncs }) {
+export function dropLeftovers({ connections, peers, rates, syncs }) {
   const isOld = ms => Date.now() - ms > LEFTOVER_MS
   for (const [sender, rate] of rates) {
     if (isOld(rate.mtime)) rates.delete(sender)
   }
-  dropStaleFragments(streamBuffer, LEFTOVER_MS)
   for (const partner of connections?.keys() ?? []) {
     if (isOld(partner.lastUpdate) && !peers.includes(partner)) connections.delete(partner)
   }

@@ -7,16 +7,16 @@ import { randomId } from './standins.mjs'
 
 // This import needs the hooks that load.mjs has registered.
 const { network } = await import('socket:network')
-const { createId } = Encryption
-const idMakers = new WeakMap() // by module, which replaces createId() in its own page only
+const { createId, createKeyPair } = Encryption
+const idMakers = new WeakMap() // by module, which replaces these two in its own page only
 let instances = 0
 
 /** Returns a new instance of socket-relay.js, because each page has its own. */
 export async function importModule(release) {
   const folder = typeof release === 'string' ? `reference/${release}` : '../examples'
-  Encryption.createId = createId
+  Object.assign(Encryption, { createId, createKeyPair })
   const module = await import(`../../../${folder}/socket-relay.js?${++instances}`)
-  idMakers.set(module, Encryption.createId)
+  idMakers.set(module, { createId: Encryption.createId, createKeyPair: Encryption.createKeyPair })
   return module
 }
 
@@ -64,6 +64,8 @@ export class Member {
   }
 
   async start() {
+    this.#module = this.#modules.pop()
+    Object.assign(Encryption, idMakers.get(this.#module))
     const { entries, entryCount, cluster, peerId } = { ...this.#settings, ...this.#mistakes }
     const options = {
       peerId: peerId ?? this.journal.peer_id,
@@ -73,8 +75,6 @@ export class Member {
       signingKeys: await Encryption.createKeyPair()
     }
     const isFirstStart = !this.#program
-    this.#module = this.#modules.pop()
-    Encryption.createId = idMakers.get(this.#module)
     this.#program = new Program(this.host, Boolean(this.#settings.module))
     this.#program.window = this.#window
     this.#program.enter()
