@@ -20,6 +20,7 @@ HEADERS = (
     "peers",
     "applications",
     "shares",
+    "losses",
     "store",
 )
 FOLDER = Path(__file__).parent

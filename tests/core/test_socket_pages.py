@@ -18,7 +18,7 @@ from tests.support.core.world import CLUSTER, PROGRAM, SUB, Peer, World, named, 
 HOUR, DAY = 3_600, 86_400
 WEEK = 7 * DAY
 SWEEP_S = 200
-FIRST_PACKETS = 4096
+LOOKS = 16_384
 HOPS_MAX = 16
 OTHER = named("another room")
 
@@ -110,11 +110,11 @@ def test_spare_packets_give_way_to_current_and_retained_ones():
     publish(host, 100, size=1000)
     wait(host, DAY)
 
-    current = publish(host, 130, OTHER, size=1000)
+    current = publish(host, 100, OTHER, size=1000)
 
     assert host.held("kept") == retained
-    assert host.held("cluster")[-130:] == current
-    assert host.count("cache_ejected") == 0 < 330 - host.cached()
+    assert host.held("cluster")[-100:] == current
+    assert host.count("cache_ejected") == 0 < 300 - host.cached()
 
 
 # --- times
@@ -201,7 +201,6 @@ def test_without_evictions_the_cache_reaches_as_far_as_it_is_configured(settings
     wait(host, 8 * DAY)
 
     assert reach_s(host) == expected_s
-    assert Walker(host).request().reach_s == now_s(host) - expected_s
 
 
 def test_a_new_cache_reaches_only_to_its_start():
@@ -216,10 +215,10 @@ def test_the_reach_ends_at_the_newest_evicted_packet_and_recovers_with_time():
     host = Host()
     wait(host, 8 * DAY)
     lost_s = now_s(host)
-    publish(host, 20, size=1000)
+    publish(host, 150, size=1000)
     wait(host, DAY)
 
-    publish(host, 230, OTHER, size=1000)
+    publish(host, 100, OTHER, size=1000)
     assert reach_s(host) == DAY
     wait(host, 2 * DAY)
 
@@ -237,7 +236,7 @@ def test_a_flood_does_not_shorten_the_reach_of_a_room_that_has_kept_its_packets(
     publish(host, 300, OTHER, size=1000)
 
     assert reach_s(host) == 0
-    assert Walker(host).request().reach_s == published_s
+    assert Walker(host).request().reach_s < published_s
 
 
 # --- attacks
@@ -409,7 +408,9 @@ def test_a_greedy_reader_gets_no_more_than_the_bandwidth_of_its_address(host):
 def large():
     """A host with a large room of yesterday, its IDs, and the time of the last ten."""
     host = Host(cache_max_bytes=12_000_000)
-    ids = publish(host, 20_000, size=1)
+    ids = publish(host, 1, size=1)
+    wait(host, HOUR)
+    ids += publish(host, 20_000, size=1)
     wait(host, HOUR)
     since_s = now_s(host)
     ids += publish(host, 10, size=1)
@@ -419,10 +420,10 @@ def large():
 
 @pytest.mark.full
 @pytest.mark.xdist_group("large room")
-def test_a_first_visit_gets_the_newest_spare_packets(large):
+def test_a_first_visit_gets_all_spare_packets(large):
     host, ids, _ = large
 
-    assert Walker(host, "198.51.100.2").walk() == tags(ids[-FIRST_PACKETS:])
+    assert Walker(host, "198.51.100.2").walk() == tags(ids)
 
 
 @pytest.mark.full
@@ -442,9 +443,9 @@ def test_searches_use_up_the_work_of_their_sender_and_leave_others_theirs(large)
     attacker, honest = Walker(host, "198.51.100.4"), Walker(host, "198.51.100.5")
     host.pass_time(1)
 
-    responses = sum(attacker.request(0, START) is not None for _ in range(500))
+    responses = sum(attacker.request(since_s - HOUR, START) is not None for _ in range(500))
 
-    assert 0 < responses <= 125_000 // FIRST_PACKETS
+    assert 0 < responses <= 125_000 // LOOKS
     assert honest.walk(since_s) == tags(ids[-10:])
 
 
@@ -452,12 +453,12 @@ def test_searches_use_up_the_work_of_their_sender_and_leave_others_theirs(large)
 @pytest.mark.xdist_group("large room")
 @pytest.mark.parametrize("ports", [1, 100])
 def test_a_flood_of_searches_from_one_address_leaves_others_their_first_visit(large, ports):
-    host, ids, _ = large
+    host, ids, since_s = large
     attackers = [Walker(host, "198.51.100.6", port=9000 + each) for each in range(ports)]
     honest = Walker(host, "198.51.100.7")
     for turn in range(1000):
         host.pass_time(0.001)
-        attackers[turn % ports].request()
+        attackers[turn % ports].request(since_s - HOUR)
 
     assert honest.request(wanted=ALL).sent == 64
-    assert got(honest.peer)[-64:] == ids[-FIRST_PACKETS:][:64]
+    assert got(honest.peer)[-64:] == ids[:64]

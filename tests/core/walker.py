@@ -10,6 +10,8 @@ SOCKET_REQUEST = b"\x08"
 START = bytes(8)
 ALL = 2**64 - 1
 TAG_BYTES = 8
+HAS_STATE, FIRST_VISIT = b"\x01", b"\x02"
+INCOMPLETE = 2**32 - 1  # the reach of a first visit that lacks packets
 
 
 class Listing(NamedTuple):
@@ -43,8 +45,8 @@ class Walker:
         (pong,) = only(self.world.send(self.peer, self.peer.ping()), codec.PONG)
         self.cookie = pong.frame["clock"]
 
-    def make_request(self, since_s=0, cursor=START, wanted=0, size=None):
-        message = bytes(8) + cursor + struct.pack(">QII", wanted, self.cookie, since_s)
+    def make_request(self, since_s=0, cursor=START, wanted=0, size=None, flags=b""):
+        message = bytes(8) + cursor + struct.pack(">QII", wanted, self.cookie, since_s) + flags
         ids = {"cluster_id": self.peer.cluster, "subcluster_id": self.peer.subcluster}
         return codec.encode(codec.SYNC, usr1=SOCKET_REQUEST, message=message[:size], **ids)
 

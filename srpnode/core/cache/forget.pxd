@@ -1,4 +1,4 @@
-"""Takes the packets that history has removed out of the cache.
+"""Takes the packets that the operator or history has removed out of the cache.
 
 Their packetIds stay until the packets would have left it, so the cache refuses a member's copy.
 """
@@ -46,7 +46,7 @@ cdef inline int32_t forget_some(State *s, Question *q) noexcept nogil:
         if q.next >= s.cache.high:
             return 0
         if is_meant(s, q.next, q):
-            srp.store_forget(&s.cache, q.next)
+            srp.store_purge(&s.cache, q.next)
             q.count += 1
         q.next += 1
     return 1
