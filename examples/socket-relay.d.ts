@@ -40,14 +40,26 @@ export declare function connect(options: object, nodes: string | readonly (strin
  */
 export declare function setToken(peer: Peer, token: Token): void;
 /**
- * Waits until a server has confirmed all events that the program has emitted so far. It keeps
- * waiting through an outage, and takes about a second otherwise.
+ * Waits until a message has arrived. It keeps waiting through an outage.
+ *
+ * @param {Peer | object} subject The result of an `emit()` stands for that message. The result of
+ *   `connect()` stands for all events that the program has emitted so far.
+ * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
+ *   `unconfirmed` if an event had to be given up, with `expired` if the ttl of the one event has
+ *   passed, and with `closed` if the peer closes first.
+ */
+export declare function sent(subject: Peer | object): Promise<void>;
+/**
+ * Counts the events that wait on this device for a server.
  *
  * @param {Peer} peer the result of `connect()`
- * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up, and
- *   with `closed` if the peer closes first
+ * @returns {Promise<{own: number, others: Map<string, number>}>} `others` has the events that leave
+ *   only when another user logs in, by the subject of that user's token.
  */
-export declare function sent(peer: Peer): Promise<void>;
+export declare function unsent(peer: Peer): Promise<{
+    own: number;
+    others: Map<string, number>;
+}>;
 /**
  * Waits until the room's handlers have got every event that a server holds at the time of the
  * call. It keeps waiting while the device is offline, or no server responds and admits it.

@@ -22,17 +22,21 @@
 //
 // In wrapMethods() and wrapMessages():
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
-//                        outbox.js       One user's event would leave under the next one's token.
+//                        emits.js        One user's event would leave under the next one's token,
+//                                        and a late one with its whole ttl.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
 //                                        that the receiver does not know.
 // mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
+//                        emits.js        A photo floods the line. A new event overtakes old ones.
+// publish                emits.js        Nothing limits an event, or tells what has become of it.
+// emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // join                   rooms.js        Events of a room in another cluster come only by gossip.
 //                        members.js      A server introduces a member long after it has vanished.
 // stream                 partners.js     rc.8 cannot send to a member that it has removed.
-// _message2packets       outbox.js       An event that no server has got ends with the program.
+// _message2packets       emits.js        An event that no server has got ends with the program.
 //                        moves.js        Only the next heartbeat shows a new endpoint.
 //                        fragments.js    Large messages of one size and millisecond share an ID.
 //                        signatures.js   A signature covers only a part of the payload, and
@@ -51,7 +55,7 @@
 //   getState
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
-// _onPublish             outbox.js       A partner's event from an outage never reaches a server.
+// _onPublish             emits.js        A partner's event from an outage never reaches a server.
 // close                  outbox.js,      sent() and caughtUp() would wait for ever.
 //                        catchup.js
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
@@ -96,10 +100,6 @@ import { Cache, Encryption, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
 const FURTHER_LISTENERS = 16 // of one event
-const SENT_ERRORS = {
-  unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
-  closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
-}
 const CAUGHT_UP_ERRORS = {
   closed: 'The peer has closed before the room has caught up.',
   unsupported: 'No server lists the events of a room. Update srpnode on your servers.'
@@ -164,18 +164,29 @@ export function setToken(peer, token) {
 }
 
 /**
- * Waits until a server has confirmed all events that the program has emitted so far. It keeps
- * waiting through an outage, and takes about a second otherwise.
+ * Waits until a message has arrived. It keeps waiting through an outage.
+ *
+ * @param {Peer | object} subject The result of an `emit()` stands for that message. The result of
+ *   `connect()` stands for all events that the program has emitted so far.
+ * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
+ *   `unconfirmed` if an event had to be given up, with `expired` if the ttl of the one event has
+ *   passed, and with `closed` if the peer closes first.
+ */
+export async function sent(subject) {
+  await awaitSending(subject)
+}
+
+/**
+ * Counts the events that wait on this device for a server.
  *
  * @param {Peer} peer the result of `connect()`
- * @returns {Promise<void>} rejects with the code `unconfirmed` if an event had to be given up, and
- *   with `closed` if the peer closes first
+ * @returns {Promise<{own: number, others: Map<string, number>}>} `others` has the events that leave
+ *   only when another user logs in, by the subject of that user's token.
  */
-export async function sent(peer) {
+export async function unsent(peer) {
   const outbox = outboxes.get(peer)
-  if (!outbox) throw new TypeError('sent() needs the peer that `await connect()` returns')
-  const code = await outbox.awaitConfirmations()
-  if (code !== 'confirmed') throw Object.assign(new Error(SENT_ERRORS[code]), { code })
+  if (!outbox) throw new TypeError('unsent() needs the peer that `await connect()` returns')
+  return outbox.countUnsent()
 }
 
 /**
@@ -235,7 +246,10 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
   const eviction = new Eviction(core, visits, hasState)
   const outbox = new Outbox(core, credential, eviction)
   outboxes.set(peer, outbox)
-  const confirmations = new Confirmations(core, entries, outbox, probe)
+  trackSending(peer, () => outbox.awaitConfirmations())
+  const sharing = new Sharing(core, entries, outbox)
+  const uploads = new Uploads(core, entries, { outbox, sharing })
+  const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
   const largeEvents = new LargeEvents(core, eviction)
   const catchUp = new CatchUp(core, eviction, visits, largeEvents)
   const relays = new Relays(core, entries)
@@ -248,6 +262,7 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
     entries,
     credential,
     outbox,
+    uploads,
     confirmations,
     eviction,
     largeEvents,
@@ -277,8 +292,21 @@ function wrapMethods(parts) {
   const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
     parts
   const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
-  wrap(core, 'send', queuePunchesApart(core), skipOtherUsers(outbox), proveAndRoute(core, prover))
-  wrap(core, 'mcast', skipExpired, noteOwnPackets(gossip, confirmations, catchUp))
+  wrap(
+    core,
+    'send',
+    queuePunchesApart(core),
+    releaseEvents(core, entries, outbox),
+    proveAndRoute(core, prover)
+  )
+  wrap(
+    core,
+    'mcast',
+    skipExpired,
+    noteOwnPackets(gossip, confirmations, catchUp),
+    skipHeldEvents(outbox)
+  )
+  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
   wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
   wrap(core, 'ping', skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
@@ -302,7 +330,7 @@ function wrapMethods(parts) {
  * The same for the methods between a room's calls and its packets.
  * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
  */
-function wrapMessages(peer, { core, catchUp, outbox, members, moves }, signing) {
+function wrapMessages(peer, { core, catchUp, members, moves }, signing) {
   const encoders = [
     encryptMeta(core, signing),
     makeHeadsUnique,
@@ -310,16 +338,10 @@ function wrapMessages(peer, { core, catchUp, outbox, members, moves }, signing) 
     signMessages(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
-  wrap(peer, 'subcluster', noteRooms(catchUp), members.repairRoom)
+  wrap(peer, 'emit', keepTtl)
+  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  wrap(
-    core,
-    '_message2packets',
-    keepOwnEvents(outbox),
-    moves.noteSent,
-    members.keepGreetings,
-    ...encoders
-  )
+  wrap(core, '_message2packets', keepOwnEvents, moves.noteSent, members.keepGreetings, ...encoders)
   wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
   wrap(core, '_onStream', members.takeHellos)
   wrap(core, 'onStream', ...decoders, members.deliverMessage)
@@ -341,7 +363,7 @@ function noteRooms(catchUp) {
  * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
  */
 function readPacket(peer, parts, packet, from) {
-  const { core, entries, confirmations, relays, gossip, partners, moves } = parts
+  const { core, entries, relays, gossip, partners, moves } = parts
   const { type } = packet
   gossip.read(packet, from)
   relays.read(packet, from)
@@ -352,9 +374,9 @@ function readPacket(peer, parts, packet, from) {
     // A relay sends connection pongs in the names of our partners.
     if (entry && !packet.message.isConnection) {
       entry.readPong(packet)
-      confirmations.readPong(entry, packet)
       moves.readPong(entry, packet)
     }
+    if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
     parts.catchUp.readPong(packet, from)
     acceptReflection(core, packet)
   } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
@@ -380,6 +402,7 @@ function startChecks(parts) {
     noticeOutages(core, entries),
     () => outbox.check(),
     () => confirmations.check(),
+    () => parts.uploads.check(),
     () => members.check(),
     () => moves.check(),
     () => parts.largeEvents.check(),
@@ -1085,25 +1108,27 @@ function restrictTo(other, core, gossip) {
 }
 
 // --- confirmations.js ---
-// Brings each packet of the outbox to a server, and gets its confirmation.
+// Asks the servers about each packet of the outbox, until one confirms it.
 //
-// 1. In the next tick, we ask a server about the packet, with a summary that covers only its ID.
-// 2. The server responds with its own summary. If that lacks the packet, we send it. It is silent
-//    while it writes the packet to its disk, so we ask up to three times.
-// 3. Without a response, the next server that sends a pong gets a copy.
-// 4. After the first copy we ask again, with growing pauses, and give up after a minute.
+// The first question leaves in the next tick, and the further ones after growing pauses. The
+// response (lists.js) says that the packet is
 //
-// A refusal stops the pauses, and a question counts only if we have heard from the server since the
-// last one. So neither a refusal nor an outage makes us give up.
-// A partner's packet gets no copy in step 3, and no question if the server sends it to us first.
+//   confirmed   It leaves the outbox.
+//   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
+//               and never give up. The same holds if no response comes.
+//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, we give up.
+//
+// A refusal stops the pauses, so neither a refusal nor an outage makes us give up.
+// A partner's packet gets no question if the server sends it to us first, and only that minute.
 
-const BATCH_PACKETS = 8
 // The ticks after each question. A refusal shows within this minute. A server recognizes a copy
 // for three minutes, even if it has evicted the packet.
-const PAUSE_TICKS = [1, 2, 4, 8, 16, 32, 2, 2]
-const QUESTIONS_BEFORE_COPY = 3
+const PAUSE_TICKS = [1, 1, 2, 4, 8, 16, 32, 2, 2]
+const LONG_PAUSE_TICKS = 60
+const LONG_BULKY_PAUSE_TICKS = 300
+const QUESTIONS_BEFORE_TURNS = 2 // a sound server has confirmed by then
 const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
-const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
+const QUICK_COPIES = 3 // further ones wait for a question
 // An event asks for a probe in two ticks, because a probe that is still running ignores the first.
 const PROBE_WITHIN_MS = 2 * TICK_MS
 const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
@@ -1112,21 +1137,22 @@ class Confirmations {
   #core
   #entries
   #outbox
+  #uploads
   #probe
   #servedTicks = 0
   #probeUntilMs = 0
-  #challenge = makeChallenge()
 
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {Outbox} outbox
+   * @param {{outbox: Outbox, uploads: Uploads}} parts
    * @param {(entry: Entry) => unknown} probe
    */
-  constructor(core, entries, outbox, probe) {
+  constructor(core, entries, { outbox, uploads }, probe) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
+    this.#uploads = uploads
     this.#probe = probe
   }
 
@@ -1138,91 +1164,120 @@ class Confirmations {
   /** Runs once a tick. */
   check() {
     const core = this.#core
-    if (!isOnline()) return
-    // publish() skips mcast() while the device is offline. mcast() adds a hop to the cached packet.
-    for (const id of Object.keys(core.unpublished)) {
-      const packet = core.cache.get(id)
-      if (packet?.hops === 0) core.mcast(packet)
-    }
-    const entry = findLive(core, this.#entries)
-    if (!entry) return
-    if (steadyMs() < this.#probeUntilMs) this.#probe(entry)
+    const live = isOnline() && findLive(core, this.#entries)
+    if (!live) return
+    if (steadyMs() < this.#probeUntilMs) this.#probe(live)
     if (!core.natType) return // the peer would drop the responses
-    if (entry.verdict.isAdmitted) this.#servedTicks += 1
-    const due = this.#outbox.list().filter(each => this.#isDue(each))
-    // A server that refuses one of our clusters is still live, but may never take the packet.
-    const asked = this.#entries.find(each => !isSilent(core, each) && !each.verdict.refusal)
-    for (const each of due.slice(0, QUESTIONS_PER_TICK)) this.#ask(asked ?? entry, each)
-  }
-
-  /** @param {Waiting} waiting */
-  #isDue({ isCarried, isCopied, addedMs, questions, dueTick }) {
-    if (isCarried && Date.now() - addedMs < SENDERS_TURN_MS) return false
-    return dueTick <= this.#servedTicks && (isCopied || questions < QUESTIONS_BEFORE_COPY)
-  }
-
-  /** @type {(entry: Entry, waiting: Waiting) => Promise<void>} */
-  async #ask(entry, waiting) {
-    if (waiting.questions === PAUSE_TICKS.length) {
-      const warning = 'a server does not confirm some events, so they may be lost.'
-      return this.#outbox.giveUp(waiting, warning)
-    }
-    waiting.dueTick = this.#servedTicks + PAUSE_TICKS[waiting.questions]
-    if (entry.lastUpdate !== waiting.heardMs) waiting.questions += 1
-    waiting.heardMs = entry.lastUpdate
-    this.#core.send(await encodeQuestion(waiting.id), entry.port, entry.address)
+    if (live.verdict.isAdmitted) this.#servedTicks += 1
+    const events = this.#outbox.list()
+    const due = events.flatMap(each => [...each.packets.values()].filter(this.#isDue))
+    const servers = this.#listServers(live)
+    const turns = servers.map((_, turn) => due.filter(each => findTurn(each, servers) === turn))
+    for (const [turn, server] of servers.entries()) this.#ask(server, turns[turn])
   }
 
   /**
-   * Returns false if the summary is no response to one of our questions.
-   * @type {(packet: Decoded, from: Endpoint) => boolean}
+   * A server that refuses one of our clusters is still live, but may never take the packet. The
+   * identities at one address share a disk, so the others come first.
+   * @type {(live: Entry) => Entry[]}
    */
-  readSummary({ message }, from) {
-    const isFromServer = findAt(this.#entries, from) && message?.[0] === SHORT_ID_DIGITS
-    if (!isFromServer) return false
-    const { prefix, buckets } = Cache.decodeSummary(message)
-    const waiting = this.#outbox.find(prefix)
-    if (waiting && buckets.some(Boolean)) this.#outbox.confirm(waiting)
-    else if (waiting) this.#sendCopy(waiting, from)
+  #listServers(live) {
+    const usable = this.#entries.filter(
+      each => !isSilent(this.#core, each) && !each.verdict.refusal
+    )
+    const [first = live, ...others] = usable
+    const isSibling = each => each.address === first.address
+    return [first, ...others.filter(each => !isSibling(each)), ...others.filter(isSibling)]
+  }
+
+  /** @param {WaitingPacket} packet */
+  #isDue = ({ event, isInFlight, isOwed, mayBeKnown, dueTick }) => {
+    if (isInFlight || (isOwed && !(mayBeKnown && event.isBulky))) return false
+    if (event.isCarried && event.ageMs < SENDERS_TURN_MS) return false
+    return dueTick <= this.#servedTicks
+  }
+
+  /** @type {(server: Entry, due: WaitingPacket[]) => Promise<void>} */
+  async #ask(server, due) {
+    const size = takesLists(server) ? LISTED_IDS : 1
+    const asked = due.slice(0, size * QUESTIONS_PER_TICK)
+    for (const each of asked) this.#planNextQuestion(each)
+    for (let at = 0; at < asked.length; at += size) {
+      const question = size > 1 ? encodeList(asked.slice(at, at + size)) : encodeQuestion(asked[at])
+      this.#core.send(await question, server.port, server.address)
+    }
+  }
+
+  /** @param {WaitingPacket} packet */
+  #planNextQuestion(packet) {
+    const { event, misses, questions } = packet
+    const pauseTicks = PAUSE_TICKS[misses + questions]
+    const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+    if (!pauseTicks && event.isCarried) this.#outbox.giveUp(event)
+    packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
+    packet.questions += 1
+  }
+
+  /**
+   * Returns false if the sync packet is no response to one of our questions.
+   * @type {(sync: Decoded, from: Endpoint) => boolean}
+   */
+  readResponse(sync, from) {
+    const server = findAt(this.#entries, from)
+    const states = server && decodeStates(sync)
+    if (!states) return false
+    const followsUpload = this.#uploads.endBatch(server, states)
+    // The peer takes only so many packets a minute from a sender, but we have asked for these.
+    if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
+    let needsUpload = followsUpload
+    for (const [id, state] of states) {
+      const packet = this.#outbox.find(id)
+      if (!packet) continue
+      packet.mayBeKnown = false
+      if (state === CONFIRMED) this.#outbox.confirm(packet)
+      else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
+      else if (state === LACKING) this.#noteLack(packet, followsUpload)
+      needsUpload ||= state === LACKING
+    }
+    if (needsUpload) this.#uploads.sendTo(server)
     return true
   }
 
-  /** @type {(waiting: Waiting, to: Endpoint) => void} */
-  #sendCopy(waiting, { port, address }) {
-    this.#core.send(waiting.data, port, address)
-    if (!waiting.isCopied) Object.assign(waiting, { isCopied: true, questions: 0, dueTick: 0 })
+  /** @type {(packet: WaitingPacket, followsUpload: boolean) => void} */
+  #noteArrival(packet, followsUpload) {
+    if (followsUpload || packet.misses > 0) Object.assign(packet, { questions: 0, dueTick: 0 })
+    packet.misses = 0
+    packet.hasArrived = true
+    packet.event.owed.delete(packet)
   }
 
-  /**
-   * A round trip of its own precedes each batch of copies. It paces the batches, and lets a server
-   * that has forgotten us validate us.
-   * @type {(entry: Entry, pong: Decoded) => void}
-   */
-  readPong(entry, pong) {
-    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
-    const reflectionId = this.#challenge
-    const size = pong.message.reflectionId === reflectionId ? BATCH_PACKETS : 0
-    const uncopied = this.#outbox.list().filter(each => !each.isCopied)
-    for (const each of uncopied.slice(0, size)) this.#sendCopy(each, entry)
-    if (uncopied.length > size) this.#core.ping(entry, false, { message: { reflectionId } })
+  /** @type {(packet: WaitingPacket, followsUpload: boolean) => void} */
+  #noteLack(packet, followsUpload) {
+    if (packet.isInFlight || packet.isOwed) return // the response is older than that
+    packet.hasArrived = false
+    if (followsUpload) {
+      if (packet.copies < QUICK_COPIES) packet.owe()
+      return
+    }
+    packet.questions = 0
+    packet.dueTick = Math.min(packet.dueTick, this.#servedTicks + PAUSE_TICKS[packet.misses])
+    packet.misses += 1
+    if (packet.misses < PAUSE_TICKS.length) packet.owe()
+    else this.#outbox.giveUp(packet.event)
   }
+}
+
+/** @type {(packet: WaitingPacket, servers: Entry[]) => number} which of them gets the question */
+function findTurn({ questions, event }, servers) {
+  if (event.isCarried) return 0
+  return Math.max(questions + 1 - QUESTIONS_BEFORE_TURNS, 0) % servers.length
 }
 
 /** @type {(confirmations: Confirmations) => Wrapper} */
 function takeConfirmations(confirmations) {
   return async (onSync, packet, port, address) => {
-    if (!confirmations.readSummary(packet, { address, port })) await onSync(packet, port, address)
+    if (!confirmations.readResponse(packet, { address, port })) await onSync(packet, port, address)
   }
-}
-
-/**
- * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
- * @type {(id: string) => Promise<Uint8Array>}
- */
-function encodeQuestion(id) {
-  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
-  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
-  return Packet.encode(new Packet({ type: SYNC, message }))
 }
 
 // --- credential.js ---
@@ -1374,6 +1429,146 @@ function readToken(text) {
   return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
 }
 
+// --- database.js ---
+// A table of large values in IndexedDB, which may be missing, forbidden, full or stalled.
+
+const DATABASE = 'srpOutbox'
+const TABLE = 'events'
+const DATABASE_TIMEOUT_MS = 20_000
+
+/** Each call resolves, to undefined if it has failed. The calls take effect in their order. */
+class Database {
+  #core
+  /** @type {Promise<IDBDatabase> | undefined} */
+  #connection
+
+  /** @param {Core} core for its timers */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** @returns {Promise<string[] | undefined>} */
+  listKeys() {
+    return this.#run('readonly', table => table.getAllKeys())
+  }
+
+  /** @type {(key: string) => Promise<any>} null without such a key */
+  read(key) {
+    return this.#run('readonly', table => table.get(key))
+  }
+
+  /** @type {(key: string, value: unknown) => Promise<string | undefined>} the key */
+  write(key, value) {
+    return this.#run('readwrite', table => table.put(value, key))
+  }
+
+  /** @param {string} key */
+  remove(key) {
+    return this.#run('readwrite', table => table.delete(key))
+  }
+
+  /** @type {(mode: IDBTransactionMode, ask: (table: IDBObjectStore) => IDBRequest) => Promise<any>} */
+  async #run(mode, ask) {
+    let timer
+    const stall = new Promise(
+      (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
+    )
+    try {
+      this.#connection ??= openDatabase()
+      const connection = await Promise.race([this.#connection, stall])
+      const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
+      const request = ask(transaction.objectStore(TABLE))
+      await Promise.race([awaitCommit(transaction), stall])
+      return request.result ?? null
+    } catch {
+      this.#connection = undefined // WebKit closes the connections of a suspended application
+      return undefined
+    } finally {
+      this.#core._clearTimeout(timer)
+    }
+  }
+}
+
+/** @returns {Promise<IDBDatabase>} */
+function openDatabase() {
+  return new Promise((resolve, reject) => {
+    const request = globalThis.indexedDB.open(DATABASE)
+    request.onupgradeneeded = () => request.result.createObjectStore(TABLE)
+    request.onsuccess = () => resolve(request.result)
+    request.onerror = () => reject(request.error)
+  })
+}
+
+/** @type {(transaction: IDBTransaction) => Promise<unknown>} */
+function awaitCommit(transaction) {
+  return new Promise((resolve, reject) => {
+    transaction.oncomplete = resolve
+    transaction.onabort = () => reject(transaction.error)
+  })
+}
+
+// --- deadlines.js ---
+// Makes an event's ttl a deadline that counts from its emit.
+//
+// The peer cuts a ttl to six hours, which is also its value for none, and passes a packet on with
+// the whole ttl, however long it has held it. We keep the program's ttl, and send the time that is
+// left. A server takes any ttl between 5.5 and 6 hours for none, so we never send such a value.
+
+const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer does not cut it
+const TTL_AT = 19 // in a datagram
+const SHORT_TTL_MAX_MS = 19_799_999
+const TTL_MAX_MS = 2 ** 32 - 1
+const KEPT_WEEK_MS = 604_800_000
+const UNCOUNTED_MS = 1000 // a server counts whole seconds
+
+const roomsWithTtl = new WeakSet()
+
+/** @type {Wrapper} */
+function keepTtl(emit, name, value, options) {
+  return emit(name, value, options?.ttl > 0 ? { ...options, [GIVEN_TTL]: options.ttl } : options)
+}
+
+/** @type {Wrapper} */
+async function keepTtlInRoom(subcluster, options) {
+  const room = await subcluster(options)
+  if (!roomsWithTtl.has(room)) wrap(room, 'emit', keepTtl)
+  roomsWithTtl.add(room)
+  return room
+}
+
+/** @type {(fields: any) => number | undefined} the ttl for the packets of an emit() */
+function readGivenTtl(fields) {
+  return fields[GIVEN_TTL] ? encodeTtl(Number(fields[GIVEN_TTL])) : fields.ttl
+}
+
+/** @type {(ms: number) => number} */
+function encodeTtl(ms) {
+  if (ms >= Packet.ttl) return Math.min(Math.floor(ms) + Number(ms < Packet.ttl + 1), TTL_MAX_MS)
+  return Math.min(Math.max(Math.floor(ms), 1), SHORT_TTL_MAX_MS)
+}
+
+/**
+ * Returns a datagram with the time that is left, or none if that has run out.
+ * @type {(data: Uint8Array, ttlMs: number, heldMs: number, entries: Entry[]) => Uint8Array | undefined}
+ */
+function countDownTtl(data, ttlMs, heldMs, entries) {
+  if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
+  let leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
+  if (leftMs <= 0) return undefined
+  if (leftMs < KEPT_WEEK_MS && entries.some(ignoresLongTtl)) {
+    leftMs = Math.min(leftMs, SHORT_TTL_MAX_MS)
+  }
+  if (leftMs === ttlMs) return data
+  const copy = Buffer.from(data)
+  copy.writeUInt32BE(encodeTtl(leftMs), TTL_AT)
+  return copy
+}
+
+/** @type {(entry: Entry) => boolean} a server of 0.19.0 would keep such an event for a week */
+function ignoresLongTtl({ verdict }) {
+  return verdict.features !== undefined && !(verdict.features & TAKES_LISTS)
+}
+
 // --- discovery.js ---
 // Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
 
@@ -1503,6 +1698,96 @@ function describeSilence({ address, host, port, resolvedAddress }) {
   const tried = address ?? resolvedAddress
   if (!tried) return `${host} does not resolve`
   return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
+}
+
+// --- emits.js ---
+// Wraps the methods through which the peer makes, receives and sends events, for the outbox.
+
+const KEEP_EVENT = Symbol('keep') // in the fields of an event
+const PAYLOAD_PER_PACKET = 1024
+const SEALING_BYTES = 160
+
+/**
+ * An event is stored when its `emit()` resolves, and `sent()` takes the result.
+ * @type {(core: Core, outbox: Outbox, uploads: Uploads) => Wrapper}
+ */
+function admitEvents(core, outbox, uploads) {
+  return async (publish, sharedKey, fields) => {
+    const bytes = fields.message?.length ?? 0
+    checkMessageSize(bytes)
+    return outbox.admit(estimatePackets(bytes), async admission => {
+      let event
+      let made = []
+      const keep = async packets => {
+        made = packets
+        event = await outbox.add(packets, admission, () => uploads.isCutOff)
+      }
+      const ttl = readGivenTtl(fields)
+      const result = await publish(sharedKey, { ...fields, ttl, [KEEP_EVENT]: keep })
+      if (event.isHeld)
+        for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
+      if (event.isHeld) uploads.wake()
+      if (core.closing) event.settle('closed')
+      trackSending(result, () => event.outcome)
+      return result
+    })
+  }
+}
+
+/** @param {number} bytes */
+function estimatePackets(bytes) {
+  const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
+  return fragments > 1 ? fragments + 1 : 1
+}
+
+/**
+ * The peer sends the packets of an event as soon as this returns.
+ * @type {Wrapper}
+ */
+async function keepOwnEvents(split, type, message, fields) {
+  const packets = await split(type, message, fields)
+  await fields[KEEP_EVENT]?.(packets)
+  return packets
+}
+
+/** @type {(outbox: Outbox) => Wrapper} */
+function skipHeldEvents(outbox) {
+  return async (mcast, packet, ...rest) => {
+    const isHeld = packet.type === PUBLISH && outbox.find(shortenId(packet))?.event.isHeld
+    if (!isHeld) await mcast(packet, ...rest)
+  }
+}
+
+/**
+ * Each copy of an event passes here. It must be of the current user, and before its deadline.
+ * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
+ */
+function releaseEvents(core, entries, outbox) {
+  return (send, data, ...rest) => {
+    const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
+    if (!packet) return send(data, ...rest)
+    const event = outbox.find(shortenId(packet))?.event
+    if (event && !outbox.mayLeave(event)) return
+    const sinceMs = event?.addedMs ?? core.cache.get(packet.packetId.toString('hex'))?.timestamp
+    const released = countDownTtl(data, packet.ttl, Date.now() - (sinceMs ?? Date.now()), entries)
+    if (released) send(released, ...rest)
+  }
+}
+
+/**
+ * An event with one hop comes from its sender, unless a comparison of caches has brought it.
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
+ */
+function carryFreshEvents(outbox, core, gossip) {
+  return (onPublish, packet, port, address, data) => {
+    const isFromServer = findAt(core.peers, { address, port })?.indexed
+    const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
+    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
+    if (isFromServer) outbox.stopCarrying(shortenId(packet))
+    else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
+    return onPublish(packet, port, address, data)
+  }
 }
 
 // --- entry.js ---
@@ -2069,6 +2354,53 @@ function dropLeftovers({ connections, peers, rates, syncs }) {
   for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
     if (isOld(comparedMs)) delete syncs[endpoint]
   }
+}
+
+// --- lists.js ---
+// The questions of an outbox to a server, and their responses.
+//
+// A server takes a list of packet IDs (core/cache/outbox_lists.pxd). One of 0.19.0 takes only a
+// summary that covers one ID, and is silent in place of WITHHELD.
+
+const LISTED_IDS = 128
+const LACKING = 1
+const WITHHELD = 2 // the server has the packet, but not on its disk
+const CONFIRMED = 3
+const OUTBOX_LIST_LABEL = 9 // in `usr1`
+const OUTBOX_STATES_LABEL = 10
+const LIST_ITEM = /(.{12})(..)/g // in hex: a short ID and its state
+const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
+
+/** @type {(server: Entry) => boolean} */
+function takesLists(server) {
+  return Boolean(server.verdict.features & TAKES_LISTS)
+}
+
+/** @type {(packets: WaitingPacket[]) => Promise<Uint8Array>} */
+function encodeList(packets) {
+  const message = Buffer.from(packets.map(({ id }) => `${id}00`).join(''), 'hex')
+  return Packet.encode(new Packet({ type: SYNC, usr1: [OUTBOX_LIST_LABEL], message }))
+}
+
+/**
+ * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
+ * @type {(packet: WaitingPacket) => Promise<Uint8Array>}
+ */
+function encodeQuestion({ id }) {
+  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
+  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
+  return Packet.encode(new Packet({ type: SYNC, message }))
+}
+
+/** @type {(sync: Decoded) => Map<string, number> | undefined} by short ID, if it is a response */
+function decodeStates({ message, usr1 }) {
+  if (usr1.length === 1 && usr1[0] === OUTBOX_STATES_LABEL) {
+    const items = [...message.toString('hex').matchAll(LIST_ITEM)]
+    return new Map(items.map(([, id, state]) => [id, parseInt(state, 16)]))
+  }
+  if (usr1.some(Boolean) || message?.[0] !== SHORT_ID_DIGITS) return undefined
+  const { prefix, buckets } = Cache.decodeSummary(message)
+  return new Map([[prefix, buckets.some(Boolean) ? CONFIRMED : LACKING]])
 }
 
 // --- members.js ---
@@ -2769,41 +3101,46 @@ function noticeOutages(core, entries) {
 // Keeps each of the program's events until a server has confirmed it, even if the program closes.
 //
 // The peer sends an event once, to three random others, which can all be dead or out of reach. So
-// each packet waits here, and confirmations.js brings it to a server. These rules hold:
+// each event waits here. confirmations.js asks the servers about it, and uploads.js brings them
+// what they lack. These rules hold:
 //
-// * A packet that waits here is also in localStorage (storage.js), and in the saved state as
-//   `config.srpOutbox`. Any window may send it, and the first confirmation removes it.
-// * A packet leaves only under the token of the user who has emitted it. One that was emitted
+// * An event that waits here is also on the device's storage (storage.js), and in the saved state
+//   as `config.srpOutbox`, unless IndexedDB has it. Any window may send it, and the first
+//   confirmation removes it.
+// * An event leaves only under the token of the user who has emitted it. One that was emitted
 //   without a token belongs to the next user. If a token function has not responded by the next
-//   login, logout or start, as in an outage, its packets belong to the last user of the device.
-// * A packet with a ttl of its own waits no longer than that.
+//   login, logout or start, as in an outage, its events belong to the last user of the device.
+// * An event is held back from the peer if it is bulky, if no server is in reach, or if it would
+//   overtake an earlier one. A bulky event delays no other.
+// * An event with a ttl of its own waits no longer than that.
+// * A full outbox refuses new events. Bulky ones have a limit of their own.
 // * We also carry what a partner has just emitted, because it may quit before a server responds.
-//   Such packets have a limit of their own, stay out of localStorage, and nobody waits for them.
-//
-// A stored packet has these fields:
-//
-//   datagram   the encoded packet, in base64
-//   addedMs    when it began to wait, as by `Date.now()`
-//   user       as in TokenSupply
-//   isCarried  whether a partner has emitted it
-//   isOverdue  whether it had waited for longer than a confirmation takes
+//   Such packets have a limit of their own, stay out of the storage, and nobody waits for them.
 
-const WAITING_PACKETS = 10_000 // about 12 MB
+const WAITING_PACKETS = 10_000 // at most 14 MB
+const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
-const OVERDUE_MS = 5000
-const ADOPTION_TICKS = 30 // between two looks for the packets of a window that has closed
+const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
+const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
+const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
 
 class Outbox {
-  /** @type {Map<string, Waiting>} by short ID */
+  /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
-  /** @type {Map<string, Waiting>} */
+  /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
+  #packets = new Map()
+  /** @type {Map<string, WaitingPacket>} */
   #carried = new Map()
+  /** @type {Set<Admission>} the emits whose packets the peer is still making */
+  #admitted = new Set()
+  /** @type {Set<Promise<unknown>>} these may add events */
+  #additions = new Set()
   #core
   #credential
   #eviction
   #storage
-  #additions = new Set()
   #hasUntoldLoss = false
+  #lastAddedMs = 0
   #ticks = 0
 
   /**
@@ -2815,120 +3152,160 @@ class Outbox {
     this.#core = core
     this.#credential = credential
     this.#eviction = eviction
-    this.#storage = new OutboxStorage(Buffer.from(core.clusterId ?? '').toString('hex'))
+    this.#storage = new OutboxStorage(core)
     if (credential.user === undefined) this.#adopt()
     else this.#noteUser()
     credential.onUser = () => this.#noteUser()
-
-    const listUnsent = () => Object.keys(core.unpublished).flatMap(id => core.cache.get(id) ?? [])
-    const unsentIds = new Set(listUnsent().map(shortenId))
-    for (const saved of core.config.srpOutbox ?? []) this.#restoreSaved(saved, unsentIds)
-    this.add(Promise.resolve(listUnsent()))
-    const list = () => [...this.#own.values(), ...this.#carried.values()]
-    addToSavedState(core, 'srpOutbox', () => list().map(each => this.#describe(each)))
+    this.#restoreState()
+    addToSavedState(core, 'srpOutbox', () => this.#describeAll())
   }
 
-  /** @returns {Waiting[]} the packets that may leave now, our own first */
+  /** @returns {WaitingEvent[]} those that may leave now, in the order in which they should */
   list() {
-    const own = [...this.#own.values()].filter(each => this.#mayLeave(each))
-    return [...own, ...this.#carried.values()]
+    const own = this.#listOwn()
+    const carried = [...this.#carried.values()].map(each => each.event)
+    return [...own.filter(each => !each.isBulky), ...carried, ...own.filter(each => each.isBulky)]
   }
 
-  /** @type {(id: string) => Waiting | undefined} */
+  #listOwn() {
+    return [...this.#own.values()].filter(each => this.mayLeave(each))
+  }
+
+  /** @type {(id: string) => WaitingPacket | undefined} */
   find(id) {
-    return this.#own.get(id) ?? this.#carried.get(id)
+    return this.#packets.get(id) ?? this.#carried.get(id)
   }
 
-  /** @param {Uint8Array} data a datagram */
-  withholds(data) {
-    if (this.#own.size === 0 || data[TYPE_AT] !== PUBLISH) return false
-    const waiting = this.#own.get(shortenId(Packet.decode(data)))
-    return Boolean(waiting) && !this.#mayLeave(waiting)
-  }
-
-  /** @param {Waiting} waiting */
-  #mayLeave({ user }) {
+  /** @param {WaitingEvent} event */
+  mayLeave({ user }) {
     return !user || user === this.#credential.token?.user
   }
 
-  /** @param {Promise<Decoded[]>} split the packets of a message, once the peer has made them */
-  async add(split) {
-    const addition = this.#addEach(split, this.#credential.user)
+  // --- new events ---
+
+  /**
+   * Runs an emit, which calls `add()` with the admission. Throws if the outbox is full.
+   * @type {<T>(packets: number, emit: (admission: Admission) => Promise<T>) => Promise<T>}
+   */
+  async admit(packets, emit) {
+    const isBulky = packets > BULKY_FRAGMENTS + 1
+    const limit = isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS
+    if (this.#countPackets(isBulky) + packets > limit) throw makeSendError('outbox_full')
+    const admission = { packets, isBulky, addedMs: this.#drawTime(), user: this.#credential.user }
+    this.#admitted.add(admission)
+    return this.#track(emit(admission)).finally(() => this.#admitted.delete(admission))
+  }
+
+  /** @param {boolean} isBulky */
+  #countPackets(isBulky) {
+    let count = 0
+    for (const each of this.#admitted) if (each.isBulky === isBulky) count += each.packets
+    for (const each of this.#listOwn()) if (each.isBulky === isBulky) count += each.packets.size
+    return count
+  }
+
+  #drawTime() {
+    const isSame = Date.now() === Math.floor(this.#lastAddedMs)
+    this.#lastAddedMs = isSame ? this.#lastAddedMs + SAME_TIME_MS : Date.now()
+    return this.#lastAddedMs
+  }
+
+  /** @type {<T>(addition: Promise<T>) => Promise<T>} */
+  #track(addition) {
     this.#additions.add(addition)
-    await addition.finally(() => this.#additions.delete(addition))
+    return addition.finally(() => this.#additions.delete(addition))
   }
 
-  /** @type {(split: Promise<Decoded[]>, user: string | undefined) => Promise<void>} */
-  async #addEach(split, user) {
-    for (const packet of await split) {
-      if (packet.type !== PUBLISH || this.#own.has(shortenId(packet))) continue
-      // mcast() reports a packet that cannot be encoded.
-      const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
-      if (data) this.#store(this.#keep(data, Date.now(), user || this.#credential.user))
-      else this.#hasUntoldLoss = true
+  /**
+   * Resolves when the event is stored.
+   * @type {(packets: Decoded[], admission: Admission, isCutOff: () => boolean) => Promise<WaitingEvent>}
+   */
+  async add(packets, admission, isCutOff) {
+    const event = new WaitingEvent(findEventId(packets[0]), admission.addedMs)
+    for (const packet of packets) event.add(packet, await Packet.encode({ ...packet, hops: 1 }))
+    event.user = admission.user || this.#credential.user
+    if (event.isBulky || isCutOff() || this.#listSmall().some(each => each.isDelayed)) {
+      this.#hold(event)
     }
+    this.#admitted.delete(admission)
+    this.#own.set(event.id, event)
+    for (const each of event.packets.values()) this.#packets.set(each.id, each)
+    await this.#storage.put(event)
+    return event
   }
 
-  /** @type {(data: Uint8Array, addedMs: number, user: string | undefined) => Waiting} */
-  #keep(data, addedMs, user) {
-    const waiting = { ...makeWaiting(data, addedMs), user }
-    waiting.outcome = new Promise(resolve => (waiting.settle = resolve))
-    this.#own.set(waiting.id, waiting)
-    if (this.#own.size > WAITING_PACKETS) {
-      const [oldest] = this.#own.values()
-      this.giveUp(oldest, 'too many events wait for a server, so the oldest may be lost.')
-    }
-    return waiting
+  #listSmall() {
+    return this.#listOwn().filter(each => !each.isBulky)
+  }
+
+  /** @param {WaitingEvent} event */
+  #hold(event) {
+    event.isHeld = true
+    event.oweUnheard()
+    if (!event.isBulky) this.#oweUnheard()
+  }
+
+  /** All of them, or an upload would change their order. */
+  #oweUnheard() {
+    for (const each of this.#listSmall()) each.oweUnheard()
   }
 
   /** @type {(data: Uint8Array, addedMs?: number) => void} */
   carry(data, addedMs = Date.now()) {
-    const waiting = { ...makeWaiting(data, addedMs), isCarried: true, isCopied: true }
-    if (!this.find(waiting.id)) setNewest(this.#carried, waiting.id, waiting, CARRIED_PACKETS)
+    const packet = Packet.decode(data)
+    const event = new WaitingEvent(shortenId(packet), addedMs)
+    if (this.find(event.id)) return
+    event.isCarried = true
+    setNewest(this.#carried, event.id, event.add(packet, data), CARRIED_PACKETS)
   }
+
+  // --- their ends ---
 
   /** @param {string} id of a packet that a server has sent to us */
   stopCarrying(id) {
     this.#carried.delete(id)
   }
 
-  /** @param {Waiting} waiting */
-  confirm(waiting) {
-    this.#remove(waiting)
-    waiting.settle?.('confirmed')
+  /** @param {WaitingPacket} packet */
+  confirm(packet) {
+    this.#remove(packet)
+    if (packet.event.packets.size === 0) this.#end(packet.event, 'confirmed')
   }
 
-  /** @type {(waiting: Waiting, warning: string) => void} */
-  giveUp(waiting, warning) {
-    this.#remove(waiting)
-    if (waiting.isCarried) return
+  /** @param {WaitingEvent} event */
+  giveUp(event) {
+    this.#end(event, 'unconfirmed')
+    if (event.isCarried) return
     this.#hasUntoldLoss = true
-    waiting.settle('unconfirmed')
-    warnOnce(warning)
+    warnOnce('a server does not confirm some events, so they may be lost.')
   }
 
-  /** @param {Waiting} waiting */
-  #remove({ id }) {
-    this.#carried.delete(id)
-    if (this.#own.delete(id)) this.#storage.remove(id)
+  /** @param {WaitingEvent} event one that the peer must not send from its cache either */
+  #expire(event) {
+    for (const { data } of event.packets.values()) {
+      const packet = Packet.decode(data)
+      const id = packet.packetId.toString('hex')
+      this.#eviction.remember(packet) // a member may send it back
+      this.#core.cache.data.delete(id)
+      delete this.#core.unpublished[id]
+    }
+    this.#end(event, 'expired')
   }
 
-  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
-  async awaitConfirmations() {
-    const core = this.#core
-    await waitOneTick(core) // for an emit() that the program has not awaited
-    await Promise.allSettled(this.#additions)
-    const earlier = [...this.#own.values()]
-    // The events of another user would wait for ever, so we must know who is logged in.
-    const isInDoubt = each => each.user && this.#credential.user === undefined && this.find(each.id)
-    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
-    const isAwaited = each => !each.user || (this.#credential.user ?? each.user) === each.user
-    const awaited = earlier.filter(isAwaited)
-    if (core.closing && awaited.length > 0) return 'closed'
-    const outcomes = await Promise.all(awaited.map(each => each.outcome))
-    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
-    this.#hasUntoldLoss = false
-    return outcomes.find(outcome => outcome !== 'confirmed') ?? 'confirmed'
+  /** @type {(event: WaitingEvent, outcome: Outcome) => void} */
+  #end(event, outcome) {
+    for (const each of event.packets.values()) this.#remove(each)
+    if (event.isCarried) return
+    this.#own.delete(event.id)
+    this.#storage.removeEvent(event.id)
+    event.settle(outcome)
+  }
+
+  /** @param {WaitingPacket} packet */
+  #remove(packet) {
+    packet.event.remove(packet)
+    this.#carried.delete(packet.id)
+    if (this.#packets.delete(packet.id)) this.#storage.removePacket(packet.id)
   }
 
   /** @type {Wrapper} */
@@ -2940,11 +3317,55 @@ class Outbox {
   /** Runs once a tick. */
   check() {
     // A server that has got such a packet from its sender may have forgotten it by now.
-    for (const each of this.#carried.values()) if (hasExpired(each)) this.#remove(each)
-    for (const each of this.#own.values()) if (isTooLate(each)) this.#discard(each)
+    for (const { event } of this.#carried.values()) {
+      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.#end(event, 'expired')
+    }
+    for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
+    if (this.#listSmall().some(each => each.seemsLost)) this.#oweUnheard()
     this.#ticks += 1
     if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
   }
+
+  // --- what the program can ask ---
+
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
+  async awaitConfirmations() {
+    const core = this.#core
+    await waitOneTick(core) // for an emit() that the program has not awaited
+    await Promise.allSettled(this.#additions)
+    const earlier = [...this.#own.values()]
+    // The events of another user would wait for ever, so we must know who is logged in.
+    const isInDoubt = each => each.user && this.#credential.user === undefined && each.packets.size
+    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
+    const awaited = earlier.filter(each => !this.#isOfOtherUser(each))
+    if (core.closing && awaited.length > 0) return 'closed'
+    const outcomes = await Promise.all(awaited.map(each => each.outcome))
+    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
+    this.#hasUntoldLoss = false
+    const failure = outcomes.find(outcome => outcome !== 'confirmed')
+    return failure === 'expired' ? 'unconfirmed' : (failure ?? 'confirmed')
+  }
+
+  /** @param {{user?: string}} event */
+  #isOfOtherUser({ user }) {
+    return Boolean(user) && (this.#credential.user ?? user) !== user
+  }
+
+  /** @returns {Promise<Unsent>} the events of all windows of the device */
+  async countUnsent() {
+    await Promise.allSettled(this.#additions)
+    const events = [...(await this.#storage.listEvents()), ...this.#own.values()]
+    const unsent = { own: 0, others: new Map() }
+    for (const event of new Map(events.map(each => [each.id, each])).values()) {
+      if (isTooLate(event)) continue
+      const subject = event.user?.split(':')[1]
+      if (!event.user || event.user === this.#credential.user) unsent.own += 1
+      else unsent.others.set(subject, (unsent.others.get(subject) ?? 0) + 1)
+    }
+    return unsent
+  }
+
+  // --- users, other windows and earlier starts ---
 
   /** Runs before a login or a logout. */
   endSession() {
@@ -2957,117 +3378,90 @@ class Outbox {
     for (const each of this.#own.values()) {
       if (each.user || !user) continue
       each.user = user
-      this.#store(each)
+      this.#storage.put(each)
     }
     this.#adopt()
   }
 
-  /** Takes the stored packets of an earlier start, or of another window. */
+  /** Takes the stored events of an earlier start, or of another window. */
   #adopt() {
-    const { user } = this.#credential
-    for (const saved of this.#storage.list(id => !this.#own.has(id))) {
-      if (!saved.user || saved.user === user) this.#restore(saved)
-    }
+    const isOurs = ({ user }) => !user || user === this.#credential.user
+    const isNew = each => isOurs(each) && !this.#own.has(each.id)
+    const packets = this.#storage.listPackets(id => !this.#packets.has(id))
+    this.#restore(packets.filter(isOurs))
+    const adoption = this.#storage.adopt(isNew, loaded => this.#restore(loaded))
+    this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
+  }
+
+  async #tellLoss() {
+    this.#hasUntoldLoss = true
+    await waitOneTick(this.#core) // the program adds its listener after connect()
+    reportError(this.#core, LOST_EVENT, { code: 'unconfirmed' })
   }
 
   /**
    * A program often saves its state just before the confirmation. Hours later, a server might take
-   * such a packet for new. If it had no confirmation after all, localStorage has it.
-   * @type {(saved: SavedPacket, unsentIds: Set<string>) => void}
+   * such a packet for new. If it had no confirmation after all, the storage has it.
    */
-  #restoreSaved(saved, unsentIds) {
-    const data = Buffer.from(saved.datagram, 'base64')
-    const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
-    const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
-    if (saved.isCarried) this.carry(data, saved.addedMs)
-    else if (isDue) this.#restore(saved)
-    else if (!this.#storage.exists) {
-      warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+  #restoreState() {
+    const { config, cache, unpublished } = this.#core
+    const listUnsent = () => Object.keys(unpublished).flatMap(id => cache.get(id) ?? [])
+    const unsentIds = new Set(listUnsent().map(shortenId))
+    const restored = []
+    for (const saved of config.srpOutbox ?? []) {
+      const data = Buffer.from(saved.datagram, 'base64')
+      const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
+      const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
+      if (saved.isCarried) this.carry(data, saved.addedMs)
+      else if (isDue) restored.push({ ...saved, data })
+      else if (!this.#storage.exists) {
+        warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+      }
     }
+    this.#restore(restored)
+    this.#track(this.#restoreUnsent(listUnsent()))
   }
 
-  /** @param {SavedPacket} saved */
-  #restore({ datagram, addedMs, user }) {
-    const data = Buffer.from(datagram, 'base64')
-    const restored = makeWaiting(data, addedMs)
-    if (this.#own.has(restored.id)) return
-    if (isTooLate(restored)) this.#discard(restored)
-    else this.#keep(data, addedMs, user || this.#credential.user)
+  /** @param {Decoded[]} packets from a state that a program without the module has saved */
+  async #restoreUnsent(packets) {
+    const restored = []
+    for (const packet of packets) {
+      // mcast() reports a packet that cannot be encoded.
+      const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
+      const addedMs = packet.ttl === Packet.ttl ? Date.now() : packet.timestamp
+      if (data) restored.push({ data, addedMs })
+      else this.#hasUntoldLoss = true
+    }
+    for (const event of this.#restore(restored)) this.#storage.put(event)
   }
 
-  /** @param {Waiting} waiting one that the peer must not send from its cache either */
-  #discard(waiting) {
-    this.#own.delete(waiting.id)
-    this.#storage.remove(waiting.id)
-    waiting.settle?.('unconfirmed')
-    const packet = Packet.decode(waiting.data)
-    const id = packet.packetId.toString('hex')
-    this.#eviction.remember(packet) // a member may send it back
-    this.#core.cache.data.delete(id)
-    delete this.#core.unpublished[id]
+  /** @type {(stored: StoredPacket[]) => Set<WaitingEvent>} */
+  #restore(stored) {
+    const events = new Set()
+    for (const { data, addedMs, user } of stored) {
+      const packet = Packet.decode(data)
+      if (this.#packets.has(shortenId(packet))) continue
+      const id = findEventId(packet)
+      const event =
+        this.#own.get(id) ?? new WaitingEvent(id, addedMs, user || this.#credential.user)
+      const waiting = event.add(packet, data)
+      waiting.mayBeKnown = true
+      waiting.owe()
+      event.isHeld = true
+      this.#packets.set(waiting.id, waiting)
+      this.#own.set(id, event)
+      events.add(event)
+    }
+    for (const each of events) if (isTooLate(each)) this.#expire(each)
+    const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
+    if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
+    return events
   }
 
-  /** @param {Waiting} waiting */
-  #store(waiting) {
-    this.#storage.put(waiting.id, this.#describe(waiting))
-  }
-
-  /** @type {(waiting: Waiting) => SavedPacket} */
-  #describe({ data, addedMs, user = this.#storage.lastUser, isCarried }) {
-    const datagram = Buffer.from(data).toString('base64')
-    return { datagram, addedMs, user, isCarried, isOverdue: Date.now() - addedMs > OVERDUE_MS }
-  }
-}
-
-/** @type {(data: Uint8Array, addedMs: number) => Waiting} */
-function makeWaiting(data, addedMs) {
-  const packet = Packet.decode(data)
-  const progress = { isCopied: false, questions: 0, dueTick: 0 }
-  return { id: shortenId(packet), data, addedMs, ttlMs: packet.ttl, ...progress }
-}
-
-/** @type {(waiting: Waiting) => boolean} */
-function hasExpired({ addedMs, ttlMs }) {
-  return Date.now() > addedMs + Math.min(ttlMs, Packet.ttl)
-}
-
-/** @type {(waiting: Waiting) => boolean} even a short ttl leaves the time for a confirmation */
-function isTooLate({ addedMs, ttlMs }) {
-  return ttlMs < Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
-}
-
-/**
- * Only the program's own messages pass this method. The event is stored when `emit()` resolves.
- * @type {(outbox: Outbox) => Wrapper}
- */
-function keepOwnEvents(outbox) {
-  return async (split, ...values) => {
-    const packets = split(...values)
-    await outbox.add(packets)
-    return packets
-  }
-}
-
-/** @type {(outbox: Outbox) => Wrapper} */
-function skipOtherUsers(outbox) {
-  return (send, data, ...rest) => {
-    if (!outbox.withholds(data)) send(data, ...rest)
-  }
-}
-
-/**
- * An event with one hop comes from its sender, unless a comparison of caches has brought it.
- * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
- */
-function carryFreshEvents(outbox, core, gossip) {
-  return (onPublish, packet, port, address, data) => {
-    const isFromServer = findAt(core.peers, { address, port })?.indexed
-    const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
-    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
-    const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
-    if (isFromServer) outbox.stopCarrying(shortenId(packet))
-    else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
-    return onPublish(packet, port, address, data)
+  /** @returns {SavedPacket[]} */
+  #describeAll() {
+    const own = [...this.#packets.values()].filter(each => !this.#storage.isInDatabase(each.event))
+    return [...own, ...this.#carried.values()].map(each => this.#storage.describe(each))
   }
 }
 
@@ -4265,6 +4659,111 @@ function creditEntriesByAddress(core, entries) {
   }
 }
 
+// --- sharing.js ---
+// Gives the members the events that the outbox holds back, while no server responds.
+//
+// A silent server may mean that our own line is down. An event that we sent now could then be the
+// first to get through, and overtake the earlier ones. So we ping some members too. If one responds
+// and no server does, the members get all waiting events in order, and each new one at once, until
+// a server responds again.
+
+const ASKED_MEMBERS = 3
+const SERVERS_TURN_MS = 700 // after a member's response
+// Nothing tells us what the members get, so bulky events leave at a pace that most lines can bear.
+const SHARED_FRAGMENTS = 4
+const SHARING_PAUSE_MS = 100
+
+class Sharing {
+  #core
+  #entries
+  #outbox
+  #challenge = makeChallenge()
+  #askedMs = -Infinity
+  #serverHeardMs = -Infinity
+  #hasOnlyMembers = false
+  #isPausing = false
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Outbox} outbox
+   */
+  constructor(core, entries, outbox) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+  }
+
+  /** A server that admits us has responded. */
+  noteServer() {
+    this.#serverHeardMs = steadyMs()
+    this.#hasOnlyMembers = false
+  }
+
+  /**
+   * Packets are owed, and no upload is running.
+   * @returns {boolean} whether we have asked members, so that the servers must be asked too
+   */
+  wake() {
+    if (this.#hasOnlyMembers) this.#share()
+    if (this.#hasOnlyMembers || steadyMs() < this.#askedMs + TICK_MS / 2) return false
+    const [packet] = this.#listEvents().find(each => each.isHeld)?.unshared ?? []
+    const members = packet ? this.#chooseMembers(packet).slice(0, ASKED_MEMBERS) : []
+    for (const each of members) {
+      this.#core.ping(each, false, { message: { reflectionId: this.#challenge } })
+      this.#askedMs = steadyMs()
+    }
+    return members.length > 0
+  }
+
+  /** @param {Decoded} pong one that no server has sent */
+  readPong(pong) {
+    if (pong.message.reflectionId !== this.#challenge) return
+    const askedMs = this.#askedMs
+    this.#core._setTimeout(() => {
+      this.#hasOnlyMembers = this.#serverHeardMs < askedMs
+      this.#share()
+    }, SERVERS_TURN_MS)
+  }
+
+  #listEvents() {
+    return this.#outbox.list().filter(each => !each.isCarried && each.unshared.size > 0)
+  }
+
+  /** @type {(packet: WaitingPacket) => Partner[]} rc.8 lists a relayed member at its relay */
+  #chooseMembers({ data }) {
+    const direct = this.#core.peers.filter(each => !each.indexed && !findAt(this.#entries, each))
+    const packet = Object.assign(Packet.decode(data), { hops: 0 })
+    return this.#core.getPeers(packet, direct, [])
+  }
+
+  #share() {
+    if (!this.#hasOnlyMembers || this.#core.closing) return
+    const events = this.#listEvents()
+    for (const each of events) if (!each.isBulky) this.#shareSome(each, Infinity)
+    const bulky = events.find(each => each.isBulky)
+    if (!bulky || this.#isPausing || !this.#shareSome(bulky, SHARED_FRAGMENTS)) return
+    this.#isPausing = true
+    this.#core._setTimeout(() => {
+      this.#isPausing = false
+      this.#share()
+    }, SHARING_PAUSE_MS)
+  }
+
+  /** @type {(event: WaitingEvent, count: number) => boolean} false if no member is there */
+  #shareSome({ unshared }, count) {
+    let shared = 0
+    for (const packet of unshared) {
+      const members = this.#chooseMembers(packet)
+      if (members.length === 0) return false
+      for (const { port, address } of members) this.#core.send(packet.data, port, address)
+      unshared.delete(packet)
+      if (++shared === count) break
+    }
+    return true
+  }
+}
+
 // --- signatures.js ---
 // Makes `packet.verified` mean that the holder of the key in `usr2` has sent this payload, under
 // this name, to this room, as an event or as a direct message to this member.
@@ -4435,29 +4934,64 @@ function listen(core) {
 }
 
 // --- storage.js ---
-// The outbox's copy in localStorage, which all windows and users of an application share.
+// The outbox's copy on the device, which all windows and users of an application share.
 //
-//   srpOutbox CLUSTER ID   a packet that waits for a server, as JSON; outbox.js lists its fields
+// An event is stored whole or not at all, and never in place of another. A small one goes to
+// localStorage and a bulky one to IndexedDB, and each takes what the other cannot.
+//
+// In localStorage:
+//   srpOutbox CLUSTER ID   a packet, as JSON with these fields:
+//                            datagram   the encoded packet, in base64
+//                            addedMs    when it began to wait, as by `Date.now()`
+//                            user       as in TokenSupply
+//                            isCarried  whether a partner has emitted it
+//                            isOverdue  whether it is known to have missed its confirmation
+//   srpClaim CLUSTER ID    {user, window, seenMs} for an event that is not in localStorage. While its
+//                          window renews the claim, no other one uploads the event. A claim that is
+//                          left without its event shows a loss.
 //   srpUser CLUSTER        the user of the last token, until a logout
+//
+// In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
+// has all datagrams as `bytes`, and their `sizes`.
 
 const PACKET_KEY = 'srpOutbox '
+const CLAIM_KEY = 'srpClaim '
 const KEPT_DAYS = 30
 const DAY_MS = 86_400_000
 const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
-const UNSTORED = 'localStorage cannot take an event, which is lost if the program closes too soon.'
+const SPARE_CHARACTERS = 250_000 // of these, which only events of one packet take
+const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a minute
+const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
+const UNSTORED =
+  'neither localStorage nor IndexedDB takes an event, which is lost if the program closes too soon.'
 
 class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
-  #prefix
-  #userKey
+  #cluster
+  #database
   #characters = 0
+  /** @type {Map<string, string>} the key in IndexedDB, by event ID */
+  #keys = new Map()
+  /** @type {Set<string>} the IDs of the events that IndexedDB is known to have */
+  #committed = new Set()
+  /** @type {Map<string, string | undefined>} the user of each of our claims, by event ID */
+  #claims = new Map()
 
-  /** @param {string} cluster its ID in hex */
-  constructor(cluster) {
-    this.#prefix = `${PACKET_KEY}${cluster} `
-    this.#userKey = `srpUser ${cluster}`
+  /** @param {Core} core */
+  constructor(core) {
+    this.#cluster = Buffer.from(core.clusterId ?? '').toString('hex')
+    this.#database = new Database(core)
     /** @type {string | undefined} */
     this.lastUser = readItem(this.#userKey)
+  }
+
+  get #userKey() {
+    return `srpUser ${this.#cluster}`
+  }
+
+  /** @type {(kind: string, id?: string) => string} */
+  #nameItem(kind, id = '') {
+    return `${kind}${this.#cluster} ${id}`
   }
 
   /** @param {string | undefined} user */
@@ -4467,56 +5001,475 @@ class OutboxStorage {
     if (user) writeItem(this.#userKey, user)
   }
 
-  /** @type {(id: string, saved: SavedPacket) => void} */
-  put(id, saved) {
+  /** @type {(packet: WaitingPacket) => SavedPacket} */
+  describe({ data, event }) {
+    const { addedMs, user = this.lastUser } = event
+    const datagram = Buffer.from(data).toString('base64')
+    const isOverdue = (event.isHeld && event.owed.size > 0) || event.ageMs > OVERDUE_MS
+    return { datagram, addedMs, user, isCarried: event.isCarried || undefined, isOverdue }
+  }
+
+  /** @param {WaitingEvent} event */
+  isInDatabase({ id }) {
+    return this.#committed.has(id)
+  }
+
+  // --- writing ---
+
+  /** @param {WaitingEvent} event a new one, or one with a new user */
+  async put(event) {
     if (!this.exists) return
-    this.remove(id)
-    const text = JSON.stringify(saved)
-    const fits = this.#characters + text.length <= STORED_CHARACTERS
-    if (fits && writeItem(this.#prefix + id, text)) this.#characters += text.length
+    if (event.isBulky || !this.#writePackets(event)) await this.#putElsewhere(event)
+  }
+
+  /** @param {WaitingEvent} event */
+  async #putElsewhere(event) {
+    this.#claim(event.id, event.user ?? this.lastUser)
+    if (await this.#writeRecord(event)) return
+    if (this.#writePackets(event)) this.#unclaim(event.id)
     else warnOnce(UNSTORED)
   }
 
-  /** @param {string} id */
-  remove(id) {
-    this.#characters -= readItem(this.#prefix + id)?.length ?? 0
-    removeItem(this.#prefix + id)
+  /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
+  #writePackets({ packets }) {
+    const limit = STORED_CHARACTERS - (packets.size > 1 ? SPARE_CHARACTERS : 0)
+    for (const each of packets.values()) {
+      this.removePacket(each.id)
+      const text = JSON.stringify(this.describe(each))
+      const fits = this.#characters + text.length <= limit
+      if (!fits || !writeItem(this.#nameItem(PACKET_KEY, each.id), text)) {
+        for (const id of packets.keys()) this.removePacket(id)
+        return false
+      }
+      this.#characters += text.length
+    }
+    return true
   }
 
-  /**
-   * Returns the wanted packets, oldest first. It also deletes the aged and the damaged ones.
-   * @type {(isWanted: (id: string) => boolean) => SavedPacket[]}
-   */
-  list(isWanted) {
+  /** @type {(event: WaitingEvent) => Promise<boolean>} whether IndexedDB has taken the event */
+  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, packets }) {
+    const key = JSON.stringify({ cluster: this.#cluster, id, addedMs, ttlMs, user })
+    const datagrams = [...packets.values()].map(each => each.data)
+    const value = { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
+    this.#removeRecord(id)
+    this.#keys.set(id, key)
+    const isWritten = Boolean(await this.#database.write(key, value))
+    if (isWritten && this.#keys.get(id) === key) this.#committed.add(id)
+    return isWritten
+  }
+
+  /** @type {(id: string, user: string | undefined) => void} */
+  #claim(id, user) {
+    this.#claims.set(id, user)
+    const claim = { user, window: globalThis.__args?.index, seenMs: Date.now() }
+    writeItem(this.#nameItem(CLAIM_KEY, id), JSON.stringify(claim))
+    const [oldestId] = this.#claims.keys()
+    if (this.#claims.size > CLAIMS_MAX) this.#unclaim(oldestId)
+  }
+
+  // --- removing ---
+
+  /** @param {string} id */
+  removePacket(id) {
+    const key = this.#nameItem(PACKET_KEY, id)
+    const text = readItem(key)
+    if (text === undefined) return
+    this.#characters -= text.length
+    removeItem(key)
+  }
+
+  /** @param {string} id of an event whose packets have been removed */
+  removeEvent(id) {
+    this.#unclaim(id)
+    this.#removeRecord(id)
+  }
+
+  /** @param {string} id */
+  #unclaim(id) {
+    this.#claims.delete(id)
+    removeItem(this.#nameItem(CLAIM_KEY, id))
+  }
+
+  /** @param {string} id */
+  #removeRecord(id) {
+    if (this.#keys.has(id)) this.#database.remove(this.#keys.get(id))
+    this.#keys.delete(id)
+    this.#committed.delete(id)
+  }
+
+  // --- reading, which also deletes what is aged or damaged ---
+
+  /** @type {(isWanted: (id: string) => boolean) => StoredPacket[]} those in localStorage */
+  listPackets(isWanted) {
+    const prefix = this.#nameItem(PACKET_KEY)
     const wanted = []
     this.#characters = 0
     for (const key of listKeys(PACKET_KEY)) {
       const text = readItem(key)
       if (text === undefined) continue // another window has just had its confirmation
-      const saved = parsePacket(key, text)
-      if (!saved || Date.now() - saved.addedMs > KEPT_DAYS * DAY_MS) {
+      const stored = parsePacket(key, text)
+      if (!checkStored(stored, 'localStorage')) {
         removeItem(key)
-        const reason = saved ? `has waited for ${KEPT_DAYS} days` : 'in localStorage is damaged'
-        warnOnce(`an event ${reason}, and is given up.`)
         continue
       }
       this.#characters += text.length
-      const isOurs = key.startsWith(this.#prefix)
-      if (isOurs && isWanted(key.slice(this.#prefix.length))) wanted.push(saved)
+      if (key.startsWith(prefix) && isWanted(key.slice(prefix.length))) wanted.push(stored)
     }
-    return wanted.sort((one, other) => one.addedMs - other.addedMs)
+    return wanted.sort((one, other) => one.index - other.index)
+  }
+
+  /** @returns {Promise<Map<string, StoredEvent> | undefined>} those in IndexedDB, by key */
+  async #listRecords() {
+    const keys = await this.#database.listKeys()
+    if (!keys) return undefined
+    const records = new Map()
+    for (const key of keys) {
+      const stored = parseJson(key)
+      if (!checkStored(stored, 'IndexedDB')) this.#database.remove(key)
+      else if (stored.cluster === this.#cluster) records.set(key, stored)
+    }
+    return records
+  }
+
+  /** @returns {Promise<StoredEvent[]>} of all users; an event may be listed several times */
+  async listEvents() {
+    const records = (await this.#listRecords())?.values() ?? []
+    return [...records, ...this.listPackets(() => true)]
+  }
+
+  /**
+   * Renews our claims, and loads each wanted event from IndexedDB that no open window claims.
+   * @param {(event: {id: string, user?: string}) => boolean} isWanted
+   * @param {(packets: StoredPacket[]) => void} take
+   * @returns {Promise<boolean>} whether a wanted event has been lost
+   */
+  async adopt(isWanted, take) {
+    if (!this.exists) return false
+    for (const [id, user] of this.#claims) this.#claim(id, user)
+    const records = await this.#listRecords()
+    for (const [key, event] of records ?? []) {
+      if (!isWanted(event) || isOfOpenWindow(this.#readClaim(event.id))) continue
+      const value = await this.#database.read(key)
+      if (!value || !isWanted(event)) continue
+      const packets = splitRecord(event, value)
+      if (!checkStored(packets && event, 'IndexedDB')) {
+        this.#database.remove(key)
+        continue
+      }
+      this.#keys.set(event.id, key)
+      this.#committed.add(event.id)
+      this.#claim(event.id, event.user)
+      take(packets)
+    }
+    const storedIds = new Set([...(records?.values() ?? [])].map(each => each.id))
+    return this.#takeLosses(event => isWanted(event) && !storedIds.has(event.id))
+  }
+
+  /** @type {(id: string) => Claim | undefined} */
+  #readClaim(id) {
+    return parseJson(readItem(this.#nameItem(CLAIM_KEY, id)))
+  }
+
+  /** @type {(isWanted: (event: {id: string, user?: string}) => boolean) => boolean} */
+  #takeLosses(isWanted) {
+    const prefix = this.#nameItem(CLAIM_KEY)
+    let hasLost = false
+    for (const key of listKeys(CLAIM_KEY)) {
+      const claim = parseJson(readItem(key))
+      const id = key.slice(prefix.length)
+      const isLeft = key.startsWith(prefix) && claim && !isOfOpenWindow(claim)
+      const isLost = isLeft && isWanted({ id, user: claim.user })
+      if (isLost || !(Date.now() - claim?.seenMs < KEPT_DAYS * DAY_MS)) removeItem(key)
+      if (isLost) hasLost = true
+    }
+    return hasLost
   }
 }
 
-/** @type {(key: string, text: string) => SavedPacket | undefined} none if it is damaged */
-function parsePacket(key, text) {
+/** @type {(claim: Claim | undefined) => boolean} whether a window other than ours renews it */
+function isOfOpenWindow(claim) {
+  if (!claim || claim.window === globalThis.__args?.index) return false
+  return Math.abs(Date.now() - claim.seenMs) < CLAIM_MS
+}
+
+/** @type {(stored: {addedMs: number} | undefined, place: string) => boolean} warns if it is unfit */
+function checkStored(stored, place) {
+  if (!Number.isFinite(stored?.addedMs)) {
+    warnOnce(`an event in ${place} is damaged, and is given up.`)
+    return false
+  }
+  const isAged = Date.now() - stored.addedMs > KEPT_DAYS * DAY_MS
+  if (isAged) warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
+  return !isAged
+}
+
+/** @type {(text: string | undefined) => any} undefined if it is damaged */
+function parseJson(text) {
   try {
-    const saved = JSON.parse(text)
-    const id = shortenId(Packet.decode(Buffer.from(saved.datagram, 'base64')))
-    return key.endsWith(` ${id}`) && Number.isFinite(saved.addedMs) ? saved : undefined
+    return JSON.parse(text)
   } catch {
     return undefined
   }
+}
+
+/** @type {(key: string, text: string) => (StoredPacket & StoredEvent & {index: number}) | undefined} */
+function parsePacket(key, text) {
+  try {
+    const { datagram, addedMs, user } = JSON.parse(text)
+    const data = Buffer.from(datagram, 'base64')
+    const packet = Packet.decode(data)
+    if (!key.endsWith(` ${shortenId(packet)}`)) return undefined
+    return { id: findEventId(packet), index: packet.index, ttlMs: packet.ttl, data, addedMs, user }
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(event: StoredEvent, value: any) => StoredPacket[] | undefined} none if it is damaged */
+function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
+  try {
+    const packets = []
+    let at = 0
+    for (const size of sizes) {
+      packets.push({ data: Buffer.from(bytes.subarray(at, at + size)), addedMs, user })
+      at += size
+    }
+    const isWhole = packets.every(({ data }) => findEventId(Packet.decode(data)) === id)
+    return isWhole && at === bytes.length ? packets : undefined
+  } catch {
+    return undefined
+  }
+}
+
+// --- uploads.js ---
+// Sends a server the packets that the outbox owes it, in order, and as fast as the line allows.
+//
+//   idle      While packets are owed, we ping a server once a tick. That also lets a server that has
+//             forgotten us validate us. Its echo begins the upload, and so does its response that
+//             it lacks a packet.
+//   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
+//             which have come. The upload ends when nothing is owed, or a response is overdue.
+//
+// A window limits the packets without a response. It grows with each response, and shrinks at a loss
+// or when the line's queue grows, so that the program's other messages do not wait.
+// A server that takes no lists gets a ping after each batch, and a small window that stays as it is.
+
+const BATCH_PACKETS_MIN = 4 // also the smallest window
+const BATCHES_PER_WINDOW = 4
+const UPLOAD_WINDOW_MAX = 128
+const UPLOAD_WINDOW_FIXED = 8
+const UPLOAD_WINDOW_CUT = 0.7
+const QUEUE_DELAY_MS = 200 // a round trip that is this much longer than the shortest counts as a loss
+const BATCH_TIMEOUT_MIN_MS = 1000
+const BATCH_TIMEOUT_MAX_MS = 16_000
+const ROUND_TRIPS_PER_TIMEOUT = 3
+
+/** The congestion window of one upload, in packets. */
+class UploadWindow {
+  size = BATCH_PACKETS_MIN
+  #shortestMs = Infinity
+  #cutMs = -Infinity
+
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  noteResponse({ packets, sentMs }, hasLoss) {
+    const roundTripMs = steadyMs() - sentMs
+    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs)
+    const isCongested = hasLoss || roundTripMs > this.#shortestMs + QUEUE_DELAY_MS
+    if (sentMs < this.#cutMs) return // the last cut has had no effect on this batch
+    if (isCongested) {
+      this.size = Math.max(this.size * UPLOAD_WINDOW_CUT, BATCH_PACKETS_MIN)
+      this.#cutMs = steadyMs()
+    } else {
+      const isSlowStart = this.#cutMs === -Infinity
+      const growth = isSlowStart ? packets.length : packets.length / this.size
+      this.size = Math.min(this.size + growth, UPLOAD_WINDOW_MAX)
+    }
+  }
+}
+
+class Uploads {
+  #core
+  #entries
+  #outbox
+  #sharing
+  /** @type {Entry | undefined} none while we are idle */
+  #server
+  #window = new UploadWindow()
+  /** @type {Batch[]} those without a response, oldest first */
+  #batches = []
+  #timer
+  #timeoutMs = BATCH_TIMEOUT_MIN_MS
+  #challenge = makeChallenge()
+  #pingedMs = -Infinity
+  #pings = 0 // since the last echo
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {{outbox: Outbox, sharing: Sharing}} parts
+   */
+  constructor(core, entries, { outbox, sharing }) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+    this.#sharing = sharing
+  }
+
+  /** Whether an event that left now would probably reach no server. */
+  get isCutOff() {
+    return !isOnline() || !findLive(this.#core, this.#entries)
+  }
+
+  /** Runs once a tick. The heartbeats find a server that has been silent. */
+  check() {
+    if (!isOnline() || !this.#hasOwed) return
+    const hasAskedMembers = this.#server ? false : this.#sharing.wake()
+    if (hasAskedMembers || !this.isCutOff) this.#resume()
+  }
+
+  /** The outbox has held an event back. */
+  wake() {
+    if (!isOnline()) return
+    if (!this.#server) this.#sharing.wake()
+    this.#resume()
+  }
+
+  get #hasOwed() {
+    return this.#outbox.list().some(each => each.owed.size > 0)
+  }
+
+  #resume() {
+    if (this.#server) return this.#fillWindow()
+    if (steadyMs() < this.#pingedMs + TICK_MS / 2) return
+    const live = findLive(this.#core, this.#entries)
+    const usable = this.#entries.filter(each => each.address && !each.verdict.refusesAll)
+    for (const each of live && this.#pings === 0 ? [live] : usable)
+      this.#ping(each, this.#challenge)
+    this.#pingedMs = steadyMs()
+    this.#pings += 1
+  }
+
+  /** @type {(server: Entry, reflectionId: string) => Promise<unknown>} */
+  #ping(server, reflectionId) {
+    return this.#core.ping(server, false, { message: { reflectionId } })
+  }
+
+  /** @type {(pong: Decoded, entry: Entry | undefined) => void} */
+  readPong(pong, entry) {
+    if (!entry) return this.#sharing.readPong(pong)
+    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
+    this.#sharing.noteServer()
+    const echo = pong.message.reflectionId
+    const batch = entry === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, false)
+    if (batch || echo === this.#challenge) this.sendTo(entry)
+    else if (!this.#server && this.#hasOwed) this.#ping(entry, this.#challenge)
+  }
+
+  /** @param {Entry} server one that has just responded. A running upload keeps its own. */
+  sendTo(server) {
+    this.#sharing.noteServer()
+    this.#pings = 0
+    this.#pingedMs = -Infinity
+    if (!this.#server) this.#window = new UploadWindow()
+    this.#server ??= server
+    this.#fillWindow()
+  }
+
+  #fillWindow() {
+    const hasLists = takesLists(this.#server) && Boolean(this.#core.natType)
+    const window = hasLists ? this.#window.size : UPLOAD_WINDOW_FIXED
+    const size = Math.max(Math.floor(window / BATCHES_PER_WINDOW), BATCH_PACKETS_MIN)
+    let free = window - this.#batches.reduce((sum, each) => sum + each.packets.length, 0)
+    for (; free >= size; free -= size) {
+      const packets = this.#takeOwed(size)
+      if (packets.length === 0) break
+      this.#sendBatch(packets, hasLists)
+    }
+    if (this.#batches.length === 0) this.#server = undefined
+  }
+
+  /** @type {(count: number) => WaitingPacket[]} */
+  #takeOwed(count) {
+    const packets = []
+    for (const { owed } of this.#outbox.list()) {
+      for (const each of owed) {
+        owed.delete(each)
+        if (packets.push(each) === count) return packets
+      }
+    }
+    return packets
+  }
+
+  /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
+  async #sendBatch(packets, hasLists) {
+    const server = this.#server
+    const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
+    this.#batches.push({ packets, echo, sentMs: steadyMs() })
+    if (this.#batches.length === 1) this.#restartTimer()
+    for (const each of packets) {
+      each.isInFlight = true
+      this.#core.send(each.data, server.port, server.address)
+    }
+    if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
+    else await this.#ping(server, echo)
+  }
+
+  /**
+   * Returns false if the states respond to no batch.
+   * @type {(server: Entry, states: Map<string, number>) => boolean}
+   */
+  endBatch(server, states) {
+    const echo = listIds([...states.keys()])
+    const batch = server === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, [...states.values()].includes(LACKING))
+    return Boolean(batch)
+  }
+
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  #end(batch, hasLoss) {
+    const skipped = this.#batches.splice(0, this.#batches.indexOf(batch))
+    this.#batches.shift()
+    this.#takeBack(skipped)
+    for (const each of batch.packets) {
+      each.isInFlight = false
+      each.copies += 1
+    }
+    this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
+    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * (steadyMs() - batch.sentMs))
+    this.#restartTimer()
+  }
+
+  /** @param {Batch[]} batches whose fate we will not learn */
+  #takeBack(batches) {
+    for (const each of batches.flatMap(batch => batch.packets)) {
+      each.isInFlight = false
+      each.owe()
+    }
+  }
+
+  /** @param {number} ms */
+  #setTimeout(ms) {
+    this.#timeoutMs = Math.min(Math.max(ms, BATCH_TIMEOUT_MIN_MS), BATCH_TIMEOUT_MAX_MS)
+  }
+
+  #restartTimer() {
+    if (this.#timer) this.#core._clearTimeout(this.#timer)
+    const isAwaiting = this.#batches.length > 0
+    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#abort(), this.#timeoutMs)
+  }
+
+  #abort() {
+    this.#takeBack(this.#batches.splice(0))
+    this.#setTimeout(2 * this.#timeoutMs)
+    this.#server = undefined
+    if (!this.#core.closing) this.wake()
+  }
+}
+
+/** @type {(ids: string[]) => string} */
+function listIds(ids) {
+  return ids.join(' ')
 }
 
 // --- verdict.js ---
@@ -4558,8 +5511,8 @@ class Verdict {
   isInDoubt = false
   doubtedMs = 0
   lastPongMs = 0
-  /** The server's bits, such as TAKES_LISTS. */
-  features = 0
+  /** @type {number | undefined} the server's bits, such as TAKES_LISTS, from its first pong on */
+  features
   #shown // the refusal in the last echo
   #refusals = 0
   #countedMs = 0
@@ -4752,6 +5705,140 @@ function selectRecent(rooms) {
   read.sort(([, one], [, other]) => other.completeS - one.completeS)
   const recent = read.filter(([, times]) => times.completeS > read[0][1].completeS - KEPT_S)
   return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
+}
+
+// --- waiting.js ---
+// An event in the outbox, and its packets.
+
+/** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
+const BULKY_FRAGMENTS = 64
+const OVERDUE_MS = 5000 // a confirmation normally takes less
+const SEEMS_LOST_MS = 3000
+const FRESH_MS = 500
+
+class WaitingEvent {
+  /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
+  packets = new Map()
+  /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
+  owed = new Set()
+  /** @type {Set<WaitingPacket>} those that may not have gone to the members (sharing.js) */
+  unshared = new Set()
+  ttlMs = Packet.ttl
+  isBulky = false
+  /** Whether a partner has emitted it. */
+  isCarried = false
+  /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
+  isHeld = false
+  /** @type {(outcome: Outcome) => void} */
+  settle
+  /** @type {Promise<Outcome>} */
+  outcome = new Promise(resolve => (this.settle = resolve))
+
+  /**
+   * @param {string} id as from `findEventId()`
+   * @param {number} addedMs when it began to wait, as by `Date.now()`
+   * @param {string} [user] as in TokenSupply
+   */
+  constructor(id, addedMs, user) {
+    this.id = id
+    this.addedMs = addedMs
+    this.user = user
+  }
+
+  get ageMs() {
+    return Date.now() - this.addedMs
+  }
+
+  /** Whether an event that left now could reach the members before this one. */
+  get isDelayed() {
+    if (this.owed.size > 0) return true
+    const isOnItsWay = this.ageMs > FRESH_MS && this.#has(each => each.isInFlight)
+    return isOnItsWay || this.seemsLost
+  }
+
+  get seemsLost() {
+    return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
+  }
+
+  /** @param {(packet: WaitingPacket) => boolean} test */
+  #has(test) {
+    return [...this.packets.values()].some(test)
+  }
+
+  /** @type {(packet: Decoded, data: Uint8Array) => WaitingPacket} */
+  add(packet, data) {
+    const waiting = new WaitingPacket(shortenId(packet), data, this)
+    this.packets.set(waiting.id, waiting)
+    this.unshared.add(waiting)
+    this.ttlMs = packet.ttl
+    this.isBulky ||= packet.index > BULKY_FRAGMENTS
+    return waiting
+  }
+
+  /** @param {WaitingPacket} packet */
+  remove(packet) {
+    this.packets.delete(packet.id)
+    this.owed.delete(packet)
+    this.unshared.delete(packet)
+  }
+
+  /** Asks for a copy of each packet that no server is known to have. */
+  oweUnheard() {
+    for (const each of this.packets.values()) if (each.isUnheardOf) this.owed.add(each)
+  }
+}
+
+class WaitingPacket {
+  /** Whether it is in an upload that the server has not responded to yet. */
+  isInFlight = false
+  /** Whether a server has said that it has the packet in its memory. */
+  hasArrived = false
+  /** Whether an earlier start or another window may have uploaded it. */
+  mayBeKnown = false
+  /** How often it has been uploaded. */
+  copies = 0
+  // confirmations.js keeps these three.
+  questions = 0
+  misses = 0
+  dueTick = 0
+
+  /**
+   * @param {string} id a short one
+   * @param {Uint8Array} data its datagram
+   * @param {WaitingEvent} event
+   */
+  constructor(id, data, event) {
+    this.id = id
+    this.data = data
+    this.event = event
+  }
+
+  get isUnheardOf() {
+    return !this.hasArrived && !this.isInFlight && this.copies === 0
+  }
+
+  get isOwed() {
+    return this.event.owed.has(this)
+  }
+
+  /** Asks for a copy, unless the packet has left the outbox. */
+  owe() {
+    if (this.event.packets.has(this.id)) this.event.owed.add(this)
+  }
+}
+
+/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
+function findEventId(packet) {
+  const id = packet.index > 0 ? packet.previousId : packet.packetId
+  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * Even a short ttl leaves the time for a confirmation.
+ * @type {(event: {addedMs: number, ttlMs: number}) => boolean}
+ */
+function isTooLate({ addedMs, ttlMs }) {
+  return ttlMs !== Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
 }
 
 // --- walk.js ---

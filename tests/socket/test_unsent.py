@@ -124,7 +124,11 @@ def test_an_open_window_sends_the_events_of_one_that_has_closed(model):
 
 @pytest.mark.parametrize(
     ("storage", "warnings"),
-    [("device.storage = undefined", 0), (FORBID_STORAGE, 0), ("device.storage.quota = 9", 1)],
+    [
+        ("device.storage = undefined", 0),
+        (FORBID_STORAGE, 0),
+        ("device.storage.quota = device.storage.indexedDB.quota = 9", 1),
+    ],
     ids=["missing", "forbidden", "full"],
 )
 def test_events_wait_in_memory_if_the_storage_is_useless(model, storage, warnings):
@@ -156,7 +160,8 @@ def test_damaged_items_in_the_storage_are_deleted_and_the_others_sent(model):
 def test_the_outbox_leaves_half_of_the_storage_to_the_program(model):
     habit = """
     at(12, async () => {
-      await room.emit('said', 'x'.repeat(2_000_000))
+      device.storage.indexedDB.quota = 0
+      for (const _ of 'ab') await room.emit('said', 'x'.repeat(1_000_000))
       localStorage.setItem('own', 'x'.repeat(2_400_000))
       note('stored')
     })"""

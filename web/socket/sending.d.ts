@@ -1,0 +1,24 @@
+// The types that the parts of the outbox share.
+
+type Sharing = import('./sharing.js').Sharing
+type Uploads = import('./uploads.js').Uploads
+type WaitingEvent = import('./waiting.js').WaitingEvent
+type WaitingPacket = import('./waiting.js').WaitingPacket
+type Outcome = 'confirmed' | 'unconfirmed' | 'expired' | 'closed'
+type Unsent = { own: number; others: Map<string, number> }
+/** The room in the outbox for an event whose packets the peer is making. */
+type Admission = { packets: number; isBulky: boolean; addedMs: number; user?: string }
+/** Packets that we have uploaded, and what the response will repeat. */
+type Batch = { packets: WaitingPacket[]; echo: string; sentMs: number }
+
+// storage.js describes the following ones.
+type SavedPacket = {
+    datagram: string
+    addedMs: number
+    user?: string
+    isCarried?: boolean
+    isOverdue: boolean
+}
+type StoredPacket = { data: Uint8Array; addedMs: number; user?: string }
+type StoredEvent = { id: string; addedMs: number; ttlMs: number; user?: string }
+type Claim = { user?: string; window?: number; seenMs: number }
