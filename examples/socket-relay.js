@@ -1536,9 +1536,9 @@ async function keepTtlInRoom(subcluster, options) {
   return room
 }
 
-/** @type {(fields: any) => number | undefined} the ttl for the packets of an emit() */
+/** @type {(fields: any) => number | undefined} the ttl for an emit(); 0 means none */
 function readGivenTtl(fields) {
-  return fields[GIVEN_TTL] ? encodeTtl(Number(fields[GIVEN_TTL])) : fields.ttl
+  return fields[GIVEN_TTL] ? encodeTtl(Number(fields[GIVEN_TTL])) : fields.ttl || undefined
 }
 
 /** @type {(ms: number) => number} */
@@ -5154,6 +5154,7 @@ class OutboxStorage {
       const packets = splitRecord(event, value)
       if (!checkStored(packets && event, 'IndexedDB')) {
         this.#database.remove(key)
+        records.delete(key)
         continue
       }
       this.#keys.set(event.id, key)

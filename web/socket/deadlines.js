@@ -31,9 +31,9 @@ export async function keepTtlInRoom(subcluster, options) {
   return room
 }
 
-/** @type {(fields: any) => number | undefined} the ttl for the packets of an emit() */
+/** @type {(fields: any) => number | undefined} the ttl for an emit(); 0 means none */
 export function readGivenTtl(fields) {
-  return fields[GIVEN_TTL] ? encodeTtl(Number(fields[GIVEN_TTL])) : fields.ttl
+  return fields[GIVEN_TTL] ? encodeTtl(Number(fields[GIVEN_TTL])) : fields.ttl || undefined
 }
 
 /** @type {(ms: number) => number} */
