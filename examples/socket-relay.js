@@ -5328,9 +5328,9 @@ class Uploads {
     if (hasAskedMembers || !this.isCutOff) this.#resume()
   }
 
-  /** The outbox has held an event back. */
+  /** The outbox has held an event back. Until the peer is ready, its own pings find a server. */
   wake() {
-    if (!isOnline()) return
+    if (!isOnline() || (this.isCutOff && !this.#core.natType)) return
     if (!this.#server) this.#sharing.wake()
     this.#resume()
   }

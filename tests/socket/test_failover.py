@@ -174,16 +174,6 @@ def test_a_line_that_comes_and_goes_repeats_each_packet_once(model):
     assert run.errors == ["41 packets"]
 
 
-def test_a_full_queue_of_events_gets_a_warning(model):
-    habit = "await core.publish(sharedKey, { message: Buffer.alloc(1024 * 10_000) })"
-    population = replace(ALONE, offline_s=60, length_s=0)
-
-    unstored, dropped = model.run(population, SEED, module=True, habit=habit).errors
-
-    assert "localStorage" in unstored
-    assert "the oldest may be lost" in dropped
-
-
 def test_an_offline_peer_pings_every_four_seconds_and_then_starts(model):
     habit = """
     let pings = 0

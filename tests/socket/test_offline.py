@@ -105,11 +105,11 @@ def test_an_event_from_a_moment_offline_arrives_within_two_seconds(model):
     assert arrived_ms - emitted_ms < 2000
 
 
-def test_each_unpublished_event_is_multicast_once(model):
+def test_each_event_of_an_outage_leaves_once_afterwards(model):
     habit = """
     const own = Buffer.from(options.signingKeys.publicKey)
-    peer.on('#multicast', ({ type, usr2, packetId }) => {
-      if (type === 5 && own.equals(usr2)) note(packetId.toString('hex'))
+    peer.on('#send', ({ type, usr2, packetId }) => {
+      if (type === 5 && device.isLinkUp && own.equals(usr2)) note(packetId.toString('hex'))
     })"""
 
     run, seconds = emit_during(model, "disconnect", [(20, 15)], habit, after_s=70)

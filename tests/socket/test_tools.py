@@ -89,7 +89,9 @@ def test_the_npm_package_has_the_module_and_its_types(tmp_path):
     program = "console.log(...Object.keys(await import('srpnode/socket')))"
     options = f"--import={reference_dir()}/register.mjs", "--input-type=module"
 
-    assert run(tmp_path, *options, "--eval", program) == "connect sent setToken watchMembers\n"
+    names = run(tmp_path, *options, "--eval", program)
+
+    assert names == "caughtUp connect sent setToken unsent watchMembers\n"
     check_types(tmp_path, VERSIONS[0], "srpnode/socket")
 
 
