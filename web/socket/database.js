@@ -35,7 +35,11 @@ export class Database {
     return this.#run('readwrite', table => table.delete(key))
   }
 
-  /** @type {(mode: IDBTransactionMode, ask: (table: IDBObjectStore) => IDBRequest) => Promise<any>} */
+  /**
+   * @param {IDBTransactionMode} mode
+   * @param {(table: IDBObjectStore) => IDBRequest} ask
+   * @returns {Promise<any>}
+   */
   async #run(mode, ask) {
     let timer
     const stall = new Promise(

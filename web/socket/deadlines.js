@@ -44,7 +44,11 @@ function encodeTtl(ms) {
 
 /**
  * Returns a datagram with the time that is left, or none if that has run out.
- * @type {(data: Uint8Array, ttlMs: number, heldMs: number, entries: Entry[]) => Uint8Array | undefined}
+ * @param {Uint8Array} data
+ * @param {number} ttlMs
+ * @param {number} heldMs for how long we have had the packet
+ * @param {Entry[]} entries
+ * @returns {Uint8Array | undefined}
  */
 export function countDownTtl(data, ttlMs, heldMs, entries) {
   if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data

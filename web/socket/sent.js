@@ -9,7 +9,7 @@ const SEND_ERRORS = {
   too_large: 'A message may have at most 8 MB. Shrink it, or split it into several.',
   outbox_full: 'Too many events wait for a server. Await sent(peer), and emit this one again.',
   unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
-  expired: "The event's ttl has passed before a server confirmed it. Emit it again if it is needed.",
+  expired: "The event's ttl has passed before a server confirmed it. Emit it again if needed.",
   closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
 }
 

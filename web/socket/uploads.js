@@ -1,14 +1,14 @@
 // Sends a server the packets that the outbox owes it, in order, and as fast as the line allows.
 //
-//   idle      While packets are owed, we ping a server once a tick. That also lets a server that has
-//             forgotten us validate us. Its echo begins the upload, and so does its response that
-//             it lacks a packet.
+//   idle      While packets are owed, we ping a server once a tick. That also lets a server that
+//             has forgotten us validate us. Its echo begins the upload, and so does its response
+//             that it lacks a packet.
 //   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
 //             which have come. The upload ends when nothing is owed, or a response is overdue.
 //
-// A window limits the packets without a response. It grows with each response, and shrinks at a loss
-// or when the line's queue grows, so that the program's other messages do not wait.
-// A server that takes no lists gets a ping after each batch, and a small window that stays as it is.
+// A window limits the packets without a response. It grows with each response, and shrinks at a
+// loss or when the line's queue grows, so that the program's other messages do not wait.
+// A server that takes no lists gets a ping after each batch, and a small, fixed window.
 
 import { TICK_MS, isOnline, steadyMs } from './base.js'
 import { makeChallenge } from './entry.js'
@@ -20,7 +20,7 @@ const BATCHES_PER_WINDOW = 4
 const UPLOAD_WINDOW_MAX = 128
 const UPLOAD_WINDOW_FIXED = 8
 const UPLOAD_WINDOW_CUT = 0.7
-const QUEUE_DELAY_MS = 200 // a round trip that is this much longer than the shortest counts as a loss
+const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
 const BATCH_TIMEOUT_MIN_MS = 1000
 const BATCH_TIMEOUT_MAX_MS = 16_000
 const ROUND_TRIPS_PER_TIMEOUT = 3
