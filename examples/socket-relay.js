@@ -1467,7 +1467,11 @@ class Database {
     return this.#run('readwrite', table => table.delete(key))
   }
 
-  /** @type {(mode: IDBTransactionMode, ask: (table: IDBObjectStore) => IDBRequest) => Promise<any>} */
+  /**
+   * @param {IDBTransactionMode} mode
+   * @param {(table: IDBObjectStore) => IDBRequest} ask
+   * @returns {Promise<any>}
+   */
   async #run(mode, ask) {
     let timer
     const stall = new Promise(
@@ -1549,7 +1553,11 @@ function encodeTtl(ms) {
 
 /**
  * Returns a datagram with the time that is left, or none if that has run out.
- * @type {(data: Uint8Array, ttlMs: number, heldMs: number, entries: Entry[]) => Uint8Array | undefined}
+ * @param {Uint8Array} data
+ * @param {number} ttlMs
+ * @param {number} heldMs for how long we have had the packet
+ * @param {Entry[]} entries
+ * @returns {Uint8Array | undefined}
  */
 function countDownTtl(data, ttlMs, heldMs, entries) {
   if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
@@ -3218,7 +3226,10 @@ class Outbox {
 
   /**
    * Resolves when the event is stored.
-   * @type {(packets: Decoded[], admission: Admission, isCutOff: () => boolean) => Promise<WaitingEvent>}
+   * @param {Decoded[]} packets
+   * @param {Admission} admission
+   * @param {() => boolean} isCutOff
+   * @returns {Promise<WaitingEvent>}
    */
   async add(packets, admission, isCutOff) {
     const event = new WaitingEvent(findEventId(packets[0]), admission.addedMs)
@@ -4530,7 +4541,7 @@ const SEND_ERRORS = {
   too_large: 'A message may have at most 8 MB. Shrink it, or split it into several.',
   outbox_full: 'Too many events wait for a server. Await sent(peer), and emit this one again.',
   unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
-  expired: "The event's ttl has passed before a server confirmed it. Emit it again if it is needed.",
+  expired: "The event's ttl has passed before a server confirmed it. Emit it again if needed.",
   closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
 }
 
@@ -4946,9 +4957,9 @@ function listen(core) {
 //                            user       as in TokenSupply
 //                            isCarried  whether a partner has emitted it
 //                            isOverdue  whether it is known to have missed its confirmation
-//   srpClaim CLUSTER ID    {user, window, seenMs} for an event that is not in localStorage. While its
-//                          window renews the claim, no other one uploads the event. A claim that is
-//                          left without its event shows a loss.
+//   srpClaim CLUSTER ID    {user, window, seenMs} for an event that is not in localStorage. While
+//                          its window renews the claim, no other one uploads the event. A claim
+//                          that is left without its event shows a loss.
 //   srpUser CLUSTER        the user of the last token, until a logout
 //
 // In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
@@ -5193,7 +5204,7 @@ function isOfOpenWindow(claim) {
   return Math.abs(Date.now() - claim.seenMs) < CLAIM_MS
 }
 
-/** @type {(stored: {addedMs: number} | undefined, place: string) => boolean} warns if it is unfit */
+/** @type {(stored: {addedMs: number} | undefined, place: string) => boolean} warns if not */
 function checkStored(stored, place) {
   if (!Number.isFinite(stored?.addedMs)) {
     warnOnce(`an event in ${place} is damaged, and is given up.`)
@@ -5213,7 +5224,10 @@ function parseJson(text) {
   }
 }
 
-/** @type {(key: string, text: string) => (StoredPacket & StoredEvent & {index: number}) | undefined} */
+/**
+ * Returns undefined if the item is damaged.
+ * @type {(key: string, text: string) => StoredPacket & StoredEvent & {index: number}}
+ */
 function parsePacket(key, text) {
   try {
     const { datagram, addedMs, user } = JSON.parse(text)
@@ -5245,22 +5259,22 @@ function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
 // --- uploads.js ---
 // Sends a server the packets that the outbox owes it, in order, and as fast as the line allows.
 //
-//   idle      While packets are owed, we ping a server once a tick. That also lets a server that has
-//             forgotten us validate us. Its echo begins the upload, and so does its response that
-//             it lacks a packet.
+//   idle      While packets are owed, we ping a server once a tick. That also lets a server that
+//             has forgotten us validate us. Its echo begins the upload, and so does its response
+//             that it lacks a packet.
 //   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
 //             which have come. The upload ends when nothing is owed, or a response is overdue.
 //
-// A window limits the packets without a response. It grows with each response, and shrinks at a loss
-// or when the line's queue grows, so that the program's other messages do not wait.
-// A server that takes no lists gets a ping after each batch, and a small window that stays as it is.
+// A window limits the packets without a response. It grows with each response, and shrinks at a
+// loss or when the line's queue grows, so that the program's other messages do not wait.
+// A server that takes no lists gets a ping after each batch, and a small, fixed window.
 
 const BATCH_PACKETS_MIN = 4 // also the smallest window
 const BATCHES_PER_WINDOW = 4
 const UPLOAD_WINDOW_MAX = 128
 const UPLOAD_WINDOW_FIXED = 8
 const UPLOAD_WINDOW_CUT = 0.7
-const QUEUE_DELAY_MS = 200 // a round trip that is this much longer than the shortest counts as a loss
+const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
 const BATCH_TIMEOUT_MIN_MS = 1000
 const BATCH_TIMEOUT_MAX_MS = 16_000
 const ROUND_TRIPS_PER_TIMEOUT = 3

@@ -11,23 +11,29 @@ pytestmark = pytest.mark.full
 
 EMIT_TEN = f"""{SENDER}
 at(12, () => emitMany('note', 10))
-for (const second of [18, 60]) at(second, () => note(countWaiting()))
+for (const second of [18, 90]) at(second, () => note(countWaiting()))
 """
 
 
 class Server(Watched):
+    """The disk of the first server stalls from the start, for `stalled_s`."""
+
     keeps_cache = True
 
-    def __init__(self, is_stalled):
+    def __init__(self, stalled_s):
         super().__init__({})
-        self.is_stalled = is_stalled
+        self.stalled_s = stalled_s
         self.copies = 0  # that the sender has sent
 
-    def start(self, *arguments):
-        super().start(*arguments)
-        if self.is_stalled:
-            for disk in self._disks:
-                disk.step = lambda: None
+    def start(self, entries, mono_us, wall_ms):
+        self._recovers_ms = mono_us / 1000 + 1000 * self.stalled_s
+        super().start(entries, mono_us, wall_ms)
+
+    def _save_if_due(self, identity, now_ms):
+        if identity < 2 and now_ms < self._recovers_ms:
+            self._next_save_ms[identity] = now_ms
+        else:
+            super()._save_if_due(identity, now_ms)
 
     def step(self, identity, mono_us, wall_ms, datagram):
         if datagram and datagram[1] == "198.18.100.100":
@@ -35,13 +41,13 @@ class Server(Watched):
         return super().step(identity, mono_us, wall_ms, datagram)
 
 
-@pytest.mark.parametrize("is_stalled", [True, False], ids=["stalled", "working"])
+@pytest.mark.parametrize("stalled_s", [40, 0], ids=["stalled", "working"])
 @pytest.mark.parametrize("module", [MODULE, RELEASE], ids=["current", "released"])
-def test_the_wait_for_the_disk_causes_no_warning_and_few_copies(model, module, is_stalled):
-    server = Server(is_stalled)
+def test_the_wait_for_the_disk_causes_no_warning_and_few_copies(model, module, stalled_s):
+    server = Server(stalled_s)
 
     run = play(model, EMIT_TEN, cores=server, module=module, is_idle=True, length_s=100)
 
-    assert list_notes(run.journals[0]) == [10 * is_stalled, 0]
+    assert list_notes(run.journals[0]) == [10 * bool(stalled_s), 0]
     assert (len(list_received(run, "note")), run.warnings) == (10, [])
     assert server.copies <= 4 * 10  # the peer sends up to three, and the outbox one
