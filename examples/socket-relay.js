@@ -852,11 +852,11 @@ async function reportError(core, text, fields) {
 // mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
 // event begins walks too. This file has what the walks of all rooms share.
 
-const WINDOW_PACKETS = 32 // on their way, for all rooms together
 const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
 const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
 
 class CatchUp {
+  window = new RequestWindow()
   #core
   #eviction
   #visits
@@ -928,7 +928,7 @@ class CatchUp {
   /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
   noteEnd(room, askedMs) {
     // The room's events carry the peer's cluster, also if the program has joined it in another one.
-    if (Buffer.compare(room.clusterId, this.#core.clusterId)) return
+    if (!Buffer.from(room.clusterId).equals(Buffer.from(this.#core.clusterId ?? ''))) return
     const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
     this.#release(served, 'complete')
   }
@@ -997,10 +997,8 @@ class CatchUp {
     return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
   }
 
-  /** @returns {number} how many packets one walk may request at once */
-  shareWindow() {
-    const walking = [...this.#walks.values()].filter(each => each.isUnderWay)
-    return Math.ceil(WINDOW_PACKETS / walking.length)
+  countWalks() {
+    return [...this.#walks.values()].filter(each => each.isUnderWay).length
   }
 
   /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
@@ -4172,8 +4170,9 @@ function storeReader({ keys, signer }, visits) {
 //
 // The saved state lists the fragments of unfinished events in `data`, after the cached packets.
 
-// The members pass on the first fragments of an event, and cache an event that has no more.
-const GOSSIPED_FRAGMENTS = 16
+// Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
+// An event that has no more enters the cache when it is whole.
+const GOSSIPED_FRAGMENTS = 64
 const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
 const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
 
@@ -5883,6 +5882,8 @@ class Walk {
   /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
   #request
   #timeouts = 0
+  /** @type {Listed[]} the packets that we have requested since the last listing */
+  #burst = []
   /** @type {Map<string, number>} how often a server has sent each packet of the page */
   #copies = new Map()
 
@@ -5962,9 +5963,27 @@ class Walk {
     const unknown = this.#catchUp.listUnknown(listing.ids)
     const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
+    this.#adjustWindow(unknown)
     if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
     if (lacking.length === 0) this.#finishPage(listing, unfinished)
-    else if (!isServerAtLimit) this.#requestPage(lacking.slice(0, this.#catchUp.shareWindow()))
+    else if (!isServerAtLimit) this.#requestBurst(lacking)
+  }
+
+  /** @param {Listed[]} lacking */
+  #requestBurst(lacking) {
+    this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
+    this.#requestPage(this.#burst)
+  }
+
+  /** @type {(unknown: Listed[]) => void} */
+  #adjustWindow(unknown) {
+    const { window } = this.#catchUp
+    const hasArrived = ({ id }) => !unknown.some(each => each.id === id)
+    const passed = this.#burst.map(hasArrived).lastIndexOf(true) + 1
+    const isRepeated = this.#request.wanted !== this.#burst
+    if (isRepeated) window.shrink(passed, this.#catchUp.countWalks())
+    else window.grow()
+    this.#burst = []
   }
 
   #noteSkipped() {
@@ -6002,4 +6021,35 @@ function chooseTimeoutMs({ roundTripMs }) {
 function noteRoundTrip(source, sampleMs) {
   const cutMs = Math.min(sampleMs, chooseTimeoutMs(source) * TIMEOUT_GROWTH ** TIMEOUTS_MAX)
   source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
+}
+
+// --- window.js ---
+// Decides how many packets the walks may request at once.
+//
+// A server sends them in one burst, and then the listing. A slow line with a short queue drops the
+// end of that burst, and each live event that arrives meanwhile. So when a listing is lost, the
+// window shrinks to what has got through. It grows slowly while the listings arrive.
+
+const WINDOW_MAX = 32 // packets on their way, for all rooms together
+const WINDOW_MIN = 2
+const WINDOW_GROWTH = 1.02
+
+class RequestWindow {
+  #packets = WINDOW_MAX
+
+  /** @type {(walks: number) => number} how many packets each of these walks may request */
+  share(walks) {
+    return Math.ceil(Math.floor(this.#packets) / walks)
+  }
+
+  /** A burst has arrived with its listing. */
+  grow() {
+    this.#packets = Math.min(WINDOW_GROWTH * this.#packets, WINDOW_MAX)
+  }
+
+  /** @type {(passed: number, walks: number) => void} a burst has ended after so many packets */
+  shrink(passed, walks) {
+    if (passed === 0) return // the request itself was lost
+    this.#packets = Math.max(Math.min(passed * walks, this.#packets) - 1, WINDOW_MIN)
+  }
 }

@@ -16,7 +16,14 @@ from tests.support.wire.reference import VERSIONS
 pytestmark = pytest.mark.full
 
 PAIR = Population([Member(SYMMETRIC)] * 2, arrival_s=1, every_s=4, turns_per_publish=1)
-NOTE_REQUESTS = "peer.on('#send', ({ type, usr1 }) => type === 7 && usr1[0] === 8 && note('page'));"
+PHOTO = """
+await room.on('photo', value => note(value.length))
+if (!device.hasStarted && device.address === '198.18.100.100') {
+  setTimeout(() => room.emit('photo', 'x'.repeat(300_000)), 8000)
+}
+device.hasStarted = true
+caughtUp(room).then(() => note('caught up'))
+"""
 
 
 class ReleasedCores(Cores):
@@ -32,19 +39,23 @@ class ReleasedCores(Cores):
         return json.loads(self._process.stdout.readline())
 
 
-@pytest.mark.parametrize("kind", ["restart", "disconnect", "cut"])
-@pytest.mark.parametrize("version", VERSIONS)
-def test_a_node_without_pages_brings_the_events_of_an_absence(version, kind):
-    """The others fall silent before the absence ends, so only the cache has these events."""
+def play(version, population, habit=""):
     RELEASED.require()
-    absence = Disruption(kind, 0, 40, 40, 150)
-    population = replace(PAIR, disruptions=[absence], length_s=170, rest_s=70)
     command = [*RELEASED.python, ROOT / "tests/support/lab/model/released_node.py"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-
     with Model(version) as model, subprocess.Popen(command, **pipes) as process:
-        habit = NOTE_REQUESTS + AS_ADVISED
-        run = model.run(population, 1, module=True, habit=habit, cores=ReleasedCores(process))
+        cores = ReleasedCores(process)
+        return model.run(population, 1, module=True, habit=habit + AS_ADVISED, cores=cores)
+
+
+@pytest.mark.parametrize("kind", ["restart", "disconnect", "cut"])
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_node_brings_the_events_of_an_absence(version, kind):
+    """The others fall silent before the absence ends, so only the cache has these events."""
+    absence = Disruption(kind, 0, 40, 40, 150)
+    population = replace(PAIR, disruptions=[absence], length_s=170, rest_s=70)
+
+    run = play(version, population)
 
     device, partner = run.journals
     events = {text for _, way, _, text in partner.sent if way == "publish"}
@@ -52,4 +63,18 @@ def test_a_node_without_pages_brings_the_events_of_an_absence(version, kind):
     last_s = (max(ms for text, ms in arrivals if text in events) - run.start_ms) / 1000
     assert events <= set(device.received)
     assert last_s < 190 + (35 if kind == "cut" else 10)
-    assert (device.notes, run.errors) == ([], [])
+    assert run.errors == []
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_photo_reaches_an_online_reader_and_one_who_returns(version):
+    absence = Disruption("restart", 2, 3, 3, 22)
+    scene = {"disruptions": [absence], "uptime_s": 60, "is_idle": True, "length_s": 35}
+    population = replace(PAIR, members=[Member(SYMMETRIC)] * 3, **scene)
+
+    run = play(version, population, PHOTO)
+
+    _, online, returning = ([value for _, value in each.notes] for each in run.journals)
+    assert online == ["caught up", 300_000]
+    assert returning == ["caught up", 300_000, "caught up"]
+    assert run.errors == []

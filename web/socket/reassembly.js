@@ -11,8 +11,9 @@ import { Assembly, composeMessage, nameHead } from './assembly.js'
 import { endpointOf, findAt, reportError } from './base.js'
 import { SHORT_ID_DIGITS, shortenId } from './saved.js'
 
-// The members pass on the first fragments of an event, and cache an event that has no more.
-export const GOSSIPED_FRAGMENTS = 16
+// Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
+// An event that has no more enters the cache when it is whole.
+export const GOSSIPED_FRAGMENTS = 64
 const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
 const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
 

@@ -34,7 +34,8 @@ async function arrive(world, population, settings) {
     const starts = 1 + population.disruptions.filter(isRestart).length
     const own = { ...settings, token, start, module: module ?? settings.module }
     const modules = []
-    while (modules.length < starts) modules.push(await importModule(own.module))
+    const releaseAt = start => (Array.isArray(own.module) ? own.module[start] : own.module)
+    while (modules.length < starts) modules.unshift(await importModule(releaseAt(modules.length)))
     const member = new Member(host, rooms, own, mistakes, modules)
     members.push(member)
     await member.start()

@@ -37,7 +37,8 @@ class Member:
     # use `options`, `entries`, `token`, the module's exports, `dns`, `device`, and the peer of its
     # `earlier` start.
     start: str = ""
-    module: bool | str | None = None  # as for Model.run(), if it differs from that of the others
+    # As for Model.run(), if it differs from that of the others. A list has one for each start.
+    module: bool | str | list[bool | str] | None = None
 
 
 @dataclass(frozen=True)
