@@ -65,3 +65,18 @@ def test_a_program_continues_to_read_where_its_last_visit_has_ended(path, source
         run = model.run(population, seed=2, module=True, habit=NOTE_SINCE)
 
     assert run.journals[0].notes[0][1] == times["sinceS"] > 0
+
+
+@pytest.mark.parametrize("path", sorted(FOLDER.glob("0.19.0_*")), ids=lambda path: path.stem)
+def test_the_outbox_in_local_storage_is_sent(path):
+    recording = json.loads(path.read_text())
+    start = OPEN_STORAGE
+    for name in "state", "storage":
+        start = start.replace(name.upper(), json.dumps(recording[name]))
+    members = [Member(SYMMETRIC), Member(SYMMETRIC, start=start)]
+    population = Population(members, arrival_s=1, is_idle=True, length_s=10)
+
+    with Model(path.stem.split("_")[1]) as model:
+        run = model.run(population, seed=2, module=True, habit=WATCH_MEMBERS)
+
+    assert (sorted(run.journals[0].received), run.errors) == (["dead line", "offline"], [])
