@@ -264,7 +264,8 @@ def test_a_released_provider_edits_along_and_its_document_enters_history(interne
     terminal = start_terminal(internet, RELEASED.web)
     old = Editor(terminal, title, internet.server.entries)
     old.do("type", text="stored")
-    old.do("flush")
+    with pytest.raises(RuntimeError, match="without history"):
+        old.do("flush")
     old.do("close")
 
     new = Editor(pages[0], title, internet.url)

@@ -27,7 +27,7 @@ function endOf(own, other) {
   const packer = new Packer(fromHex(vectors.clusterId), roomKeys, keysOf(own), clock)
   const framer = new Framer(packer, own.peerId, other.peerId)
   const hello = { ephemeral: ephemeralOf(other).publicKey, publicKey: keysOf(other).publicKey }
-  if (other.isDowngraded) hello.ephemeral[31] &= 0x7f
+  if (other.isFlipped) hello.ephemeral[31] ^= 0x80 // X25519 ignores this bit
   const cipher = framer.deriveCipher(ephemeralOf(own), hello)
   const [sent, heard] = [[], []]
   const channel = new Channel(cipher, clock, {
@@ -120,8 +120,8 @@ for (const [pace, stepMs, acks] of [
 for (const [name, ofA, ofB] of [
   ['another signing key', { seed: vectors.sharedKey }, {}],
   ['another peer ID', { peerId: vectors.sharedKey }, {}],
-  ['the form of 0.2.0 in one direction', { isDowngraded: true }, {}],
-  ['the form of 0.2.0 in both directions', { isDowngraded: true }, { isDowngraded: true }]
+  ['another top bit in one direction', { isFlipped: true }, {}],
+  ['another top bit in both directions', { isFlipped: true }, { isFlipped: true }]
 ]) {
   test(`no frame opens after a HELLO was given ${name}`, () => {
     const a = endOf(vectors.a, { ...vectors.b, ...ofB })
