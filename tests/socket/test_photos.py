@@ -1,0 +1,239 @@
+"""A large event reaches its reader whole and once, or the reader is told, in virtual time.
+
+Ann is the first member. Her photos count their bytes in a cycle, so a misplaced fragment shows.
+"""
+
+from dataclasses import replace
+
+import pytest
+
+from srpnode.core.access_settings import AccessSettings
+from tests.socket.days import AgedServers
+from tests.socket.scenes import (
+    DRAW_ID,
+    FROM_SAVED_STATE,
+    PHONE,
+    SENDER,
+    disrupt,
+    list_codes,
+    list_notes,
+    play,
+)
+from tests.support.lab.model.populations import PORT, Leap, Member
+from tests.support.lab.model.runner import RELEASE, Cores
+
+pytestmark = pytest.mark.full
+
+DAY_S = 86_400
+FOR_GOOD_S = 10**6
+HOME = Member(PORT)
+SAVER = replace(PHONE, start=FROM_SAVED_STATE)
+SAMPLE = replace(PHONE, start=DRAW_ID + "return connect(options, entries)")
+PHOTOS = f"""{SENDER}
+const CYCLE = Buffer.from(Array.from({{ length: 251 }}, (_, at) => at))
+const makePhoto = size => Buffer.allocUnsafe(size).fill(CYCLE)
+const emitPhoto = (size, options) => room.emit('photo', makePhoto(size), options)
+if (!isSender) await room.on('photo', value => {{
+  note(makePhoto(value.length).equals(value) ? value.length : 'spoilt')
+}})
+"""
+# In Ann's first start, only the head and the first hundred fragments leave her device.
+SEND_THE_START = """
+const isLate = data => data[4] === 5 && Buffer.from(data).readInt32BE(15) > 100
+if (isSender && isFirstStart) {
+  const send = core.socket.send.bind(core.socket)
+  core.socket.send = (data, ...to) => isLate(data) ? to.at(-1)() : send(data, ...to)
+}
+"""
+
+
+def play_photos(model, habit, cache_bytes=64_000_000, **changes):
+    changes = {"cores": Cores({"cache_max_bytes": cache_bytes}), "uptime_s": 60} | changes
+    return play(model, PHOTOS + habit, is_idle=True, **changes)
+
+
+def list_photos(run, member=1):
+    return list_notes(run.journals[member])
+
+
+@pytest.mark.parametrize("size", [1_000_000, pytest.param(8_000_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("member", [HOME, PHONE], ids=["direct", "relayed"])
+def test_each_online_reader_downloads_a_photo_once(model, member, size):
+    length_s = 12 + size / 300_000
+
+    run = play_photos(
+        model, f"at(8, () => emitPhoto({size}))", members=[member] * 3, length_s=length_s
+    )
+
+    assert [list_photos(run, each) for each in (1, 2)] == [[size]] * 2
+    assert max(each.received_bytes for each in run.journals[1:]) < 1.5 * size
+    assert run.errors == []
+
+
+def test_a_photo_of_8_mb_arrives_days_later(model):
+    closings = [disrupt("restart", 40, FOR_GOOD_S), disrupt("restart", 3, 47, member=1)]
+
+    run = play_photos(
+        model,
+        "at(5, () => emitPhoto(8_000_000))",
+        disruptions=closings,
+        leaps=[Leap(45, 2 * DAY_S)],
+        length_s=85,
+    )
+
+    assert (list_photos(run), run.errors) == ([8_000_000], [])
+    assert run.journals[1].received_bytes < 1.5 * 8_000_000
+
+
+@pytest.mark.parametrize("size", [300_000, pytest.param(7_500_000, marks=pytest.mark.long)])
+def test_the_photos_of_three_members_at_once_all_arrive(model, size):
+    """The small ones overflow a small cache, as the large ones do the real one."""
+    habit = f"""
+    core.cache.maxSize = Math.min(core.cache.maxSize, {size // 1200})
+    if (device.address !== '198.18.101.100') setTimeout(() => emitPhoto({size}), 8000)"""
+
+    run = play_photos(model, habit, members=[PHONE] * 4, length_s=15 + size / 100_000)
+
+    assert (list_photos(run), run.errors) == ([size] * 3, [])
+
+
+def test_a_line_does_not_wait_behind_a_photo_at_a_reader_with_1_mbit_per_second(model):
+    habit = """
+    if (!isSender) device.limitRate(1_000_000)
+    at(5, () => emitPhoto(1_000_000))
+    for (let time = 7; time < 17; time++) at(time, () => room.emit('said', `${Date.now()}`))"""
+
+    run = play_photos(model, habit, length_s=30)
+
+    reader = run.journals[1]
+    waits_ms = [
+        ms - int(text) for text, ms in zip(reader.received, reader.received_ms, strict=True)
+    ]
+    assert len(waits_ms) == 10
+    assert max(waits_ms) - min(waits_ms) < 500
+    assert (list_photos(run), run.errors) == ([1_000_000], [])
+    assert reader.received_bytes < 1.5 * 1_000_000
+
+
+@pytest.mark.parametrize("reader", [SAMPLE, PHONE, SAVER], ids=["new ID", "kept ID", "state"])
+def test_a_reader_who_looks_while_the_sender_has_closed_amid_a_photo_gets_it_later(model, reader):
+    """Bob looks after half a day, and after a day and a half. Ann is back after a day."""
+    closings = [
+        disrupt("restart", 10, 25),
+        disrupt("restart", 3, 17, member=1),
+        disrupt("restart", 27, 23, member=1),
+        disrupt("restart", 57, 5, member=1),
+    ]
+    leaps = [Leap(at_s, DAY_S // 2) for at_s in (15, 30, 47, 60)]
+
+    run = play_photos(
+        model,
+        SEND_THE_START + "at(8, () => emitPhoto(200_000))",
+        members=[PHONE, reader],
+        disruptions=closings,
+        leaps=leaps,
+        length_s=70,
+    )
+
+    assert (list_photos(run), list_codes(run)[1]) == ([200_000], [])
+
+
+def test_a_reader_whose_photo_the_server_evicts_meanwhile_gets_the_notice(model):
+    habit = "if (!isSender) device.limitRate(500_000)\nat(35, () => emitPhoto(600_000))"
+    cores = AgedServers(AccessSettings(), {}, 200_000)
+
+    run = play_photos(model, habit, cores=cores, length_s=160)
+
+    assert (list_photos(run), list_codes(run)[1]) == ([], ["events_missed"])
+
+
+@pytest.mark.parametrize(("ttl_s", "expected"), [(12, []), (40, [300_000])])
+def test_a_photo_arrives_only_if_its_last_fragment_comes_within_its_ttl(model, ttl_s, expected):
+    """Bob's line needs about 15 s for the photo."""
+    habit = f"""
+    if (!isSender) device.limitRate(250_000, 1000)
+    at(5, () => emitPhoto(300_000, {{ ttl: {1000 * ttl_s} }}))"""
+
+    run = play_photos(model, habit, length_s=60)
+
+    assert list_photos(run) == expected
+
+
+def test_a_room_with_the_released_module_and_a_plain_peer_shares_photos(model):
+    """A plain peer of 0.5.4 spoils room.emit(), and gets its own large event in parts."""
+    members = [PHONE, replace(PHONE, module=RELEASE), replace(PHONE, module=False), PHONE]
+    habit = """
+    const sizes = { 100: 100_000, 101: 100_001, 102: 100_002 }
+    const size = sizes[device.address.split('.')[2]]
+    options.sharedKey = sharedKey
+    const emitter = module ? room : peer
+    if (size) setTimeout(() => emitter.emit('photo', makePhoto(size)), 8000)"""
+
+    run = play_photos(model, habit, members=members, length_s=70)
+
+    assert {100_000, 100_001} <= set(list_photos(run, 2))
+    for member in (1, 3):
+        assert sorted(list_photos(run, member)) == [100_000, 100_001, 100_002]
+
+
+def test_several_large_direct_messages_arrive_whole(model):
+    habit = """
+    room.on('#join', member => {
+      for (const size of [500_000, 500_001]) at(5, () => member.emit('photo', makePhoto(size)))
+    })"""
+
+    run = play_photos(model, habit, members=[HOME] * 2, length_s=40)
+
+    assert (sorted(list_photos(run)), run.errors) == ([500_000, 500_001], [])
+
+
+# --- full tables and bad input
+
+# Such packets would take long to send, so this hands them to the peer as if they had arrived.
+RECEIVE = """
+const [template] = await room.emit('other', 'x')
+const makeId = number => Buffer.from(`${number}`.padEnd(32))
+let serial = 0
+function receive(head, index, message) {
+  const packetId = makeId(index === 0 ? head : `f${(serial++).toString(36)}`)
+  const fields = { packetId, previousId: makeId(head), index, message, hops: 16 }
+  return core._onPublish(Object.assign(template.copy(), fields), 1, '198.18.0.1')
+}
+"""
+
+
+def test_too_many_unfinished_events_give_a_notice_and_cost_no_later_photo(model):
+    habit = f"""
+    if (!isSender) setTimeout(async () => {{ {RECEIVE}
+      for (let head = 0; head < 7; head++) {{
+        await receive(head, 0, {{ indexes: 7800, size: 7_900_000, meta: {{}} }})
+        for (let index = 1; index < 7800; index++) await receive(head, index, template.message)
+      }}
+    }}, 3000)
+    at(8, () => emitPhoto(100_000))"""
+
+    run = play_photos(model, habit, length_s=12)
+
+    assert (list_photos(run), list_codes(run)[1]) == ([100_000], ["events_missed"])
+
+
+def test_a_damaged_head_does_no_harm(model):
+    habit = f"""
+    if (!isSender) setTimeout(async () => {{ {RECEIVE}
+      const heads = [
+        null,
+        Buffer.from('no JSON'),
+        {{ indexes: 0, size: 1, meta: {{}} }},
+        {{ indexes: 1, size: 2 ** 40, meta: {{}} }},
+        {{ indexes: 1, size: 10, meta: null }}
+      ]
+      for (const [head, content] of heads.entries()) {{
+        await receive(head, 0, content)
+        await receive(head, 1, template.message)
+      }}
+    }}, 3000)
+    at(8, () => emitPhoto(3000))"""
+
+    run = play_photos(model, habit, length_s=12)
+
+    assert (list_photos(run), run.errors) == ([3000], [])
