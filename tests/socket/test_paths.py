@@ -83,7 +83,12 @@ def test_a_phone_and_a_home_keep_their_direct_path_between_rare_messages(model):
 
 
 def test_a_direct_path_that_dies_gives_way_to_the_relay(model):
+    """These messages go out once, so no missing receipt shows that the path has died."""
     habit = """
+    room.on('#join', member => {
+      const { emit } = member
+      member.emit = (name, value) => emit(name, value, { ttl: 100 })
+    })
     const send = device.send.bind(device)
     setTimeout(() => {
       device.send = (...datagram) => datagram[3].startsWith('198.18.') || send(...datagram)

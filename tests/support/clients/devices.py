@@ -70,12 +70,12 @@ def now_ms():
 
 
 class Device:
-    """A host behind a NAT. Its line loses nothing, because the reference peer never retransmits."""
+    """A host behind a NAT. Its line loses nothing, unless it has a `link`."""
 
-    def __init__(self, scene, user="", addresses=None, kind=NatKind.SYMMETRIC):
+    def __init__(self, scene, user="", addresses=None, kind=NatKind.SYMMETRIC, link=None):
         """Its resolver answers from the dictionary `addresses`, which a test may change."""
         self.user = user
-        self.site = scene.world.site(f"home{len(scene.world.namespaces.all)}", kind)
+        self.site = scene.world.site(f"home{len(scene.world.namespaces.all)}", kind, link=link)
         self._folder = scene.folder / self.site.name
         self._folder.mkdir()
         self.namespace = self.site.hosts[0].namespace

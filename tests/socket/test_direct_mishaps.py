@@ -1,0 +1,162 @@
+"""Direct messages arrive once and in order through each mishap, in virtual time."""
+
+from dataclasses import replace
+
+import pytest
+
+from srpnode.core.access_settings import AccessSettings
+from tests.socket.conversations import (
+    HOME,
+    NO_EVENTS,
+    assert_promise,
+    cut_direct_paths,
+    list_delays_ms,
+)
+from tests.socket.scenes import ANN, BOB, PHONE, RESTART, Servers, disrupt, list_notes, play
+from tests.support.lab.model.populations import SYMMETRIC, Disruption, Outage
+
+pytestmark = pytest.mark.full
+
+FOUR = [HOME, PHONE, HOME, PHONE]
+SLEEP = """
+if (device.address === '198.18.100.100') setTimeout(() => {{
+  device.wakesMs = device.clock.ms + {seconds} * 1000
+}}, 20_000)
+"""
+# Notes the way of each small message that leaves.
+NOTE_WAYS = """
+peer.on('#send', ({ type, index }, _port, address) => {
+  if (type === 6 && index < 0) note(address.startsWith('198.51.') ? 'relayed' : 'direct')
+})
+"""
+
+
+def move(nat, at_s=20, member=0):
+    return Disruption("changeNetwork", member, at_s, at_s + 1, nat=nat)
+
+
+def name_own_servers(*members):
+    """Each member names only one of two linked servers."""
+    lists = "entries.slice(0, 2)", "entries.slice(2)"
+    return [
+        replace(member, start=f"return connect(options, {lists[number % 2]})")
+        for number, member in enumerate(members)
+    ]
+
+
+def restart_server(at_s):
+    return Servers(AccessSettings(), {at_s: RESTART})
+
+
+MISHAPS = {
+    "loss": lambda: {"loss": 0.03},
+    "dead direct paths": lambda: {"habit": cut_direct_paths(20)},
+    "sleep": lambda: {"habit": SLEEP.format(seconds=45), "length_s": 80},
+    "move": lambda: {"disruptions": [move(SYMMETRIC)]},
+    "move between linked servers": lambda: {
+        "disruptions": [move(SYMMETRIC)],
+        "members": name_own_servers(*FOUR),
+        "servers": 2,
+    },
+    "server restart": lambda: {"cores": restart_server(25)},
+    "outage": lambda: {"outages": [Outage(0, 20, 60)], "length_s": 100},
+    "loss, move and restart": lambda: {
+        "loss": 0.03,
+        "disruptions": [move(SYMMETRIC)],
+        "cores": restart_server(25),
+        "length_s": 80,
+    },
+    "private server": lambda: {
+        "habit": cut_direct_paths(20),
+        "members": [replace(HOME, token=ANN), replace(HOME, token=BOB)],
+        "cores": Servers(),
+    },
+}
+
+
+@pytest.mark.parametrize("mishap", MISHAPS)
+def test_four_members_lose_no_message(model, mishap):
+    run = play(model, **{"members": FOUR, "length_s": 60} | MISHAPS[mishap]())
+
+    assert_promise(run)
+
+
+def test_messages_of_20_kb_arrive_whole_on_a_lossy_line(model):
+    habit = """
+    const filling = 'x'.repeat(20_000)
+    room.on('#join', member => {
+      const send = member.emit
+      member.emit = (_name, text) => send('large', text + filling)
+    })
+    room.on('large', value => {
+      const isWhole = String(value).endsWith(filling)
+      note(isWhole ? String(value).slice(0, -filling.length) : 'damaged')
+    })"""
+
+    run = play(model, habit + "\n" + NO_EVENTS, members=[HOME, PHONE], loss=0.03, length_s=40)
+
+    for sender, receiver in run.journals, reversed(run.journals):
+        texts = [text for _, way, _, text in sender.sent if way == "send"]
+        assert list_notes(receiver)[-15:] == texts[-15:]
+    assert [each.errors for each in run.journals] == [[], []]
+
+
+@pytest.mark.parametrize("mover", [0, 1])
+@pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
+@pytest.mark.parametrize("servers", [1, 2])
+def test_messages_go_on_within_five_seconds_of_a_move(model, servers, members, mover):
+    members = name_own_servers(*members) if servers == 2 else members
+    scene = {"members": members, "servers": servers, "disruptions": [move(SYMMETRIC, 20, mover)]}
+
+    run = play(model, NO_EVENTS, every_s=1, length_s=60, **scene)
+
+    assert max(list_delays_ms(run)) < 5000
+
+
+def test_a_dead_direct_path_delays_messages_by_under_three_seconds(model):
+    run = play(model, cut_direct_paths(20), members=[HOME] * 2, length_s=200)
+
+    assert max(list_delays_ms(run)) < 3000
+
+
+@pytest.mark.parametrize("members", [[HOME] * 2, [HOME, PHONE]], ids=["homes", "home and phone"])
+@pytest.mark.parametrize(
+    "mishap",
+    [
+        {"disruptions": [disrupt("stall", 20, 1.5)]},
+        {"disruptions": [disrupt("stall", 20, 6)]},
+        {"disruptions": [disrupt("cut", 20, 10)]},
+        {"habit": cut_direct_paths(20, 40)},
+        {"habit": SLEEP.format(seconds=45), "length_s": 100},
+    ],
+    ids=["short stall", "long stall", "cut", "dead path", "sleep"],
+)
+def test_a_pair_returns_to_its_direct_path(model, members, mishap):
+    scene = {"members": members, "every_s": 0.5, "length_s": 70, "habit": ""} | mishap
+    scene["habit"] += NO_EVENTS + NOTE_WAYS
+
+    run = play(model, seed=3, **scene)
+
+    assert_promise(run)
+    for member in run.journals:
+        ways = list_notes(member)
+        assert (ways[10], ways[-1]) == ("direct", "direct")
+
+
+def test_two_homes_are_direct_again_after_ten_minutes_of_sleep(model):
+    habit = SLEEP.format(seconds=600) + NO_EVENTS + NOTE_WAYS
+
+    run = play(model, habit, members=[HOME] * 2, every_s=5, length_s=720)
+
+    list_delays_ms(run, from_s=660)
+    assert [list_notes(member)[-1] for member in run.journals] == ["direct"] * 2
+
+
+def test_an_idle_channel_is_silent(model):
+    habit = """
+    room.on('#join', member => member.emit('hello', 'hi'))
+    setTimeout(() => peer.on('#send', ({ type }) => type === 6 && note('stream')), 10_000)"""
+
+    run = play(model, habit, members=[HOME] * 2, is_idle=True, length_s=200)
+
+    assert [member.notes for member in run.journals] == [[], []]

@@ -1,0 +1,236 @@
+"""The sender of a direct message learns what became of it, in virtual time."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.socket.conversations import (
+    FOR_EVER_S,
+    HOME,
+    SCRIPT,
+    list_heard,
+    list_noted,
+    map_outcomes,
+)
+from tests.socket.scenes import PHONE, disrupt, list_codes, play
+from tests.support.lab.model.populations import Outage
+from tests.support.lab.model.runner import RELEASE, Model
+
+pytestmark = pytest.mark.full
+
+QUITS = disrupt("restart", 10, FOR_EVER_S, member=1)
+
+
+def act(model, script, **changes):
+    return play(model, SCRIPT + script, **{"members": [HOME] * 2, "is_idle": True} | changes)
+
+
+def test_sent_resolves_when_the_member_has_the_message(model):
+    run = act(
+        model,
+        "at(15, () => tell('a'))",
+        disruptions=[disrupt("cut", 10, 20, member=1)],
+        length_s=40,
+    )
+
+    sender, receiver = run.journals
+    ((*_, heard_ms),) = list_noted(receiver, "heard")
+    ((_, outcome, told_ms),) = list_noted(sender, "outcome")
+    assert outcome == "confirmed"
+    assert run.start_ms + 30_000 < heard_ms < told_ms < heard_ms + 100
+
+
+def test_messages_keep_the_order_of_emits_that_nobody_awaits(model):
+    script = """at(10, () => {
+      for (let number = 0; number < 40; number++) tell(`${number}`.padEnd(number % 4 ? 20 : 9000))
+    })"""
+
+    run = act(model, script, loss=0.05)
+
+    assert [int(text) for text in list_heard(run.journals[1])] == list(range(40))
+    assert set(map_outcomes(run.journals[0]).values()) == {"confirmed"}
+
+
+def test_messages_before_the_first_hello_arrive_once_and_in_order(model):
+    """`room.peers` lists a member before `#join` fires. The first hellos are lost."""
+    script = """
+    const send = device.send.bind(device)
+    let hellos = 0
+    device.send = (data, ...to) => (data.includes('srp/hello') && hellos++ < 3) || send(data, ...to)
+    const add = room.peers.set.bind(room.peers)
+    room.peers.set = (peerId, member) => {
+      if (!room.peers.has(peerId)) queueMicrotask(() => ((partner = member), tell('a'), tell('b')))
+      return add(peerId, member)
+    }"""
+
+    run = act(model, script, members=[PHONE] * 2)
+
+    assert [list_heard(each) for each in run.journals] == [["a", "b"]] * 2
+    assert list_codes(run) == [[], []]
+
+
+@pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
+def test_a_member_that_quits_amid_a_conversation_causes_one_quiet_error(model, members):
+    script = """
+    at(12, () => setInterval(() => tell(`${Date.now()}`), 5000))
+    at(12, () => setInterval(() => tell(`${Date.now()}!`, { ttl: 2000 }), 7000))"""
+
+    run = act(model, script, members=members, disruptions=[QUITS], length_s=300)
+
+    sender, gone = run.journals
+    assert [error[:2] for error in list_noted(sender, "error")] == [("undelivered", gone.peer_id)]
+    assert set(map_outcomes(sender).values()) == {"undelivered"}
+    assert (len(sender.leaves), run.errors) == (1, [])
+
+
+def test_a_member_that_quits_with_everything_confirmed_causes_no_error(model):
+    run = act(model, "at(5, () => tell('a'))", disruptions=[QUITS], length_s=130)
+
+    assert (len(run.journals[0].leaves), list_codes(run)) == (1, [[], []])
+
+
+def test_nothing_is_sent_again_to_a_member_that_has_restarted(model):
+    script = "at(12, () => tell('before')); at(40, () => tell('after'))"
+
+    run = act(model, script, disruptions=[disrupt("restart", 10, 5, member=1)], length_s=50)
+
+    sender, receiver = run.journals
+    assert list_heard(receiver) == ["after"]
+    assert map_outcomes(sender) == {"before": "undelivered", "after": "confirmed"}
+    assert list_codes(run) == [["undelivered"], []]
+
+
+def test_the_sender_gives_up_after_two_minutes_without_a_server_and_then_goes_on(model):
+    script = "at(20, () => tell('lost')); at(260, () => tell('later'))"
+
+    run = act(model, script, members=[PHONE] * 2, outages=[Outage(0, 15, 200)], length_s=280)
+
+    sender, receiver = run.journals
+    assert map_outcomes(sender) == {"lost": "undelivered", "later": "confirmed"}
+    assert (list_heard(receiver), list_codes(run)) == (["later"], [["undelivered"], []])
+
+
+def test_sent_rejects_when_the_peer_closes(model):
+    script = "at(12, () => tell('a')); at(15, () => core.close())"
+
+    run = act(model, script, disruptions=[QUITS])
+
+    assert (map_outcomes(run.journals[0]), list_codes(run)) == ({"a": "closed"}, [[], []])
+
+
+@pytest.mark.parametrize("module", [RELEASE, False])
+def test_another_program_gets_each_message_at_once_and_cannot_confirm(model, module):
+    script = """
+    if (isSender) room.on('#join', () => tell('greeting'))
+    at(10, () => tell('early'.padEnd(3000)))
+    at(50, () => tell('late'))"""
+
+    run = act(model, script, members=[HOME, replace(HOME, module=module)], length_s=52)
+
+    sender, receiver = run.journals
+    assert [text.strip() for text in list_heard(receiver)] == ["greeting", "early", "late"]
+    assert list_noted(receiver, "heard")[1][-1] < run.start_ms + 10_000
+    assert list(map_outcomes(sender).values()) == ["unconfirmable"] * 3
+    assert list_codes(run) == [[], []]
+
+
+def test_the_greeting_for_the_released_module_is_repeated():
+    """In rc.8, that module cannot read our hello, so it sends no echo."""
+    script = """
+    if (isSender) room.on('#join', async () => {
+      await sleep(0.01)
+      const send = device.send
+      device.send = (data, ...to) => data.includes('srp/hello') && send.call(device, data, ...to)
+      setTimeout(() => (device.send = send), 100)
+      tell('greeting')
+    })"""
+
+    with Model("0.5.4") as model:
+        run = act(model, script, members=[HOME, replace(HOME, module=RELEASE)])
+
+    assert list_heard(run.journals[1]) == ["greeting"]
+
+
+@pytest.mark.parametrize("mishap", ["cut", "stall"])
+@pytest.mark.parametrize("size", [20, 30_000])
+def test_a_message_never_arrives_after_its_ttl_and_holds_up_no_later_one(model, mishap, size):
+    script = f"""at(12, () => {{
+      tell('first')
+      tell('command'.padEnd({size}), {{ ttl: 5000 }})
+      tell('patient', {{ ttl: 60_000 }})
+      tell('last')
+    }})"""
+
+    run = act(model, script, disruptions=[disrupt(mishap, 10, 20, member=1)], length_s=40)
+
+    sender, receiver = run.journals
+    assert list_heard(receiver) == ["first", "patient", "last"]
+    text, outcome, at_ms = list_noted(sender, "outcome")[0]
+    assert (text.strip(), outcome) == ("command", "undelivered")
+    assert at_ms < run.start_ms + 17_000
+    assert list_codes(run) == [["undelivered"], []]
+
+
+@pytest.mark.parametrize("member", [0, 1])
+@pytest.mark.parametrize("back_s", [-3600, 3600])
+def test_a_ttl_does_not_depend_on_the_clocks(model, member, back_s):
+    script = "at(15, () => tell('command', { ttl: 2000 }))"
+
+    run = act(model, script, disruptions=[disrupt("setClockBack", 10, back_s, member)])
+
+    assert list_heard(run.journals[1]) == ["command"]
+    assert map_outcomes(run.journals[0]) == {"command": "confirmed"}
+
+
+def test_a_position_goes_out_once_overtakes_and_is_never_too_old(model):
+    script = """at(10, async () => {
+      device.loss = 1
+      tell('repeated')
+      tell('lost', { ttl: 100 })
+      await sleep(0.05)
+      device.loss = 0
+      tell('position', { ttl: 100 })
+    })
+    at(22, () => tell('stalled', { ttl: 100 }))"""
+
+    run = act(model, script, disruptions=[disrupt("stall", 18, 8, member=1)])
+
+    sender, receiver = run.journals
+    assert list_heard(receiver) == ["position", "repeated", "stalled"]
+    assert map_outcomes(sender)["position"] == "unconfirmable"
+    assert list_codes(run) == [[], []]
+
+
+def test_an_emit_that_rejects_holds_up_no_later_one(model):
+    script = """at(10, () => {
+      tell('x'.repeat(8_000_001))
+      tell('meta'.padEnd(2000), { meta: { title: 'x'.repeat(2000) } })
+      tell('next')
+    })"""
+
+    run = act(model, script)
+
+    sender, receiver = run.journals
+    assert sorted(map_outcomes(sender).values()) == ["confirmed", "too_large", "too_large"]
+    assert (list_heard(receiver), list_codes(run)) == (["next"], [[], []])
+
+
+def test_a_changed_or_repeated_packet_is_not_delivered_and_confirms_nothing(model):
+    """The line damages one byte of every third packet, and doubles the others."""
+    script = """
+    setTimeout(() => {
+      const send = device.send.bind(device)
+      let count = 0
+      device.send = (data, ...to) => {
+        const copy = Buffer.from(data)
+        if (data[4] === 6 && count++ % 3 === 0) copy[copy.length - 4] ^= 1
+        else send(copy, ...to)
+        send(copy, ...to)
+      }
+    }, 8000)
+    at(10, () => [...'abcdef'].forEach(letter => tell(letter)))"""
+
+    run = act(model, script)
+
+    assert list_heard(run.journals[1]) == list("abcdef")
+    assert set(map_outcomes(run.journals[0]).values()) == {"confirmed"}

@@ -1,0 +1,37 @@
+// The types that the files of the channel share.
+
+type Timers = { set(action: () => void, ms: number): unknown; clear(timer: unknown): void }
+/** What a relay needs: the cluster, and the peer IDs of the receiver and the sender. */
+type Route = { clusterId: Uint8Array; usr3: Uint8Array; usr4: Uint8Array }
+/** A relay, or the member's own endpoint with the socket that reaches it. */
+type Way = Endpoint & { isDirect?: boolean; socket?: UdpSocket }
+/** See ways.js. */
+type Paths = {
+    listDetours(attempt: number): Way[]
+    findUnusedDirect(): Way | undefined
+    take(way: Way): void
+}
+/** See docs/internals/socket-channel.md. */
+type Stamp = { kind: number; seq?: number; floor?: number; serial: number; timeMs?: number }
+/** `refused` is for a message whose emit() has rejected. */
+type DirectOutcome = 'confirmed' | 'undelivered' | 'unconfirmable' | 'closed' | 'refused'
+type DirectMessage = {
+    packets?: Decoded[] // none while the peer seals it
+    bytes: number
+    numberedParts: number
+    expiresMs?: number
+    timer?: unknown
+    outcome?: Promise<DirectOutcome>
+    settle?: (outcome: DirectOutcome) => void
+}
+/** One packet of a message. */
+type Part = {
+    message: DirectMessage
+    packet: Decoded
+    isLast: boolean
+    seq: number
+    bytes: number
+    state?: 'flying' | 'lost' | 'held'
+    serial?: number // of its last transmission
+    sentMs?: number
+}
