@@ -143,10 +143,12 @@ def test_a_pair_returns_to_its_direct_path(model, members, mishap):
         assert (ways[10], ways[-1]) == ("direct", "direct")
 
 
-def test_two_homes_are_direct_again_after_ten_minutes_of_sleep(model):
+@pytest.mark.parametrize("other", [PHONE, HOME], ids=["phone", "home"])
+def test_a_pair_is_direct_again_after_ten_minutes_of_sleep(model, other):
+    """The NATs have closed the old path by then."""
     habit = SLEEP.format(seconds=600) + NO_EVENTS + NOTE_WAYS
 
-    run = play(model, habit, members=[HOME] * 2, every_s=5, length_s=720)
+    run = play(model, habit, members=[HOME, other], every_s=5, length_s=780)
 
     list_delays_ms(run, from_s=660)
     assert [list_notes(member)[-1] for member in run.journals] == ["direct"] * 2

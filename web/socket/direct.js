@@ -123,6 +123,21 @@ export class DirectMessages {
     this.#core.rates.delete(`C:${endpointOf(from)}`)
   }
 
+  /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
+  punchAgain = (onIntro, packet, ...rest) => {
+    const introduce = () => onIntro(packet, ...rest)
+    const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
+    const isRepeatedCall = Boolean(rest[3]) // by the peer itself, with the progress of its attempt
+    return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
+  }
+
+  /** @type {Wrapper} for `_onConnection` */
+  notePunched = async (accept, ...values) => {
+    const [, peerId, port, address, proxy] = values
+    await accept(...values)
+    if (!proxy) this.#ways.noteConnection(peerId, { address, port })
+  }
+
   /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => Promise<void>} */
   async #send(peerId, packet, to) {
     const data = await Packet.encode(packet)

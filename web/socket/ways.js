@@ -1,9 +1,13 @@
 // Knows the ways to each member, for its channel: the relays, and the direct path that it has had.
 //
-// The peer forgets a member's own endpoint as soon as a server relays one of its messages.
+// The peer forgets a member's own endpoint as soon as a server relays one of its messages. It also
+// never punches towards a member that it lists, although NATs close a path that is not used.
 
+import { NAT } from 'socket:network'
 import { REMEMBERED_MEMBERS, findAt, setNewest } from './base.js'
 import { findLive, isLost } from './servers.js'
+
+const FURTHER_PUNCHES = 2 // for each direct path that is lost
 
 export class Ways {
   #core
@@ -13,6 +17,8 @@ export class Ways {
   #partners
   /** @type {Map<string, Way>} by peer ID */
   #direct = new Map()
+  /** @type {Map<string, number>} by peer ID, since its direct path last worked */
+  #punches = new Map()
 
   /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor({ core, entries, relays, partners }) {
@@ -33,15 +39,41 @@ export class Ways {
 
   /** @type {(peerId: string, from: Endpoint) => void} of a packet that the member has written */
   noteSource(peerId, from) {
-    /** @type {Partner} */
-    const listed = findAt(this.#core.peers, from)
-    const isRelay =
-      this.#relays.findLinked(from) || this.#entries.some(each => each.hasBeenAt(from))
-    if (isRelay || (listed && listed.peerId !== peerId)) return
+    if (this.#isRelay(peerId, from)) return
     const known = this.#direct.get(peerId)
     const way = known && findAt([known], from) ? known : { ...from, isDirect: true }
     way.socket = this.#partners.find(peerId)?.socket ?? way.socket
     setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS)
+    if (this.#isInUse(peerId, way)) this.#punches.delete(peerId)
+  }
+
+  /**
+   * Lets the peer act on an introduction although it lists the member. Both ends get the same one.
+   * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
+   */
+  punchAgain({ message }, introduce) {
+    const { requesterPeerId: peerId, natType, address, port } = message
+    const { gate } = this.#core
+    const partner = this.#core.getPeer(peerId)
+    const isRelayed = partner && this.#isRelay(peerId, partner.proxy ?? partner)
+    const canPunch = NAT.connectionStrategy(this.#core.natType, natType) !== NAT.STRATEGY_PROXY
+    const punches = this.#punches.get(peerId) ?? 0
+    const isDue =
+      this.#direct.has(peerId) && punches < FURTHER_PUNCHES && !gate.has(`CONN${peerId}`)
+    if (!isRelayed || !canPunch || !isDue) return introduce()
+    setNewest(this.#punches, peerId, punches + 1, REMEMBERED_MEMBERS)
+    gate.delete(peerId + address + port) // it would skip this one if another has come lately
+    partner.connected = false
+    const attempt = introduce()
+    partner.connected = true
+    return attempt
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => void} the peer has connected to the member there */
+  noteConnection(peerId, at) {
+    if (!this.#punches.has(peerId) || this.#isRelay(peerId, at)) return
+    const way = { ...at, isDirect: true, socket: this.#partners.find(peerId)?.socket }
+    setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS) // the channel probes a new way soon
   }
 
   /** @type {(peerId: string, data: Uint8Array, to?: Endpoint) => void} by default on its path */
@@ -70,6 +102,14 @@ export class Ways {
     const others = [...this.#relays.listLinked(), ...entries].filter(each => each !== best)
     const ways = [this.#direct.get(peerId), best, others[attempt % others.length]]
     return ways.filter(way => way && !this.#isInUse(peerId, way))
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => boolean} a server or another member */
+  #isRelay(peerId, at) {
+    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    /** @type {Partner} */
+    const listed = findAt(this.#core.peers, at)
+    return Boolean(listed) && listed.peerId !== peerId
   }
 
   /** @type {(peerId: string, way: Way) => boolean} */
