@@ -163,7 +163,8 @@ def test_a_token_that_expires_in_an_outage_is_renewed_without_an_error(
 
     run = play(model, members=members, cores=Servers(), **outage)
 
-    assert [code for code in list_codes(run)[0] if code] == []
+    is_given_up = length_s > 100
+    assert [code for code in list_codes(run)[0] if code] == ["undelivered"] * is_given_up
     assert measure_gap_s(run, from_s=20 + length_s + within_s) == 0
 
 

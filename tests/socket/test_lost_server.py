@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.socket.conversations import list_delays_ms
 from tests.socket.scenes import ANN, BOB, PHONE, Servers, disrupt, measure_gap_s, play
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import Outage
@@ -37,11 +38,11 @@ def measure_lateness_s(run):
     [[Outage(0, 20, 40), Outage(1, 85)], [Outage(1, 20, 40), Outage(0, 85)]],
     ids=["first, then second", "second, then first"],
 )
-def test_each_lost_server_costs_four_seconds_of_direct_messages_and_no_event(model, outages):
+def test_each_lost_server_delays_direct_messages_by_seconds_and_costs_no_event(model, outages):
     run = play(model, outages=outages, length_s=100, **TWO_SERVERS)
 
     outcome = count([run])
-    assert 0 < measure_gap_s(run) <= GAP_S
+    assert 500 < max(list_delays_ms(run)) <= 1000 * GAP_S
     assert (outcome.lost_publishes, outcome.repeats, run.errors) == (0, 0, [])
     assert measure_lateness_s(run) < 10
 

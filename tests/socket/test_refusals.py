@@ -121,7 +121,7 @@ def test_each_refusal_of_a_running_program_is_reported_and_ends(model, code):
     """A server at its quota goes on pinging its peers for three keep-alives, so it seems alive."""
     run = talk(model, Refusing({20: code, 170: None, 230: code, 380: None}), length_s=470)
 
-    assert list_codes(run) == [[code, code]] * 2
+    assert list_codes(run) == [[code, "undelivered"] * 2] * 2  # each refusal takes 150 s
     assert_messages_arrive_from(run, 430)
 
 

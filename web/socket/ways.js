@@ -63,6 +63,7 @@ export class Ways {
     if (!isRelayed || !canPunch || !isDue) return introduce()
     setNewest(this.#punches, peerId, punches + 1, REMEMBERED_MEMBERS)
     gate.delete(peerId + address + port) // it would skip this one if another has come lately
+    Object.assign(this.#core, { bdpCache: [] }) // it would guess the same ports as last time
     partner.connected = false
     const attempt = introduce()
     partner.connected = true
