@@ -28,7 +28,7 @@ peer.on('#error', ({ code, peerId }) => note(['error', code, peerId]))
 def cut_direct_paths(from_s, until_s=FOR_EVER_S):
     return f"""{{
     const send = device.send.bind(device)
-    const lose = (...datagram) => datagram[3].startsWith('198.51.') && send(...datagram)
+    const lose = (...datagram) => datagram[3].startsWith('198.18.') || send(...datagram)
     setTimeout(() => (device.send = lose), {1000 * from_s})
     setTimeout(() => (device.send = send), {1000 * until_s})
     }}"""

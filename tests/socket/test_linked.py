@@ -65,7 +65,7 @@ def test_a_pair_finds_a_common_relay_after_a_move(model, nat, mover, names, acce
 
 
 def test_a_proof_for_a_server_that_is_no_entry_names_that_server(model):
-    run = talk(model, (FIRST, SECOND), SYMMETRIC, "private", habit=NOTE_PROOFS)
+    run = talk(model, (FIRST, SECOND), SYMMETRIC, "private", habit=NOTE_PROOFS, length_s=70)
 
     proofs = {tuple(proof) for journal in run.journals for proof in list_notes(journal)}
     assert proofs == {(f"198.51.100.{n}", size) for n in (1, 2) for size in (1, 18)}

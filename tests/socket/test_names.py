@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.socket.conversations import cut_direct_paths, list_delays_ms
 from tests.socket.scenes import (
     ANN,
     PHONE,
@@ -60,7 +61,7 @@ def test_a_pair_follows_two_moves_within_a_minute_and_loses_no_event(model, form
 
     run = connect_to(model, FORMS[form], moves=moves, length_s=200)
 
-    assert 0 < measure_gap_s(run) < 60
+    assert 1000 < max(list_delays_ms(run)) < 60_000
     assert count([run]).lost_publishes == 0
     assert (run.errors, list_codes(run)) == ([], [[], []])
 
@@ -135,10 +136,10 @@ def test_a_pong_without_the_challenge_moves_no_entry_to_the_resolved_address(mod
 
 def test_no_message_goes_to_the_address_that_a_relay_has_left(model):
     """A relay pong lists its member at the server's endpoint, as after a change of ports."""
-    habit = f"""
+    habit = f"""{cut_direct_paths(10)}
     peer.on('#send', ({{ type }}, _port, address) => {{
       const hasMoved = core.peers.every(each => !each.indexed || each.address !== '{FIRST}')
-      if (type === 6 && hasMoved) note(address)
+      if (type === 6 && hasMoved && !address.startsWith('198.18.')) note(address)
     }})"""
     members = [Member(PORT, start=f"return connect(options, '{NAME}')")] * 2
     changes = {"disruptions": [disrupt("changePorts", 10)], "records": {NAME: FIRST}}
