@@ -14,6 +14,7 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from srpnode import parse
 from srpnode.cli.formatting import show, table
 from srpnode.config import load as configuration
 from srpnode.config import locations
@@ -26,7 +27,7 @@ from srpnode.daemon.state import histories
 from srpnode.errors import OperatorError
 from srpnode.history import identity
 from srpnode.history.engine import UNLIMITED, Engine, Room, is_identity
-from srpnode.history.engines import create_engine, engine_name, location
+from srpnode.history.engines import create_engine, database_path, engine_name, location
 from srpnode.history.kinds import find_kind
 from srpnode.history.purge import Purge
 from srpnode.process import state_dir
@@ -40,6 +41,7 @@ NO_CONFIGURATION = (
     "warning: without a configuration, the names and retention of applications are unknown; "
     "pass the server's file with -c"
 )
+COPIES_STAY = "devices keep their copies, and each linked server needs the same command"
 
 Result = tuple[Any, RenderableType]  # for --json, and for people
 
@@ -72,6 +74,8 @@ def history(options: argparse.Namespace) -> int:
 
 async def _run(config: Config, options: argparse.Namespace) -> Result:
     known = histories.KnownHistories(config.state_dir, Journal("error"))
+    if options.action == "purge" and _is_relay_only(config, known):
+        return _purge_only_cache(config, options)
     if options.action != "import":
         store.require_file(config, known)
     elif engine_name(config) == "sqlite":  # a restore comes before the service's first start
@@ -99,6 +103,9 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
         usage = await engine.usage()
         if not options.application:
             return await _list_applications(engine, config, usage)
+        wanted = store.resolve(config, options.application)
+        if options.action == "purge" and not any(store.is_cluster(at, wanted) for at in usage):
+            return _purge_only_cache(config, options)
         cluster = store.find_cluster(config, usage, options.application)
         if options.action == "purge":
             return await _purge(engine, config, cluster, options)
@@ -200,13 +207,10 @@ async def _purge(
         text += "an import restores them even if users erase them meanwhile"
     packets = 0
     try:
-        request = {"cluster": cluster.hex(), "room": options.room, "age_s": age_s, "bytes": size}
-        answer = control.ask(config, "purge", **request)
-        if packets := answer["packets"]:
+        packets, warning = _purge_cache(config, cluster.hex(), options, size)
+        if packets:
             text += f", and {store.count(packets, 'packet')} in the node's cache"
-        if problem := answer["unsaved"]:
-            text += f"\nthe node cannot remember all purged packets ({problem}); "
-            text += "if it restarts while they would still be cached, purge again"
+        text += warning
     except OperatorError as error:
         text += f"\nthe node's cache was not purged: {error}"
     if options.room is not None and age_s is None and not size and not packets:
@@ -217,6 +221,50 @@ async def _purge(
     values = {"purged_values": purge.purged_values, "spared_values": purge.spared_values}
     figures = {"purged_bytes": size} | {key: count for key, count in values.items() if count}
     return figures, Text(text)
+
+
+def _is_relay_only(config: Config, known: histories.KnownHistories) -> bool:
+    """Whether the server neither has a store of history, nor misses one."""
+    if engine_name(config) != "sqlite" or database_path(config).exists():
+        return False
+    return not store.describe_missing(config, known, [])
+
+
+def _purge_only_cache(config: Config, options: argparse.Namespace) -> Result:
+    """Purges an application that has no history."""
+    try:
+        cluster = parse.hex_id(store.resolve(config, options.application))
+    except parse.InputError:
+        raise OperatorError(
+            f"{options.application} has no history, and is not in the configuration; "
+            "to purge its cached events, give the 64 digits of its cluster ID"
+        ) from None
+    try:
+        packets, warning = _purge_cache(config, cluster, options, 0)
+    except OperatorError as error:
+        problem = f"{options.application} has no history, and the node's cache was not purged"
+        raise OperatorError(f"{problem}: {error}") from None
+    if not packets and options.older_than is None:
+        where = "it" if options.room is None else "that room"
+        raise OperatorError(
+            f"{options.application} has no history, and the node's cache has no packet of {where}; "
+            "check the name and the IDs"
+        )
+    text = f"purged {store.count(packets, 'packet')} in the node's cache{warning}\n{COPIES_STAY}"
+    return {"purged_bytes": 0, "purged_packets": packets}, Text(text)
+
+
+def _purge_cache(
+    config: Config, cluster: str, options: argparse.Namespace, history_bytes: int
+) -> tuple[int, str]:
+    """Returns the number of packets, and a further line if needed. Raises OperatorError."""
+    request = {"cluster": cluster, "room": options.room, "age_s": options.older_than}
+    answer = control.ask(config, "purge", bytes=history_bytes, **request)
+    warning = ""
+    if problem := answer["unsaved"]:
+        warning = f"\nthe node cannot remember all purged packets ({problem}); "
+        warning += "if it restarts while they would still be cached, purge again"
+    return answer["packets"], warning
 
 
 # --- accept ---

@@ -127,7 +127,7 @@ def test_the_operator_is_told_at_what_age_packets_are_evicted():
 
     fill(world, 20, room=None, address="192.0.2.2")
 
-    ((name, text),) = observe(world)
+    ((name, text, _),) = observe(world)
     assert name == "cache_full"
     assert text.startswith("cache.max_bytes")
     assert text.endswith("packets are evicted after 17 min")

@@ -4,7 +4,7 @@ from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 from srpnode.core cimport srp
 from srpnode.core.state cimport State
 
-# The answer to the command LARGEST_ROOM. daemon/health/cache.py unpacks it.
+# The answer to the command LARGEST_ROOM. daemon/node/largest_room.py unpacks it.
 ctypedef struct Room:
     uint64_t bytes              # of the cache's memory
     uint8_t cluster_id[32]

@@ -54,10 +54,6 @@ SILENT_REMEDY = (
     "a stateless firewall must also admit UDP from that server's source ports 3511 and 3512; "
     "if it is gone for good, remove it from [[peer]] and reload"
 )
-CACHE_REMEDY = (
-    "raise that setting or use history, if clients miss events; "
-    "cache.max_bytes needs a restart, and the same value on linked servers"
-)
 MEMORY_REMEDY = "lower cache.max_bytes and restart, or give the service more memory"
 REFUSED_REMEDY = "if `srpnode check` reports an error, fix it before any restart; then reload"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
@@ -112,7 +108,7 @@ KINDS = {
     "backup_failed": (WARNING, backup.REMEDY),
     "memory_short": (WARNING, MEMORY_REMEDY),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
-    "cache_full": (WARNING, CACHE_REMEDY),
+    "cache_full": (WARNING, cache.EVICTION_REMEDY),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
     "restart_pending": (WARNING, "systemctl restart srpnode"),
     "reload_pending": (WARNING, "run `srpnode check`, then systemctl reload srpnode"),

@@ -2,10 +2,9 @@
 
 from srpnode.config.load import all_keys
 from srpnode.config.schema import Config
-from srpnode.daemon.health import conntrack
+from srpnode.daemon.health import cache, conntrack
 from srpnode.daemon.health.history import Found
 from srpnode.daemon.status import Facts
-from srpnode.process.units import duration
 
 HOLD_S = 300  # a limit stays reported so long after it was last reached
 # After a start, all clients return unvalidated, and one identity knows each before the other does.
@@ -82,13 +81,6 @@ IN_GATEWAY = {
 }
 
 
-def _describe_evictions(status: Facts) -> str:
-    """Names the lowest age. Evictions by a refill or a new reservation report none."""
-    ages_s = [item["gauges"].get("cache_eviction_age_s", 0) for item in status["identities"]]
-    age_s = min(filter(None, ages_s), default=0)
-    return f", so packets are evicted after {duration(age_s)}" if age_s else ""
-
-
 class Ceilings:
     """Remembers when each counter last grew."""
 
@@ -110,7 +102,7 @@ class Ceilings:
             if self._note(counter, total, status["uptime"]):
                 text = f"{setting} was reached ({counter})"
                 if counter == "cache_ejected":
-                    yield "cache_full", text + _describe_evictions(status)
+                    yield from cache.report_evictions(status, text)
                 elif counter in REMEDIES:
                     yield "limit_reached", text, REMEDIES[counter]
                 elif FIXED_AT_START.intersection(setting.split()):
