@@ -251,8 +251,8 @@ def count_old_packets(model, start):
     return list_notes(journal)[-1]
 
 
-def test_a_first_visit_gets_the_newest_4096_older_packets(model):
-    assert count_old_packets(model, "device.storage.clear()\n") == 4096
+def test_a_first_visit_gets_all_older_packets(model):
+    assert count_old_packets(model, "device.storage.clear()\n") == 4500
 
 
 def test_a_program_with_a_new_peer_id_gets_all_since_the_last_visit_of_its_device(model):
@@ -480,7 +480,7 @@ def test_a_program_that_is_there_gets_no_notice_of_evictions_or_a_lost_cache(mod
     assert list_codes(run) == [[], []]
 
 
-def test_a_first_visit_gets_no_notice(model):
+def test_a_first_visit_gets_no_notice_of_events_that_are_older_than_the_week(model):
     bob = replace(PHONE, start="device.storage.clear()\n" + CONNECT)
 
     assert list_codes(play_absence(model, 8 * DAY_S, bob)[1]) == [[], []]

@@ -8,9 +8,13 @@ import { readTrailer } from './verdict.js'
 
 export const FIRST_CURSOR = '00'.repeat(8)
 export const TOKEN_BYTES = 8
+export const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
 const SERVES_PAGES = 0x80 // among the traits in a pong
 const REQUEST_LABEL = 8 // in `usr1`
 const LISTING_LABEL = 2
+const HAS_STATE = 1 // the flags of a request
+const FIRST_VISIT = 2
+const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
   /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
 
@@ -19,16 +23,23 @@ export function servesPages(pong) {
   return Boolean(readTrailer(pong).traits & SERVES_PAGES)
 }
 
+/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
+export function readSkewS({ packetId }) {
+  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
+}
+
 /** @type {(packet: Decoded) => boolean} of a sync packet */
 export function isListing({ usr1 }) {
   return usr1.length === 1 && usr1[0] === LISTING_LABEL
 }
 
 /** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
-export function encodeRequest(room, { token, cursor, wanted, cookie, sinceS }) {
+export function encodeRequest(room, request) {
+  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit } = request
+  const flags = (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
   const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
-  const message = Buffer.from(text, 'hex')
+  const message = Buffer.from(text + toHex(flags, 1), 'hex')
   return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
 }
 

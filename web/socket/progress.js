@@ -4,16 +4,19 @@
 // and a time for a server that does not know the cursor. Between starts we keep only the room's
 // times (visits.js), because beginning at a time costs no more than some listings.
 //
-// A finished page moves the place and the times on, with three exceptions:
+// A finished page moves the place and the times on, with four exceptions:
 //
 // * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
 //   the cursor, and the next walk reads it all again.
+// * A server may say that each start reads everything, because the application has just got a
+//   `cache_retention`. If we have begun later, we begin again.
 // * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
 // * A start without a saved state has lost the fragments of an unfinished event. So the next start
 //   begins no later than it would have when we first saw that event.
 
 import { steadyMs } from './base.js'
-import { FIRST_CURSOR } from './pages.js'
+import { FIRST_CURSOR, INCOMPLETE_S } from './pages.js'
+import { readTimeS } from './visits.js'
 
 const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
@@ -23,7 +26,9 @@ const STALLED_MS = 60_000 // an event without a new fragment
 export class Progress {
   #visits
   #times
-  #firstSinceS
+  /** @type {Partial<Times>} where a new place begins */
+  #start
+  #skewS = 0 // of the source that we are reading
   /** @type {Map<Source, Place>} */
   #places = new Map()
   /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
@@ -40,7 +45,7 @@ export class Progress {
   constructor(visits, key) {
     this.#visits = visits
     this.#times = visits.open(key)
-    this.#firstSinceS = this.#times.sinceS
+    this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
   }
 
   /** @param {Source} source */
@@ -48,13 +53,20 @@ export class Progress {
     return this.#places.has(source)
   }
 
-  /** @type {(source: Source) => {cursor: string, sinceS: number}} for the next request */
+  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} for the next request */
   resumeAt(source) {
-    const first = { cursor: FIRST_CURSOR, sinceS: this.#firstSinceS, movedMs: steadyMs() }
+    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
     const place = this.#places.get(source) ?? first
     if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
     this.#places.set(source, place)
-    return { cursor: place.cursor, sinceS: Math.max(place.sinceS, this.#times.floorS - ROUNDING_S) }
+    this.#skewS = source.skewS
+    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
+    return {
+      cursor: place.cursor,
+      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
+      hasState: this.#visits.hasState,
+      isFirstVisit: this.#times.completeS === 0
+    }
   }
 
   /**
@@ -69,7 +81,7 @@ export class Progress {
     const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
     this.#listedMs = steadyMs()
     const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
-    return broken.length > 0 || (wasAway && isOutOfReach(this.#times, reachS))
+    return broken.length > 0 || (wasAway && this.#isOutOfReach(this.#times, reachS))
   }
 
   /**
@@ -78,10 +90,16 @@ export class Progress {
    */
   #judgeLost(event, reachS) {
     if (this.#judged.has(event) || Date.now() - event.grownMs < STALLED_MS) return false
-    const isLost = isOutOfReach(this.#timesBefore.get(event), reachS)
+    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
     // Without a head, these are otherwise the last fragments of an event from an earlier visit.
     if (isLost || !hasHead(event)) this.#judged.add(event)
     return isLost
+  }
+
+  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
+  #isOutOfReach(times, reachS) {
+    if (times.completeS === 0) return reachS === INCOMPLETE_S
+    return readTimeS(times, 'completeS', this.#skewS) < reachS
   }
 
   noteSkipped() {
@@ -101,18 +119,20 @@ export class Progress {
       if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
       return false
     }
+    if (sinceS === 0 && place.sinceS !== 0) {
+      this.#start = { sinceS }
+      Object.assign(place, { cursor: FIRST_CURSOR, sinceS })
+      return false
+    }
     if (this.#hasSkipped) return !hasMore
-    if (!hasMore) place.sinceS = sinceS
-    const heldS = unfinished.filter(hasHead).map(each => this.#timesBefore.get(each).sinceS)
+    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
+    const heldS = unfinished
+      .filter(hasHead)
+      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
     const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
-    this.#visits.advance(this.#times, { ...listing, sinceS: nextS })
+    this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
     return !hasMore
   }
-}
-
-/** @type {(times: Times, reachS: number) => boolean} a first visit has missed nothing */
-function isOutOfReach({ completeS }, reachS) {
-  return completeS !== 0 && completeS < reachS
 }
 
 /** @type {(event: Unfinished) => boolean} */
