@@ -116,6 +116,7 @@
     X(cache_retained)     /* packets that stayed after their expiry, for `cache_retention` */      \
     X(cache_expired)      /* cached packets that expired */                                        \
     X(self_tests)         /* datagrams that the watchdog sent to the node itself */                \
+    X(cache_withheld)     /* confirmations that had to wait for the cache's file */                \
     X(cache_refused)      /* packets not cached: too many have a similar packet ID */              \
     X(cluster_table_full) /* clusters not recorded because their table is full */                  \
     X(member_table_full)  /* memberships not recorded because their table is full */               \

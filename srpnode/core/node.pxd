@@ -18,5 +18,6 @@ cdef class Node:
     cdef bint wants_pool(self) noexcept nogil
     cdef void pool_opened(self, uint32_t sockets) noexcept nogil
     cdef bint has_events(self) noexcept nogil
+    cdef bint wants_attention(self) noexcept nogil
     cdef int32_t command(self, uint32_t kind, void *data, uint64_t size, srp.Now now) noexcept nogil
     cdef int32_t carry(self, srp.Datagram *items, uint32_t count, srp.Now now) noexcept nogil

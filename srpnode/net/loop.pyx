@@ -309,7 +309,7 @@ cdef class Loop:
         cdef uint64_t one = 1
         if self.node.wants_pool():
             self.open_pool()
-        if self.notify_fd >= 0 and not self.notified and self.node.has_events():
+        if self.notify_fd >= 0 and not self.notified and self.node.wants_attention():
             self.notified = write(self.notify_fd, &one, sizeof(one)) == sizeof(one)
 
     # --- TCP fallback ---

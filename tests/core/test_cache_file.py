@@ -4,6 +4,7 @@ import errno
 import os
 import random
 import shutil
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -11,8 +12,9 @@ import pytest
 
 from srpnode.config.schema import Application
 from srpnode.core import codec
-from srpnode.daemon.state import cache_file, chunk_file
+from srpnode.daemon.state import cache_export, cache_file, cache_rewrite, chunk_file
 from srpnode.daemon.state.cache_records import FORGETTING, unpack
+from srpnode.daemon.state.chunk_file import Chunk, ChunkFile, Clocks
 from tests.core.walker import Walker
 from tests.support.core.applications import CHAT, GAME, Host
 from tests.support.core.disk import Disk, export
@@ -144,11 +146,20 @@ def test_a_packet_is_confirmed_only_once_a_crash_would_keep_it():
     assert server.ask(packet_id) == "has"
 
 
-def test_a_stalled_disk_delays_a_confirmation_for_less_than_an_outbox_waits():
+def test_a_stalled_disk_gets_no_confirmation_even_after_the_packet_is_evicted():
     server = Server()
     (packet_id,) = server.host.publish("chat", 1)
-    server.host.advance(20)
+    server.host.advance(100)
+    assert server.ask(packet_id) == "silent"
+
+    server.host.publish("chat", 400)
+    assert packet_id not in server.held()
+    assert server.ask(packet_id) == "silent"
+
+    server.disk.step()
     assert server.ask(packet_id) == "has"
+    server.crash()
+    assert server.host.node.gauges()["cache_reach_s"] < 200
 
 
 def test_a_node_without_a_file_confirms_from_memory():
@@ -272,7 +283,7 @@ def test_a_crash_right_after_a_purge_brings_back_nothing_and_loses_nothing():
 
 
 def test_a_purge_during_a_rewrite_survives_a_crash_and_gets_its_own_rewrite(monkeypatch):
-    monkeypatch.setattr(cache_file, "REWRITE_BYTES", 1)  # one block in each step
+    monkeypatch.setattr(cache_rewrite, "STEP_BYTES", 4 * cache_export.COMMAND_BYTES)
     server = Server(cache_bytes=2 * MB)
     server.publish(usr2=b"the secret")
     kept = server.publish(400, "game")
@@ -282,12 +293,11 @@ def test_a_purge_during_a_rewrite_survives_a_crash_and_gets_its_own_rewrite(monk
 
     server.purge("chat")
     kept += server.publish(cluster="game")
-    assert not server.path.with_suffix(".cache.new").exists()
     server.crash()
 
     assert server.held() == kept
-    server.disk.step()
-    server.disk.step()
+    for _ in range(3):
+        server.disk.step()
     assert b"the secret" not in server.path.read_bytes()
 
 
@@ -351,7 +361,7 @@ def test_a_removed_reservation_hides_no_new_packet_from_the_file():
     assert sorted(server.held()) == sorted(ids)
 
 
-def test_a_smaller_cache_reads_only_the_end_of_the_file():
+def test_a_smaller_cache_keeps_the_newest_packets():
     server = Server(cache_bytes=3 * MB)
     ids = [each for _ in range(20) for each in server.publish(100)]
     server.cache_bytes = server.disk.cache_bytes = 100_000
@@ -359,13 +369,13 @@ def test_a_smaller_cache_reads_only_the_end_of_the_file():
     assert server.reboot() == ""
 
     assert server.held() == ids[-server.host.cached() :]
-    assert 70 < server.host.cached() < server.host.count("cache_inserted") < 300
+    assert server.host.cached() > 70
 
 
 def test_damage_costs_only_the_chunks_that_it_hits():
     server = Server(cache_bytes=2 * MB)
     ids = [each for _ in range(400) for each in server.publish()]
-    server.disk.crash()
+    server.disk.stop()
     sound = server.path.read_bytes()
     dice = random.Random(1)
     for size in (1, 1, 4096, 4096, 300_000):
@@ -395,18 +405,76 @@ def test_damage_to_the_start_costs_only_the_chunks_that_it_hits(end, at, size):
     assert server.path.read_bytes().startswith(chunk_file.MAGIC)
 
 
-@pytest.mark.parametrize("tear", [lambda data: data[:-500], lambda data: data[:-500] + bytes(9000)])
-def test_a_torn_end_costs_only_the_last_step_and_the_file_goes_on(tear):
-    server = Server()
-    ids = server.publish(3)
-    server.publish()
-    server.path.write_bytes(tear(server.path.read_bytes()))
+@pytest.mark.parametrize("rest", [b"", bytes(9000), b"garbage" * 99], ids=["cut", "zeros", "other"])
+def test_an_unfinished_last_write_is_no_loss_and_the_file_goes_on(aged, rest):
+    ids = aged.held() + aged.publish(3)
+    aged.publish(usr2=b"unconfirmed")
+    aged.path.write_bytes(aged.path.read_bytes().partition(b"unconfirmed")[0] + rest)
+
+    assert aged.crash() == ""
+    assert aged.reach_s() >= 2 * DAY_S
+
+    ids += aged.publish()
+    assert aged.crash() == ""
+    assert aged.held() == ids
+
+
+@pytest.mark.parametrize("end", [Disk.stop, Disk.crash])
+def test_a_lost_end_that_was_synced_is_a_loss(aged, end):
+    aged.publish(usr2=b"confirmed")
+    aged.wait(cache_file.SEAL_S)
+    end(aged.disk)
+    aged.path.write_bytes(aged.path.read_bytes().partition(b"confirmed")[0])
+
+    assert f"{aged.path} has" in aged.crash()
+    assert aged.reach_s() < 5
+    aged.crash()  # before any rewrite
+    assert aged.reach_s() < 10
+
+
+def test_a_rewrite_repairs_damage_from_memory(aged):
+    ids = aged.held() + aged.publish(usr2=b"the victim") + aged.publish()
+    aged.path.write_bytes(aged.path.read_bytes().replace(b"the victim", b"the damage"))
+
+    aged.wait(DAY_S)
+
+    assert aged.crash() == ""
+    assert aged.held() == ids
+
+
+def test_a_flood_cannot_keep_a_rewrite_from_ending_nor_cost_a_confirmed_packet(monkeypatch):
+    monkeypatch.setattr(cache_rewrite, "STEP_BYTES", cache_export.COMMAND_BYTES)
+    server = Server(CHAT)
+    chat = server.publish(3)
+    server.publish(300, "flood")
+    server.reboot()
+    inode = server.path.stat().st_ino
+
+    for _ in range(30):
+        chat += server.host.publish("chat", 1)
+        server.publish(100, "flood")
+        if server.path.stat().st_ino != inode:
+            break
+
+    assert server.path.stat().st_ino != inode
+    assert server.crash() == ""
+    assert server.host.held("chat") == chat
+
+
+def test_a_reservation_that_a_reload_adds_during_a_rewrite_costs_no_packet(monkeypatch):
+    monkeypatch.setattr(cache_rewrite, "STEP_BYTES", cache_export.COMMAND_BYTES)
+    server = Server(cache_bytes=2 * MB)
+    ids = server.publish(70) + server.publish(70, "unnamed")
+    server.reboot()
+    server.disk.step()
+
+    server.applications = (CHAT,)
+    server.host.configure(CHAT)
+    for _ in range(10):
+        server.disk.step()
 
     server.crash()
-    ids += server.publish()
-
-    assert server.crash() == ""
-    assert server.held() == ids
+    assert sorted(server.held()) == sorted(ids)
 
 
 def test_zeros_after_the_last_chunk_cost_nothing():
@@ -447,9 +515,13 @@ def test_a_foreign_file_is_replaced(make):
 def test_a_chunk_with_a_sound_checksum_and_wrong_contents_is_skipped(kind, lag_s):
     server = Server()
     ids = server.publish()
-    server.lag_s = lag_s
-    server.disk.file.add(kind, b"nonsense")
-    server.lag_s = 0
+    server.disk.stop()
+    wall_ms, mono_us = server.read_time()
+    with closing(ChunkFile.open(str(server.path))) as file:
+        list(file.read())
+        file.append([Chunk(kind, Clocks(wall_ms // 1000, mono_us // MB + lag_s), b"nonsense")])
+        file.append([Chunk(chunk_file.END, Clocks(wall_ms // 1000, mono_us // MB), b"")])
+    server.crash()
     ids += server.publish()
 
     server.crash()
@@ -472,54 +544,130 @@ def test_a_full_disk_keeps_the_file_and_the_node_confirms_from_memory_until_ther
     space.total = 0
     server.reboot()
     ids += server.publish()
-    assert "less than 16 MB" in server.disk.file.problem
+    assert "less than 16 MB" in server.disk.file.explain_unsaved().reason
     assert server.ask(ids[-1]) == "has"
     assert ids[0] in server.path.read_bytes()
 
     space.total = 1000 * MB
     server.wait(5)
 
-    assert server.disk.file.problem == ""
+    assert not server.disk.file.explain_unsaved()
     assert server.ask(*server.host.publish("chat", 1)) == "silent"
     server.crash()
     assert server.held() == ids
 
 
-def test_a_reboot_after_a_night_with_a_full_disk_keeps_the_confirmed_packets(space):
-    server = Server()
-    ids = server.publish(3)
+def test_a_reboot_after_days_with_a_full_disk_keeps_the_packets_and_the_reach(aged, space):
+    ids = aged.held()
     space.total = 0
-    server.wait(12 * HOUR_S)
+    aged.wait(DAY_S)
+    aged.wait(DAY_S)
 
-    server.reboot()
+    assert aged.reboot() == ""
 
-    assert server.held() == ids
+    assert aged.held() == ids
+    assert aged.reach_s() >= 4 * DAY_S
 
 
-def test_a_failed_write_is_repeated_and_leaves_no_damage(monkeypatch):
-    def fail(_):
-        raise OSError(errno.EIO, os.strerror(errno.EIO))
+def fail(*_):
+    raise OSError(errno.EIO, os.strerror(errno.EIO))
 
+
+def test_a_failed_write_is_not_confirmed_but_repeated_and_leaves_no_damage(monkeypatch):
     server = Server()
     with monkeypatch.context() as patch:
         patch.setattr(os, "fdatasync", fail)
         ids = server.publish(3)
-    assert server.disk.file.problem == "Input/output error"
+        server.wait(HOUR_S)
+    assert server.disk.file.explain_unsaved() == ("Input/output error", True)
+    assert server.ask(ids[0]) == "silent"
     server.wait(5)
 
+    assert server.ask(ids[0]) == "has"
     assert server.crash() == ""
     assert server.held() == ids
 
 
-@pytest.mark.parametrize(
-    "remove", [lambda server: server.purge("chat"), lambda server: server.wait(DAY_S)]
-)
-def test_a_full_disk_keeps_no_packet_beyond_a_purge_or_its_time(space, remove):
+def test_a_purge_on_a_read_only_disk_confirms_nothing_and_is_made_up_for(monkeypatch):
     server = Server()
-    server.publish(ttl=60_000)
+    server.publish(usr2=b"the secret")
+    with monkeypatch.context() as patch:
+        for call in ("pwrite", "unlink", "ftruncate"):
+            patch.setattr(os, call, fail)
+        server.purge("chat")
+        kept = server.publish()
+        server.wait(HOUR_S)
+        assert server.ask(*kept) == "silent"
+
+    server.wait(HOUR_S)
+
+    assert b"the secret" not in server.path.read_bytes()
+    assert server.crash() == ""
+    assert server.held() == kept
+
+
+@pytest.mark.parametrize("restart", [lambda _: None, Server.reboot], ids=["running", "restarted"])
+def test_a_full_disk_keeps_purged_packets_for_half_an_hour_at_most(space, restart):
+    server = Server()
+    server.publish()
+    kept = server.publish(cluster="game")
     space.total = 0
-    remove(server)
+    server.purge("chat")
+    restart(server)
+    server.disk.step()
+    assert server.held() == kept
+    assert server.path.exists()
+
+    server.wait(cache_file.PURGED_S)
+
     assert not server.path.exists()
+    assert server.ask(*server.publish()) == "has"
+
+
+def test_a_file_that_takes_no_write_goes_after_a_week(space):
+    server = Server()
+    server.publish()
+    space.total = 0
+    server.wait(7 * DAY_S - 10)
+    assert server.path.exists()
+    server.wait(20)
+    assert not server.path.exists()
+
+
+@pytest.mark.parametrize("number", range(4))
+def test_one_read_error_at_the_start_costs_nothing(aged, monkeypatch, number):
+    def pread(*arguments, real=os.pread):
+        calls.append(arguments)
+        return fail() if len(calls) == number + 1 else real(*arguments)
+
+    calls = []
+    ids = aged.held() + aged.publish(200)
+    monkeypatch.setattr(os, "pread", pread)
+
+    assert aged.reboot() == ""
+
+    assert len(calls) > number
+    assert aged.held() == ids
+
+
+@pytest.mark.parametrize(("bad_offset", "answer"), [(0, "silent"), (20_000, "has")])
+def test_what_one_start_cannot_read_is_left_for_the_next(aged, monkeypatch, bad_offset, answer):
+    def pread(fd, size, offset, real=os.pread):
+        return fail() if offset <= bad_offset < offset + size else real(fd, size, offset)
+
+    ids = aged.held() + [each for _ in range(30) for each in aged.publish()]
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pread", pread)
+        assert f"{aged.path} cannot be read" in aged.reboot()
+    assert len(aged.held()) < len(ids)
+    assert aged.reach_s() < 5
+    (new,) = aged.publish()
+    aged.wait(2 * DAY_S)
+    assert aged.ask(new) == answer
+
+    aged.reboot()
+
+    assert aged.held() == ids + [new] * (answer == "has")
 
 
 def test_a_disk_without_room_for_a_second_copy_still_gets_the_cache(space):
@@ -539,19 +687,18 @@ def test_a_disk_without_room_for_a_second_copy_still_gets_the_cache(space):
     assert server.held() == held
 
 
-def test_the_file_gives_way_before_history_runs_short_of_space(space):
+def test_the_file_only_stops_growing_before_history_runs_short_of_space(space):
     server = Server(Application("chat", history="7d"))
     server.disk.file.yields_to_history = True
-    server.publish(10)
+    ids = server.publish(10)
 
-    space.total = 300 * MB
+    space.total = 100 * MB
     server.publish()
-    assert server.path.exists()
-    assert "less than 320 MB" in server.disk.file.problem
+    server.wait(DAY_S)
 
-    space.total = 256 * MB
-    server.wait(5)
-    assert not server.path.exists()
+    assert "less than 320 MB" in server.disk.file.explain_unsaved().reason
+    server.crash()
+    assert server.held() == ids
 
 
 def test_the_reach_survives_rewrites_and_restarts():
@@ -592,18 +739,17 @@ def fill_the_disk(server, space, _):
     space.total = 1000 * MB
 
 
-def interrupt_a_refill(server, _, monkeypatch):
+def interrupt_the_catching_up(server, space, monkeypatch):
+    space.total = 0
     server.publish(200)
-    server.path.unlink()
+    space.total = 1000 * MB
     with monkeypatch.context() as patch:
-        patch.setattr(cache_file, "APPEND_BYTES", cache_file.COMMAND_BYTES)
-        server.disk.step()
-        server.purge("nobody")  # a rewrite does not make the file complete
-        server.disk.step()
-    assert server.disk.file.explain_unsaved() == "its file is still being filled"
+        patch.setattr(cache_file, "APPEND_BYTES", cache_export.COMMAND_BYTES)
+        server.host.advance(5)
+        server.disk.file.save()
 
 
-@pytest.mark.parametrize("lose", [damage_the_file, fill_the_disk, interrupt_a_refill])
+@pytest.mark.parametrize("lose", [damage_the_file, fill_the_disk, interrupt_the_catching_up])
 def test_lost_packets_end_the_reach_also_of_a_room_with_older_ones(aged, space, monkeypatch, lose):
     lose(aged, space, monkeypatch)
 
@@ -617,13 +763,11 @@ def test_lost_packets_end_the_reach_also_of_a_room_with_older_ones(aged, space, 
 
 def test_a_crash_after_the_file_has_caught_up_keeps_the_reach(aged, space):
     space.total = 0
-    aged.disk.step()
+    aged.publish()
     space.total = 1000 * MB
     aged.wait(5)
-    aged.path.unlink()
-    aged.disk.step()
 
-    assert aged.disk.file.explain_unsaved() == ""
+    assert not aged.disk.file.explain_unsaved()
     assert aged.crash() == ""
     assert aged.reach_s() >= 2 * DAY_S
 
@@ -658,7 +802,7 @@ def test_a_clock_that_is_set_ahead_or_a_few_hours_back_keeps_the_reach(aged, ste
     assert aged.reach_s() >= 2 * DAY_S
 
 
-def test_a_stalled_disk_is_reported_before_the_node_confirms_from_memory(monkeypatch):
+def test_a_stalled_disk_is_reported(monkeypatch):
     def stall(_):
         server.host.advance(19)
         reasons.append(server.disk.file.explain_unsaved())
@@ -668,5 +812,5 @@ def test_a_stalled_disk_is_reported_before_the_node_confirms_from_memory(monkeyp
 
     server.publish()
 
-    assert reasons == ["the disk is stalled or too slow"]
-    assert server.disk.file.explain_unsaved() == ""
+    assert reasons == [("the disk is stalled or too slow", True)]
+    assert not server.disk.file.explain_unsaved()

@@ -101,7 +101,7 @@ def test_the_core_uses_only_itself() -> None:
 
 ROOTS = (
     "receive_batch", "tick_at", "overloaded_at", "due_us", "output", "output_done", "command",
-    "wants_pool", "pool_opened", "has_events", "carry",
+    "wants_pool", "pool_opened", "has_events", "wants_attention", "carry",
 )  # fmt: skip
 CONSTRUCTOR = {
     "lookup_count_sets",

@@ -99,7 +99,7 @@ def test_the_node_starts_with_a_foreign_file_and_deletes_only_its_own_when_turne
     (other := second.with_name("other.cache")).write_text("something else")
 
     node.start()
-    assert any("b: restored 0 cached packets; the file is replaced" in at for at in node.lines)
+    assert any(f"b: restored 0 cached packets; {second} is replaced" in at for at in node.lines)
     assert count_cached(node)[0] == 1
     node.end()
 
@@ -119,7 +119,7 @@ def test_a_full_disk_is_shown_and_the_file_catches_up(node):
     (node.directory / "state/full").touch()
     eventually(lambda: "cache_unsaved" in read_conditions(node), "the condition")
     publish(node)
-    assert "less than 16 MB of its disk are free" in read_conditions(node)["cache_unsaved"]
+    assert "less than 16 MB of its disk free" in read_conditions(node)["cache_unsaved"]
     assert count_saved(node) == [0, 0]
 
     (node.directory / "state/full").unlink()

@@ -1,6 +1,4 @@
-"""The conditions of the cache: how far back it reaches, and whether it is on the disk."""
-
-from collections.abc import Sequence
+"""The conditions of the cache: how far back it reaches."""
 
 from srpnode.config.schema import Cache, Config
 from srpnode.daemon.health.history import Found
@@ -16,7 +14,6 @@ SHORT_REMEDY = (
     "raise cache.max_bytes or application.cache_bytes if the machine has free memory, "
     "or else lower cache.retention; then restart, and the reach grows day by day"
 )
-UNSAVED_REMEDY = "check the space, speed and owner of that disk; or set cache.on_disk = false"
 
 
 def find_short_reach(status: Facts, config: Config) -> Found:
@@ -63,10 +60,3 @@ def _blame(status: Facts, text: str, remedy: str) -> tuple[str, str]:
     if is_noisy and not largest["has_ttl"] and not largest["has_large_events"]:
         remedy = TTL_REMEDY + remedy
     return f"{text}; {describe_largest(status)}", remedy
-
-
-def find_unsaved(config: Config, problems: Sequence[str]) -> Found:
-    """`problems` say why the cache's files may lack confirmed packets."""
-    for problem in problems:
-        text = f"the cache is not saved in {config.state_dir} ({problem})"
-        yield "cache_unsaved", f"{text}, so a restart loses events"

@@ -10,10 +10,11 @@ from dataclasses import dataclass, field
 from srpnode import parse
 from srpnode.config.applications import effective_access, explain_unclear_retention
 from srpnode.config.schema import Config
-from srpnode.daemon.health import backup, cache, history, processes
+from srpnode.daemon.health import backup, cache, cache_disk, history, processes
 from srpnode.daemon.health.history import Cause, Found
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.state import identity
+from srpnode.daemon.state.cache_file import Unsaved
 from srpnode.daemon.state.histories import MISSING_REMEDY
 from srpnode.daemon.status import Condition, Facts, RemoteStatus
 from srpnode.process import interfaces, journal, machine, own_names
@@ -104,7 +105,7 @@ KINDS = {
     "advertise_unresolved": (WARNING, "check that name in DNS; the node keeps its last address"),
     "source_rewritten": (WARNING, REWRITTEN_REMEDY),
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
-    "cache_unsaved": (WARNING, cache.UNSAVED_REMEDY),
+    "cache_unsaved": (WARNING, cache_disk.REMEDY),
     "backup_failed": (WARNING, backup.REMEDY),
     "memory_short": (WARNING, MEMORY_REMEDY),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
@@ -155,7 +156,7 @@ class Signs:
     metrics_problem: str = ""  # why metrics.listen is not bound
     missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed
-    cache_problems: Sequence[str] = ()  # why the cache's files cannot be written
+    cache_problems: Sequence[Unsaved] = ()  # why the cache's files cannot be written
     client_addresses: Sequence[str] = ()  # a sample
     cut_links: dict[str, str] = field(default_factory=dict)  # remedies, by the refused address
 
@@ -183,7 +184,7 @@ class Health:
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         if not any(name == "cache_full" for name, *_ in found):  # evictions are more urgent
             found += cache.find_short_reach(status, config)
-        found += cache.find_unsaved(config, signs.cache_problems)
+        found += cache_disk.find_unsaved(config, signs.cache_problems)
         found += history.conditions(status)
         found += _unserved_history(status)
         found += _unclear_retentions(config)

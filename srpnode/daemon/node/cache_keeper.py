@@ -1,11 +1,14 @@
 """Restores the caches of all identities at the start, and then keeps their files up to date.
 
-It writes in a thread of its own, so neither the loops nor `srpnode status` wait for the disk.
+Each file has a thread of its own, so neither the loops nor `srpnode status` wait for the disk.
+It saves every STEP_S, and at once when the core says that a client waits for a confirmation.
 """
 
 import contextlib
 import os
+import select
 import threading
+import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import BinaryIO
@@ -13,14 +16,15 @@ from typing import BinaryIO
 from srpnode.config.load import has_history
 from srpnode.config.schema import Config
 from srpnode.daemon.node.worker import Worker
-from srpnode.daemon.state import cache_replay, chunk_file, handover
-from srpnode.daemon.state.cache_file import REPLAYED_MAX, REWRITE_SUFFIX, SUFFIX, CacheFile
+from srpnode.daemon.state import cache_replay, cache_rewrite, handover
+from srpnode.daemon.state.cache_file import SUFFIX, CacheFile, Unsaved
 from srpnode.daemon.state.chunk_file import ChunkFile
 from srpnode.errors import OperatorError
 from srpnode.process import journal, systemd
 from srpnode.process.journal import Journal, Level
 
-STEP_S = 0.25  # an outbox waits about so long for its confirmation
+STEP_S = 0.25
+PAUSE_S = 0.02  # after each save, so that waiting clients cause at most 50 a second
 PURGE_WAIT_S = 5  # for the step in progress; the daemon's thread does nothing else meanwhile
 SLOWEST_BYTES_PER_SECOND = 20_000_000  # assumed when asking systemd for more time
 
@@ -29,7 +33,7 @@ class CacheKeeper:
     def __init__(self, log: Journal) -> None:
         self._log = log
         self._files: dict[Worker, CacheFile] = {}
-        self._lock = threading.Lock()  # for the files
+        self._locks: dict[Worker, threading.Lock] = {}  # for the files
         self._stopped = threading.Event()
 
     def restore(self, config: Config, workers: list[Worker], descriptors: Iterable[int]) -> None:
@@ -39,10 +43,11 @@ class CacheKeeper:
         _delete_other_files(config.state_dir, paths.values())
         for worker, path in paths.items():
             self._files[worker] = CacheFile(path, worker.cache_bytes, worker.run)
+            self._locks[worker] = threading.Lock()
         self.follow(config)
         with handover.inherit(descriptors) as inherited:
             for worker in workers:
-                _ask_for_time(REPLAYED_MAX * worker.cache_bytes)
+                _ask_for_time(_measure_bytes(paths.get(worker, "")) + 2 * worker.cache_bytes)
                 packets, problem = self._restore(worker, inherited)
                 if packets or problem:
                     text = f"{worker.name}: restored {packets} cached packets"
@@ -54,15 +59,13 @@ class CacheKeeper:
         """An older release has handed over what is newer than any file."""
         file = self._files.get(worker)
         cache, purged = inherited.get(worker.name), inherited.get(worker.name + handover.PURGED)
-        purged_ids = handover.read_purged(worker.node, purged) if purged else []
+        if purged:
+            handover.read_purged(worker.node, purged)
         if cache:
             result = handover.read_cache(worker.node, cache)
         else:
             result = file.restore() if file and not purged else (0, "")
         if file:
-            with contextlib.suppress(OSError):  # save_all() reports it
-                for records in purged_ids:
-                    file.add(chunk_file.RECORDS, records)
             file.save_all()
         return result
 
@@ -72,58 +75,83 @@ class CacheKeeper:
             file.yields_to_history = has_history(config)
 
     def start(self) -> None:
-        """Starts the thread, once the loops run."""
-        if self._files:
-            threading.Thread(target=self._run, name="cache files", daemon=True).start()
+        """Starts the threads, once the loops run."""
+        for worker in self._files:
+            name = f"cache file {worker.name}"
+            threading.Thread(target=self._run, args=(worker,), name=name, daemon=True).start()
 
-    def _run(self) -> None:
-        while not self._stopped.wait(STEP_S):
-            for file in self._files.values():
-                with self._lock, contextlib.suppress(OperatorError):  # the watchdog reports it
-                    if not self._stopped.is_set():
-                        file.step()
+    def _run(self, worker: Worker) -> None:
+        file = self._files[worker]
+        requests = select.poll()
+        requests.register(worker.notify_fd, select.POLLIN)
+        step_at_s = time.monotonic() + STEP_S
+        while not self._stopped.wait(PAUSE_S):
+            if requests.poll(1000 * max(step_at_s - time.monotonic(), 0)):
+                os.eventfd_read(worker.notify_fd)
+            with self._locks[worker], contextlib.suppress(OperatorError):  # the watchdog reports it
+                if self._stopped.is_set():
+                    return
+                if time.monotonic() < step_at_s:
+                    file.save()
+                else:
+                    step_at_s = time.monotonic() + STEP_S
+                    file.step()
 
     def purge(self, worker: Worker, question: bytes) -> int:
         """Runs FORGET, also for the file. Returns the number of packets. Raises OperatorError."""
         if worker not in self._files:
             return cache_replay.forget(worker.run, question)
-        if not self._lock.acquire(timeout=PURGE_WAIT_S):
+        if not self._locks[worker].acquire(timeout=PURGE_WAIT_S):
             raise OperatorError("its disk is stalled; purge again once `status` no longer says so")
         try:
             return self._files[worker].purge(question)
         finally:
-            self._lock.release()
+            self._locks[worker].release()
+
+    def list_unsaved(self) -> list[Unsaved]:
+        """Why files lack packets, each reason once."""
+        return sorted(set(filter(None, (file.explain_unsaved() for file in self._files.values()))))
 
     def list_problems(self) -> list[str]:
-        """Why files may lack confirmed packets, each reason once."""
-        return sorted({file.explain_unsaved() for file in self._files.values()} - {""})
+        """Only the reasons of list_unsaved()."""
+        return sorted({each.reason for each in self.list_unsaved()})
 
     def pause(self) -> None:
-        """Ends the thread's work, so that the loops may stop."""
+        """Ends the work of the threads, so that the loops may stop."""
         self._stopped.set()
-        with self._lock:
-            pass
+        for lock in self._locks.values():
+            with lock:
+                pass
 
     def close(self) -> None:
         """Saves the rest, after the loops have stopped."""
         for worker, file in self._files.items():
+            problem = "its loop did not stop"
             if not worker.loop.alive():
                 _ask_for_time(worker.cache_bytes)
                 file.finish()
-            problem = "its loop did not stop" if worker.loop.alive() else file.problem
+                unsaved = file.explain_unsaved()
+                problem = unsaved.reason if unsaved else ""
             if problem:
-                text = f"{worker.name}: cached packets may be lost, because {problem}"
+                text = f"{worker.name}: {file.path} may lack cached packets: {problem}"
                 self._log.write(journal.STATE, text)
 
 
 def _delete_other_files(state_dir: str, kept: Iterable[str]) -> None:
     """Nothing else would end the packets of a removed identity, or of a cache without a file."""
     folder = Path(state_dir)
-    found = {*folder.glob(f"*{SUFFIX}"), *folder.glob(f"*{SUFFIX}{REWRITE_SUFFIX}")}
+    found = {*folder.glob(f"*{SUFFIX}"), *folder.glob(f"*{SUFFIX}{cache_rewrite.SUFFIX}")}
     for path in found - set(map(Path, kept)):
         with contextlib.suppress(OSError, ValueError):  # not a file of ours
             ChunkFile.open(str(path)).close()
             path.unlink()
+
+
+def _measure_bytes(path: str) -> int:
+    try:
+        return os.path.getsize(path)
+    except OSError:
+        return 0
 
 
 def _ask_for_time(size_bytes: int) -> None:

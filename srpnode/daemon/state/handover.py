@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from typing import BinaryIO
 
 from srpnode.core import codec
-from srpnode.core.node import FORGET, IMPORT_CACHE, REFRESH_RECORDS, Node
+from srpnode.core.node import FORGET, IMPORT_CACHE, Node
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import FORGETTING
 from srpnode.process import systemd
@@ -48,9 +48,8 @@ def read_cache(core: Node, file: BinaryIO) -> tuple[int, str]:
     return packets, ""
 
 
-def read_purged(core: Node, file: BinaryIO) -> list[bytes]:
-    """Has an empty cache refuse the purged packets. Returns records with their IDs."""
-    ids = []
+def read_purged(core: Node, file: BinaryIO) -> None:
+    """Has an empty cache refuse the purged packets."""
     with contextlib.suppress(OSError, ValueError, struct.error):
         for records in _each_chunk(file):
             core.run_command(IMPORT_CACHE, records)
@@ -59,9 +58,6 @@ def read_purged(core: Node, file: BinaryIO) -> list[bytes]:
                 question = bytearray(FORGETTING.pack(cluster, b"", False, 0, 0, 0))
                 while core.run_command(FORGET, question):
                     pass
-            size = core.run_command(REFRESH_RECORDS, records)
-            ids.append(bytes(records[:size]))
-    return ids
 
 
 def _each_chunk(file: BinaryIO) -> Iterator[bytearray]:
