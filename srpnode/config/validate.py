@@ -20,6 +20,7 @@ class Validator:
         """`renamed`: the current name of each deprecated key, as table.key; "" if it has none."""
         self.warnings: list[str] = []
         self.doubts: list[str] = []
+        self.ignored: list[str] = []
         self._document = document
         self._known: set[Where] = set()
         self._tables: set[Where] = set()  # that were filled
@@ -97,6 +98,11 @@ class Validator:
     def doubt(self, where: Where, reason: str) -> None:
         """Adds a problem that must not stop a start, which may be unattended."""
         self.doubts.append(self._describe(where, reason))
+
+    def ignore(self, where: Where, reason: str) -> None:
+        """Adds a doubt about a value that the caller replaces with the default."""
+        self.doubt(where, reason)
+        self.ignored.append(self._describe(where, reason))
 
     def _describe(self, where: Where, reason: str) -> str:
         file, line = self._document.place(where)

@@ -53,6 +53,26 @@ def test_a_limit_of_the_container_or_the_service_counts_for_every_command(group)
     assert machine.cache_bytes(TWO) == 32 * MB
 
 
+@pytest.mark.parametrize(
+    ("own", "file", "text"),
+    [
+        ("0::/a/b", "a/b/memory.high", "512000000"),
+        ("0::/a/b", "a/memory.high", "512000000"),
+        ("0::/user.slice", "system.slice/srpnode.service/memory.high", "512000000"),
+        ("4:memory:/a/b\n0::/", "memory/a/memory.limit_in_bytes", "512000000"),
+        ("4:cpu,memory:/a/b", "memory/a/b/memory.limit_in_bytes", "512000000"),
+        ("4:memory:/docker/1", "memory/memory.stat", "hierarchical_memory_limit 512000000"),
+    ],
+)
+def test_every_kind_of_cgroup_limit_counts(tmp_path, monkeypatch, own, file, text):
+    write_total(machine.MEMINFO, 8000)
+    monkeypatch.setattr(machine, "OWN_CGROUPS", tmp_path / "own")
+    machine.OWN_CGROUPS.write_text(f"{own}\n")
+    (machine.CGROUPS / file).parent.mkdir(parents=True, exist_ok=True)
+    (machine.CGROUPS / file).write_text(f"{text}\n")
+    assert machine.cache_bytes(TWO) == 16 * MB
+
+
 def test_the_sandbox_learns_an_lxc_limit_from_the_copy():
     write_total(machine.MEMINFO_COPY, 2000)
     assert machine.cache_bytes(TWO) == 128 * MB

@@ -298,6 +298,29 @@ def test_a_harmful_http_setting_gets_a_warning(line, cause, load, file):
     assert cause in warning
 
 
-def test_a_cache_retention_in_days_without_its_unit_gets_a_warning(load):
-    (warning,) = load("cache.retention = 7").warnings
-    assert 'write "7d"' in warning
+@pytest.mark.parametrize("value", ["7", "30", '"1m"', '"5h"', "21599"])
+def test_a_retention_under_six_hours_is_doubted_and_a_start_keeps_the_week(load, value):
+    loaded = load(f"cache.retention = {value}")
+    assert loaded.config.cache.retention == 7 * 86_400
+    assert ['write "7d"' in each for each in loaded.doubts] == [True]
+
+
+@pytest.mark.parametrize(("value", "seconds"), [("21600", 21_600), ("0", 0), ('"30d"', 2_592_000)])
+def test_other_retentions_apply(load, value, seconds):
+    loaded = load(f"cache.retention = {value}")
+    assert (loaded.config.cache.retention, loaded.doubts) == (seconds, ())
+
+
+def test_a_cache_retention_under_six_hours_does_not_shorten_the_week(load):
+    loaded = load(f'{CHAT}cache_retention = "30"')
+    assert loaded.config.application[0].cache_retention == "off"
+    assert len(loaded.doubts) == 1
+
+
+@pytest.mark.parametrize(
+    ("text", "months"), [("6m 2w", "6mo 2w"), ("1y6m3d", "1y6mo3d"), ("2 m 12h", "2 mo 12h")]
+)
+def test_minutes_in_the_place_of_months_are_doubted(load, text, months):
+    (doubt,) = load(f'{CHAT}history = "{text}"').doubts
+    assert f'"{months}" for months' in doubt
+    assert load(f'{CHAT}history = "{months}"').doubts == ()

@@ -86,6 +86,7 @@ KINDS = {
     "history_busy": (WARNING, BUSY_REMEDY),
     "history_expiring": (WARNING, EXPIRING_REMEDY),
     "history_unclear": (WARNING, "correct the unit and reload; until then, reloads are refused"),
+    "retention_ignored": (WARNING, "the week stays; until you correct this, reloads are refused"),
     "history_clock": (WARNING, "correct the clock; if it is right, this ends within a week"),
     "history_damaged": (WARNING, "check the disk; readers get #gap for that record"),
     "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
@@ -128,6 +129,7 @@ HARMLESS = (
     "history_unserved",
     "history_unsound",
     "history_unclear",
+    "retention_ignored",
     "backup_failed",
     "memory_short",
     "peer_private",
@@ -264,6 +266,8 @@ def _unclear_retentions(config: Config) -> Found:
     for application in config.application:
         if reason := explain_unclear_retention(application):
             yield "history_unclear", f"the history of {application.name}: {reason}"
+    for problem in config.ignored:
+        yield "retention_ignored", problem
 
 
 def _unserved_history(status: Facts) -> Found:
