@@ -6,6 +6,7 @@ import fcntl
 import os
 import stat
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from srpnode import disk
 from srpnode.config import locations, secret_files
@@ -22,6 +23,9 @@ def remedy_for(error: OSError, directory: str) -> str:
     """What to do about a failure to use a directory or a file in it."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return f"make room on the disk of {directory}"
+    if error.errno == errno.EROFS and (mount_point := _find_read_only_disk(directory)):
+        cause = f"the disk at {mount_point} is read-only, perhaps after an error"
+        return f"{cause}; see `dmesg`, repair it, and mount it for writing"
     if error.errno == errno.EROFS:
         return f"create {directory}, and add ReadWritePaths={directory} with `systemctl edit`"
     if error.errno == errno.ELOOP:
@@ -33,6 +37,19 @@ def remedy_for(error: OSError, directory: str) -> str:
     if os.access(directory, os.W_OK):
         return f"sudo chown -R --reference={directory} {directory}"
     return f"use sudo; the service itself needs {directory} to belong to its user"
+
+
+def _find_read_only_disk(directory: str) -> str:
+    """The mount point if the file system itself is read-only, and not just a sandbox's view."""
+    path = Path(directory).resolve()
+    options = {}
+    with contextlib.suppress(OSError):
+        for line in Path("/proc/self/mountinfo").read_text(errors="replace").splitlines():
+            fields = line.split(" ")
+            options[Path(fields[4].replace("\\040", " "))] = fields[-1].split(",")
+    mount_point = next((each for each in (path, *path.parents) if each in options), None)
+    is_read_only = mount_point and {"ro", "emergency_ro"} & set(options[mount_point])
+    return str(mount_point) if is_read_only else ""
 
 
 def prepare(state_dir: str) -> None:

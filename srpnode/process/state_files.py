@@ -1,12 +1,14 @@
 """Small JSON files of the state directory: traffic of the month, blocks, known peers.
 
 A file that cannot be read is renamed to FILE.corrupt-TIME: none is worth refusing to start.
+A thread writes the files, so that a stalled disk does not keep a process from responding.
 """
 
 import contextlib
 import json
 import os
 import time
+from concurrent import futures
 from typing import Any
 
 from srpnode.process import exchange, journal, state_dir
@@ -15,6 +17,7 @@ from srpnode.process.journal import Journal
 
 FILE_MAX = 4_000_000  # bytes
 VERSION = 1
+WAIT_S = 5  # for a write; after that, it continues in the background
 
 
 def read_data(path: str, kind: str) -> Any:
@@ -28,6 +31,25 @@ def read_data(path: str, kind: str) -> Any:
     raise ValueError(f"not a file of {kind}")
 
 
+class Writer:
+    """Writes files one after the other. The process waits for the rest when it ends."""
+
+    def __init__(self) -> None:
+        self._thread = futures.ThreadPoolExecutor(1, "state files")
+        self._overdue: futures.Future[None] | None = None
+
+    def write(self, path: str, content: bytes) -> futures.Future[None]:
+        """Waits for the result, unless an earlier write has shown that the disk is stalled."""
+        job = self._thread.submit(state_dir.write_over, path, content)
+        is_stalled = self._overdue is not None and self._overdue.running()
+        if not is_stalled and futures.wait([job], WAIT_S).not_done:
+            self._overdue = job
+        return job
+
+
+WRITER = Writer()
+
+
 class StateFile:
     """One file: {"version": 1, "kind": KIND, "data": …}."""
 
@@ -35,8 +57,13 @@ class StateFile:
         self.path = path
         self._kind = kind
         self._log = log
-        self._written = b""
-        self.failed = False
+        self._content = b""  # of the last write
+        self._job: futures.Future[None] | None = None
+
+    @property
+    def failed(self) -> bool:
+        """Whether the last write has failed, or still waits for the disk."""
+        return self._job is not None and not (self._job.done() and self._job.exception() is None)
 
     def read(self) -> Any:
         """The data in the file. None without a usable file."""
@@ -71,19 +98,21 @@ class StateFile:
         """Replaces the file if the data has changed. Logs only the first of several failures."""
         document = {"version": VERSION, "kind": self._kind, "data": data}
         content = json.dumps(document, separators=(",", ":")).encode()
-        if content == self._written:
+        had_failed = self.failed
+        has_error = had_failed and self._job is not None and self._job.done()
+        if content == self._content and not has_error:
             return
-        try:
-            state_dir.write_over(self.path, content)
-        except OSError as error:
-            if not self.failed:
-                reason = f"cannot be written ({error.strerror})"
-                self._warn(f"{reason}; keeping the previous file; check space and owner")
-            self.failed = True
-            self._written = b""
-            return
-        self.failed = False
-        self._written = content
+        if self._job:
+            self._job.cancel()  # if it still waits for its turn
+        self._content = content
+        self._job = job = WRITER.write(self.path, content)
+        if self.failed and not had_failed:
+            cause = (
+                getattr(job.exception(), "strerror", "") if job.done() else "its disk is stalled"
+            )
+            self._warn(
+                f"cannot be written ({cause}); keeping the previous file; check space and owner"
+            )
 
     def _warn(self, text: str) -> None:
         self._log.write(journal.STATE, f"{self.path}: {text}")

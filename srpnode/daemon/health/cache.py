@@ -19,7 +19,8 @@ SHORT_REMEDY = (
 def find_short_reach(status: Facts, config: Config) -> Found:
     """Expired packets give way without counting as evictions, so no limit reports this."""
     wanted_s = config.cache.retention if config.cache.ttl >= Cache().ttl else 0
-    gauges = (item["gauges"] for item in status["identities"])
+    gauges = [item["gauges"] for item in status["identities"]]
+    gauges = [each for each in gauges if not each.get("cache_has_loss")]  # no size would help
     reach_s = min((each.get("cache_reach_s", wanted_s) for each in gauges), default=wanted_s)
     if reach_s < LOW_PART * wanted_s:
         text = f"the cache reaches back only {duration(reach_s)} of {duration(wanted_s)}"

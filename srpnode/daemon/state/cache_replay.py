@@ -2,18 +2,19 @@
 
 import contextlib
 import struct
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from srpnode.core import node
 from srpnode.daemon.state import chunk_file
-from srpnode.daemon.state.cache_export import Ask
+from srpnode.daemon.state.cache_export import COMMAND_BYTES, Ask
 from srpnode.daemon.state.cache_records import FORGETTING
 from srpnode.daemon.state.chunk_file import Chunk, ChunkFile, Clocks
 from srpnode.errors import OperatorError
 
 AGE_MAX_S = 365 * 86_400  # longer than any retention, and safe in the core's 32 bits
 # A clock that was ahead has dated the packets too early, so returning programs skip them.
-CLOCK_BACK_MAX_S = 6 * 3600  # OVERLAP_S of core/cache/socket_pages.pxd covers a smaller error
+CLOCK_BACK_MAX_S = node.OVERLAP_S  # they read so much again, which covers a smaller error
 
 
 class Replayed(NamedTuple):
@@ -26,7 +27,7 @@ def replay(file: ChunkFile, ask: Ask, now: Clocks) -> Replayed:
     last_chunk = file.read_last()
     last = last_chunk.written if last_chunk else Clocks(0, 0)
     has_purges = False
-    for chunk in file.read():
+    for chunk in _join_records(file.read()):
         elapsed_s = _find_elapsed_s(chunk.written, now, last.boot_s)
         with contextlib.suppress(OperatorError, OverflowError, struct.error):  # not ours
             _apply(chunk, ask, now, elapsed_s)
@@ -44,6 +45,32 @@ def forget(ask: Ask, question: bytes) -> int:
     while more:
         more, question = ask(node.FORGET, question)
     return int(FORGETTING.unpack(question)[-1])
+
+
+def _join_records(chunks: Iterable[Chunk]) -> Iterator[Chunk]:
+    """A quiet node writes a chunk for each packet, and a command for each would be slow.
+
+    Records can share a chunk if the two clocks had the same distance when they were written.
+    """
+    parts: list[bytes] = []
+    size = 0
+    written = Clocks(0, 0)
+    for chunk in chunks:
+        kind, (wall_s, boot_s), data = chunk
+        is_alike = wall_s - boot_s == written.wall_s - written.boot_s
+        is_records = kind == chunk_file.RECORDS
+        if parts and not (is_records and is_alike and size < COMMAND_BYTES):
+            yield Chunk(chunk_file.RECORDS, written, b"".join(parts))
+            parts.clear()
+            size = 0
+        if is_records:
+            parts.append(data)
+            size += len(data)
+            written = chunk.written
+        else:
+            yield chunk
+    if parts:
+        yield Chunk(chunk_file.RECORDS, written, b"".join(parts))
 
 
 def _find_elapsed_s(written: Clocks, now: Clocks, last_boot_s: int) -> int:
