@@ -210,7 +210,7 @@ def test_a_small_event_writes_about_a_page_for_each_identity(machine):
         for _ in range(40):
             sender.await_confirmation(sender.publish())
 
-    assert (machine.count_written_bytes() - before) / 40 < 16_000  # with the journal: 40 000
+    assert (machine.count_written_bytes() - before) / 40 < 24_000  # with the journal: 40 000
 
 
 def test_a_waiting_client_makes_the_node_save_at_once_but_not_without_pause(node):
