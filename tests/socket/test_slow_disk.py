@@ -13,6 +13,15 @@ EMIT_TEN = f"""{SENDER}
 at(12, () => emitMany('note', 10))
 for (const second of [18, 90]) at(second, () => note(countWaiting()))
 """
+TIME_SENT = f"""{SENDER}
+at(12, async () => {{
+  const fromMs = Date.now()
+  await emitMany('note', 10)
+  await room.emit('photo', 'x'.repeat(100_000))
+  await sent(peer)
+  note((Date.now() - fromMs) / 1000)
+}})
+"""
 
 
 class Server(Watched):
@@ -24,6 +33,7 @@ class Server(Watched):
         super().__init__({})
         self.stalled_s = stalled_s
         self.copies = 0  # that the sender has sent
+        self.questions = 0
 
     def start(self, entries, mono_us, wall_ms):
         self._recovers_ms = mono_us / 1000 + 1000 * self.stalled_s
@@ -37,7 +47,10 @@ class Server(Watched):
 
     def step(self, identity, mono_us, wall_ms, datagram):
         if datagram and datagram[1] == "198.18.100.100":
-            self.copies += read_type(datagram[0]) == codec.PUBLISH
+            kind = read_type(datagram[0])
+            self.copies += kind == codec.PUBLISH
+            if kind == codec.SYNC:
+                self.questions += codec.decode(bytes.fromhex(datagram[0]))["usr1"] == b"\x09"
         return super().step(identity, mono_us, wall_ms, datagram)
 
 
@@ -51,3 +64,23 @@ def test_the_wait_for_the_disk_causes_no_warning_and_few_copies(model, module, s
     assert list_notes(run.journals[0]) == [10 * bool(stalled_s), 0]
     assert (len(list_received(run, "note")), run.warnings) == (10, [])
     assert server.copies <= 4 * 10  # the peer sends up to three, and the outbox one
+
+
+def test_the_outbox_waits_through_a_long_stall_at_little_cost(model):
+    server = Server(stalled_s=1200)
+
+    run = play(model, TIME_SENT, cores=server, is_idle=True, length_s=1550)
+
+    (seconds,) = list_notes(run.journals[0])
+    assert 1150 < seconds < 1520
+    assert (len(list_received(run, "note")), run.warnings) == (10, [])
+    assert server.copies <= 3 * 10 + 99
+    assert server.questions < 100
+
+
+def test_a_linked_server_confirms_in_place_of_a_stalled_one(model):
+    run = play(model, TIME_SENT, cores=Server(stalled_s=1200), servers=2, is_idle=True)
+
+    (seconds,) = list_notes(run.journals[0])
+    assert 2 < seconds < 10
+    assert run.warnings == []
