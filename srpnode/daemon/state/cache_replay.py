@@ -21,6 +21,7 @@ class Replayed(NamedTuple):
     packets: int  # that the cache now holds
     has_purges: bool  # so the file still has purged packets
     is_clock_behind: bool  # by more than CLOCK_BACK_MAX_S
+    last_wall_s: int  # of the last write
 
 
 def replay(file: ChunkFile, ask: Ask, now: Clocks) -> Replayed:
@@ -36,7 +37,7 @@ def replay(file: ChunkFile, ask: Ask, now: Clocks) -> Replayed:
     if not has_end or file.damaged_bytes or file.is_incomplete:
         ask(node.NOTE_GAP, b"")
     packets = ask(node.IMPORT_CACHE, b"")[0]
-    return Replayed(packets, has_purges, last.wall_s - now.wall_s > CLOCK_BACK_MAX_S)
+    return Replayed(packets, has_purges, last.wall_s - now.wall_s > CLOCK_BACK_MAX_S, last.wall_s)
 
 
 def forget(ask: Ask, question: bytes) -> int:
