@@ -149,7 +149,7 @@ def reference_dir() -> Path:
 
 def _digest_inputs(web: Path) -> str:
     """Changes when an input of the bundles is added, edited or removed, or packages are new."""
-    patterns = ("*.js", "*.json", "*.md", "src/**/*", "socket/*", "examples/**/*.js")
+    patterns = ("*.js", "*.json", "*.md", "src/**/*", "socket/**/*", "examples/**/*.js")
     patterns += ("../LICENSE", "../README.md", "../docs/**/*.md")
     installed_ns = (web / "node_modules" / ".installed").stat().st_mtime_ns
     digest = hashlib.sha256(str(installed_ns).encode())

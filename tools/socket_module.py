@@ -23,9 +23,17 @@ NOTICE = """\
 """
 
 
+def list_folders() -> list[Path]:
+    """In the order of the map in README.md."""
+    names = re.findall(r"^\| \[(\w+)\]", (SOURCE / "README.md").read_text(), re.MULTILINE)
+    return [SOURCE / name for name in names]
+
+
 def list_parts() -> list[Path]:
-    """index.js comes first, because it has the map and the exports."""
-    return sorted(SOURCE.glob("*.js"), key=lambda part: (part.name != "index.js", part.name))
+    """index.js comes first, because it has the exports. Each folder follows those that it uses."""
+    folders = [*list_folders(), SOURCE]
+    parts = [part for folder in folders for part in sorted(folder.glob("*.js"))]
+    return sorted(parts, key=lambda part: part.name != "index.js")
 
 
 def merge_imports(parts: list[Path]) -> str:
@@ -47,7 +55,7 @@ def join_parts() -> str:
     head, _, exports = index.partition("\n\n")
     sections = [NOTICE + head, merge_imports(parts), exports]
     for part, text in zip(parts[1:], others, strict=True):
-        sections.append(f"// --- {part.name} ---\n{EXPORT.sub('', text)}")
+        sections.append(f"// --- {part.relative_to(SOURCE)} ---\n{EXPORT.sub('', text)}")
     return re.sub(r"\n{3,}", "\n\n", "\n\n".join(sections))
 
 

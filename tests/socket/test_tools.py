@@ -13,7 +13,7 @@ from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.socket_runtime import FIRST_PROGRAM, fill_in_sample
 from tests.support.wire.reference import VERSIONS
 from tools.node import node, reference_dir, web_dir
-from tools.socket_module import MODULE, SOURCE, make_files
+from tools.socket_module import IMPORT, MODULE, SOURCE, list_folders, list_parts, make_files
 
 TYPES = MODULE.with_suffix(".d.ts")
 VITE = ROOT / "build/socket/node_modules/vite/bin/vite.js"
@@ -137,12 +137,32 @@ def test_the_type_check_of_the_source_finds_a_wrong_member(tmp_path, name):
     run(tmp_path, web_dir() / "node_modules/.bin/tsc")
 
 
-def test_only_the_index_wraps_methods_and_its_head_lists_each():
-    head, _, code = (SOURCE / "index.js").read_text().partition("\n\n")
+def test_only_the_wiring_wraps_methods_and_its_head_lists_each():
+    head, _, code = (SOURCE / "wiring.js").read_text().partition("\n\n")
     listed = re.findall(r"\w+", " ".join(line[:26] for line in head.splitlines()))
     wrapped = re.findall(r"wrap\([\w.]+, '(\w+)'", code)
-    others = [part for part in SOURCE.glob("*.js") if part.name != "index.js"]
+    others = [part for part in list_parts() if part.name != "wiring.js"]
 
     assert len(wrapped) == len(set(wrapped)) > 0
     assert set(wrapped) <= set(listed)
     assert not [part.name for part in others if re.search(r"wrap\(core|'#data'", part.read_text())]
+
+
+def test_every_file_is_in_the_map_of_a_listed_folder():
+    maps = {folder: (folder / "README.md").read_text() for folder in [*list_folders(), SOURCE]}
+
+    unlisted = [part for part in SOURCE.rglob("*.js") if f"`{part.name}`" not in maps[part.parent]]
+
+    assert unlisted == []
+
+
+def test_a_folder_imports_only_from_earlier_ones():
+    order = [*list_folders(), SOURCE]
+    imports = [
+        (part, (part.parent / origin).resolve())
+        for part in list_parts()
+        for _, origin in IMPORT.findall(part.read_text())
+        if origin.startswith(".")
+    ]
+
+    assert [(a, b) for a, b in imports if order.index(b.parent) > order.index(a.parent)] == []

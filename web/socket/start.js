@@ -2,7 +2,7 @@
 
 import { Buffer } from 'socket:buffer'
 import { network } from 'socket:network'
-import { warnOnce } from './base.js'
+import { warnOnce } from './base/base.js'
 
 let lastStart = Promise.resolve()
 

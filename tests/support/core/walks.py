@@ -1,4 +1,4 @@
-"""Reads a room page by page, as web/socket/walk.js does, for scripted users."""
+"""Reads a room page by page, as web/socket/catchup/walk.js does, for scripted users."""
 
 import struct
 from collections.abc import Callable

@@ -1,0 +1,219 @@
+// Connects member.emit() and the peer's packets to the channel of each member (channel.js).
+//
+// The peer still seals and splits a message. We take its packets away before they are sent, and
+// hand the peer each received message whole.
+
+import { Buffer } from 'socket:buffer'
+import { Packet } from 'socket:network'
+import { endpointOf, warnOnce } from '../base/base.js'
+import { Channel } from './channel.js'
+import { isStamped } from './stamps.js'
+import { makeSendError, trackSending } from '../messages/sent.js'
+import { Ways } from './ways.js'
+
+const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
+const LONGEST_TTL_MS = 86_400_000
+const FILL_MESSAGE = Symbol('fill') // among the options of an emit
+const DIRECT_ERRORS = {
+  undelivered: 'The member has not confirmed a direct message, so it may be lost.',
+  unconfirmable:
+    'The direct message went out once, and cannot be confirmed: its ttl is under a second, ' +
+    'or the member lacks the current socket-relay.js.',
+  closed: 'The peer has closed before the member confirmed a direct message.'
+}
+
+export class DirectMessages {
+  #core
+  #partners
+  #ways
+  /** @type {Map<string, Channel>} by peer ID, for the members that are there */
+  #channels = new Map()
+
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  constructor(parts) {
+    this.#core = parts.core
+    this.#partners = parts.partners
+    this.#ways = new Ways(parts)
+  }
+
+  /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
+  beginChannel(peerId, sayHello) {
+    const core = this.#core
+    const former = this.#channels.get(peerId)
+    former?.end('undelivered')
+    const [usr3, usr4] = [peerId, core.peerId].map(id => Buffer.from(id, 'hex'))
+    let delivery = Promise.resolve()
+    const hooks = {
+      route: { clusterId: Buffer.from(core.clusterId, 'base64'), usr3, usr4 },
+      timers: {
+        set: (action, ms) => core._setTimeout(action, ms),
+        clear: timer => core._clearTimeout(timer)
+      },
+      paths: this.#ways.bindTo(peerId),
+      send: (packet, to) => this.#send(peerId, packet, to),
+      deliver: (packets, from) => {
+        delivery = delivery.then(() => this.#deliver(peerId, packets, from))
+      },
+      sayHello,
+      reportLoss: () => this.#reportLoss(peerId)
+    }
+    this.#channels.set(peerId, new Channel(hooks, former))
+  }
+
+  /** @param {string} peerId */
+  endChannel(peerId) {
+    this.#channels.get(peerId)?.end('undelivered')
+    this.#channels.delete(peerId)
+  }
+
+  /** @type {Wrapper} */
+  endAll = close => {
+    for (const channel of this.#channels.values()) channel.end('closed')
+    return close()
+  }
+
+  /** @type {(peerId: string) => boolean} */
+  sendsReceipts(peerId) {
+    return Boolean(this.#channels.get(peerId)?.isOpen)
+  }
+
+  /** @type {(peerId: string, ourId: string, hello: Hello, from: Endpoint) => void} */
+  readHello(peerId, ourId, hello, from) {
+    this.#ways.noteSource(peerId, from)
+    this.#channels.get(peerId).readHello(ourId, hello)
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const channel of this.#channels.values()) channel.tick()
+  }
+
+  /**
+   * A program may keep the object of a member that has left, and that may return.
+   * @type {(peerId: string) => Wrapper} for the member's `emit`
+   */
+  makeEmitter(peerId) {
+    let channel = this.#channels.get(peerId)
+    return async (emit, name, value, options) => {
+      channel = this.#channels.get(peerId) ?? channel
+      const ttlMs = Number.isFinite(options?.ttl)
+        ? Math.min(options.ttl, LONGEST_TTL_MS)
+        : undefined
+      const emitWith = more => emit(name, value, { ...options, ...more })
+      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      return emitThrough(channel, emitWith, { ttlMs, peerId })
+    }
+  }
+
+  /** @type {Wrapper} for `_message2packets` */
+  takePackets = async (split, type, sealed, fields) => {
+    const packets = await split(type, sealed, fields)
+    return fields[FILL_MESSAGE]?.(packets) ?? packets
+  }
+
+  /** @type {Wrapper} for `_onStream` */
+  takeStamped = async (onStream, packet, port, address, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (!isForUs || !isStamped(packet)) return onStream(packet, port, address, ...rest)
+    const peerId = packet.usr4.toString('hex')
+    const from = { address, port }
+    if (!this.#channels.get(peerId)?.read(packet, from)) return
+    this.#ways.noteSource(peerId, from)
+    // 0.5.4 takes only 4096 packets a minute from one endpoint. The window is limit enough.
+    this.#core.rates.delete(`C:${endpointOf(from)}`)
+  }
+
+  /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
+  punchAgain = (onIntro, packet, ...rest) => {
+    const introduce = () => onIntro(packet, ...rest)
+    const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
+    const isRepeatedCall = Boolean(rest[3]) // by the peer itself, with the progress of its attempt
+    return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
+  }
+
+  /** @type {Wrapper} for `_onConnection` */
+  notePunched = async (accept, ...values) => {
+    const [, peerId, port, address, proxy] = values
+    await accept(...values)
+    if (!proxy) this.#ways.noteConnection(peerId, { address, port })
+  }
+
+  /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => Promise<void>} */
+  async #send(peerId, packet, to) {
+    const data = await Packet.encode(packet)
+    if (!this.#core.closing) this.#ways.send(peerId, data, to)
+  }
+
+  /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */
+  async #deliver(peerId, packets, { address, port }) {
+    const core = this.#core
+    const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
+    if (!partner || !core.encryption.has(packets[0].subclusterId.toString('base64'))) return
+    try {
+      await core.onStream(joinParts(packets), partner, port, address)
+    } catch (error) {
+      warnOnce('a direct message could not be delivered.', error)
+    }
+  }
+
+  /**
+   * A member that quits is ordinary, so this prints nothing. It is asynchronous, so that a listener
+   * does not run amid a change of the channel.
+   * @param {string} peerId
+   */
+  async #reportLoss(peerId) {
+    await Promise.resolve()
+    this.#core.onError(makeDirectError('undelivered', peerId))
+  }
+}
+
+/**
+ * The peer hashes and seals at a pace of its own, so the message gets its place before that.
+ * @param {Channel} channel
+ * @param {(options: object) => Promise<any>} emitWith
+ * @param {{ttlMs?: number, peerId: string}} details
+ */
+async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
+  const message = channel.reserve(ttlMs)
+  let taken
+  const fill = async packets => {
+    await Packet.encode(packets[0]) // it throws if the program's options do not fit
+    taken = packets
+    return channel.fill(message, packets)
+  }
+  let result
+  try {
+    result = await emitWith({ [FILL_MESSAGE]: fill })
+  } catch (error) {
+    channel.cancel(message, 'refused')
+    throw error
+  }
+  if (!taken) channel.cancel(message, 'undelivered') // the peer knows no way to the member
+  await channel.awaitRoom()
+  return trackDirect(result?.[0] ? result : taken, message.outcome, peerId)
+}
+
+/** @type {(result: any, outcome: DirectOutcome | Promise<DirectOutcome>, peerId: string) => object} */
+function trackDirect(result, outcome, peerId) {
+  const subject = result ?? []
+  trackSending(subject, async () => {
+    const code = await outcome
+    return code === 'confirmed' ? code : makeDirectError(code, peerId)
+  })
+  return subject
+}
+
+/** @type {(code: string, peerId: string) => Error} */
+function makeDirectError(code, peerId) {
+  const text = `${DIRECT_ERRORS[code]} The member is ${peerId}.`
+  return Object.assign(makeSendError(code, text), { peerId })
+}
+
+/** @type {(packets: Decoded[]) => Decoded} as the peer composes them */
+function joinParts([head, ...fragments]) {
+  if (head.index < 0) return head
+  const { meta, ts } = head.message
+  meta.ts ||= ts
+  const message = Buffer.concat(fragments.map(each => each.message))
+  return Object.assign(head.copy(), { message, meta, index: -1, isComposed: true })
+}

@@ -1,0 +1,219 @@
+// The sending half of a channel: it retransmits the parts of each message until they are confirmed.
+//
+// A part gets the next `seq` when it first goes out. Each transmission, also that of a probe, gets
+// the next `serial`, and a receipt echoes the last serial that has arrived. A part is in one state:
+//
+// flying  It counts against the window. A receipt for a later transmission shows it held or lost.
+// lost    It goes out again, before any new part.
+// held    The member has it, but waits for an earlier one.
+//
+// Invariants:
+// * Parts are numbered in the order of their messages, and those of one message without a gap.
+// * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
+// * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
+// * The timer runs exactly while a part is unconfirmed.
+
+import { steadyMs } from '../base/base.js'
+import { CongestionWindow, RoundTrip } from './congestion.js'
+import { KIND, SPAN_PARTS, isHeldIn } from './stamps.js'
+
+export const PART_HEADER_BYTES = 300 // on average
+const STALL_TIMEOUTS = 3
+const GIVE_UP_MS = 120_000
+const REORDERED_SERIALS = 3
+
+/**
+ * @typedef {object} SenderHooks
+ * @property {Timers} timers
+ * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
+ * @property {(message: DirectMessage) => void} onConfirmed
+ * @property {(timeouts: number) => void} onStalled at each timeout, from STALL_TIMEOUTS on
+ * @property {() => void} onHopeless nothing has been confirmed for GIVE_UP_MS
+ */
+
+export class Sender {
+  nextSeq
+  #hooks
+  #window = new CongestionWindow()
+  #roundTrip = new RoundTrip()
+  /** @type {Set<DirectMessage>} those with parts that have no number yet */
+  #unsent = new Set()
+  /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
+  #parts = new Map()
+  #serial = 0
+  #echoedSerial = 0
+  #clockLeadMs // of the member's clock over ours; never too large, because reports take time
+  #timer
+  #timeouts = 0 // in a row
+  #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
+
+  /**
+   * @param {SenderHooks} hooks
+   * @param {{firstSeq: number, itsClockMs: number}} start
+   */
+  constructor(hooks, { firstSeq, itsClockMs }) {
+    this.#hooks = hooks
+    this.nextSeq = firstSeq
+    this.#clockLeadMs = itsClockMs - steadyMs()
+  }
+
+  get isStalled() {
+    return this.#timeouts >= STALL_TIMEOUTS
+  }
+
+  /** @param {DirectMessage} message it holds up the later ones until it has its packets */
+  add(message) {
+    this.#unsent.add(message)
+  }
+
+  /** @param {DirectMessage} message one that is no longer worth sending */
+  withdraw(message) {
+    const floor = this.#floor
+    this.#unsent.delete(message)
+    for (const part of this.#parts.values()) {
+      if (part.message === message) this.#parts.delete(part.seq)
+    }
+    const mayReleaseOthers = this.#floor > floor && this.#parts.size > 0
+    if (mayReleaseOthers && !this.isStalled) this.probe()
+    if (this.#parts.size === 0) this.#restartTimer()
+  }
+
+  /** Sends what the window allows. */
+  flush() {
+    let flyingBytes = this.#countFlyingBytes()
+    while (flyingBytes < this.#window.bytes) {
+      const part = this.#listParts('lost')[0] ?? this.#numberNextPart()
+      if (!part) break
+      this.#transmit(part)
+      flyingBytes += part.bytes
+    }
+    if (this.#timer !== undefined) return
+    this.#waitedMs = 0
+    this.#restartTimer()
+  }
+
+  /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
+  probe(way) {
+    this.#serial += 1
+    this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
+    return this.#serial
+  }
+
+  /** @type {(receipt: Stamp, heldBits: Uint8Array) => void} */
+  readReceipt({ seq: awaitedSeq, serial, timeMs }, heldBits) {
+    const isFresh = serial > this.#echoedSerial
+    if (isFresh) this.#noteEcho(serial, timeMs)
+    const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
+    if (isFresh) this.#noteLosses(awaitedSeq)
+    if (hasProgressed) this.#waitedMs = 0
+    if (hasProgressed || (isFresh && this.isStalled)) {
+      this.#timeouts = 0
+      this.#restartTimer()
+    }
+    this.flush()
+  }
+
+  get #floor() {
+    const [first] = this.#parts.keys()
+    return first ?? this.nextSeq
+  }
+
+  /** @type {(state: Part['state']) => Part[]} */
+  #listParts(state) {
+    return [...this.#parts.values()].filter(part => part.state === state)
+  }
+
+  #countFlyingBytes() {
+    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
+  }
+
+  /** @returns {Part | undefined} */
+  #numberNextPart() {
+    const [message] = this.#unsent
+    if (!message?.packets || this.nextSeq - this.#floor >= SPAN_PARTS) return undefined
+    const packet = message.packets[message.numberedParts]
+    message.numberedParts += 1
+    const isLast = message.numberedParts === message.packets.length
+    if (isLast) this.#unsent.delete(message)
+    const part = { message, packet, isLast, seq: this.nextSeq, bytes: weighPacket(packet) }
+    this.#parts.set(part.seq, part)
+    this.nextSeq += 1
+    return part
+  }
+
+  /** @param {Part} part */
+  #transmit(part) {
+    this.#serial += 1
+    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
+    const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
+    const { expiresMs } = part.message
+    if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
+    const timeMs = stamp.kind === KIND.lastPartWithTtl ? expiresMs + this.#clockLeadMs : 0
+    this.#hooks.send(part.packet, { ...stamp, timeMs })
+  }
+
+  /** @type {(serial: number, itsClockMs: number) => void} */
+  #noteEcho(serial, itsClockMs) {
+    this.#echoedSerial = serial
+    this.#clockLeadMs = itsClockMs - steadyMs()
+    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
+    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
+  }
+
+  /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
+  #noteArrivals(awaitedSeq, heldBits) {
+    const flyingBytes = this.#countFlyingBytes()
+    let hasProgressed = false
+    for (const part of this.#parts.values()) {
+      const isConfirmed = part.seq < awaitedSeq
+      const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
+      if (!isConfirmed && !isNewlyHeld) continue
+      hasProgressed = true
+      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
+      part.state = 'held'
+      if (isConfirmed) this.#parts.delete(part.seq)
+      if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
+    }
+    return hasProgressed
+  }
+
+  /** @param {number} awaitedSeq */
+  #noteLosses(awaitedSeq) {
+    for (const part of this.#listParts('flying')) {
+      const overtakenBy = this.#echoedSerial - part.serial
+      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
+      const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
+      if (!isLost) continue
+      part.state = 'lost'
+      this.#window.noteLoss(part, this.#serial)
+    }
+    // The member drops a held part that seems to have expired.
+    const awaited = this.#parts.get(awaitedSeq)
+    if (awaited?.state === 'held') awaited.state = 'lost'
+  }
+
+  #restartTimer() {
+    if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
+    this.#timer = undefined
+    if (this.#parts.size === 0) return
+    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
+    this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
+  }
+
+  /** @param {number} waitMs */
+  #timeOut(waitMs) {
+    this.#waitedMs += waitMs
+    if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
+    this.#timeouts += 1
+    this.#restartTimer()
+    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
+    if (!this.isStalled) return
+    this.#window.restart()
+    this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
+  }
+}
+
+/** @type {(packet: Decoded) => number} about its bytes on the wire; a head has no buffer */
+export function weighPacket({ message }) {
+  return PART_HEADER_BYTES + (message.length ?? 0)
+}

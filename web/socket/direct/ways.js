@@ -1,0 +1,121 @@
+// Knows the ways to each member, for its channel: the relays, and the direct path that it has had.
+//
+// The peer forgets a member's own endpoint as soon as a server relays one of its messages. It also
+// never punches towards a member that it lists, although NATs close a path that is not used.
+
+import { NAT } from 'socket:network'
+import { REMEMBERED_MEMBERS, findAt, setNewest } from '../base/base.js'
+import { findLive, isLost } from '../servers/servers.js'
+
+const FURTHER_PUNCHES = 2 // for each direct path that is lost
+
+export class Ways {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #partners
+  /** @type {Map<string, Way>} by peer ID */
+  #direct = new Map()
+  /** @type {Map<string, number>} by peer ID, since its direct path last worked */
+  #punches = new Map()
+
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  constructor({ core, entries, relays, partners }) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#partners = partners
+  }
+
+  /** @type {(peerId: string) => Paths} */
+  bindTo(peerId) {
+    return {
+      listDetours: attempt => this.#listDetours(peerId, attempt),
+      findUnusedDirect: () => this.#findUnusedDirect(peerId),
+      take: way => this.#partners.takePath(peerId, way)
+    }
+  }
+
+  /** @type {(peerId: string, from: Endpoint) => void} of a packet that the member has written */
+  noteSource(peerId, from) {
+    if (this.#isRelay(peerId, from)) return
+    const known = this.#direct.get(peerId)
+    const way = known && findAt([known], from) ? known : { ...from, isDirect: true }
+    way.socket = this.#partners.find(peerId)?.socket ?? way.socket
+    setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS)
+    if (this.#isInUse(peerId, way)) this.#punches.delete(peerId)
+  }
+
+  /**
+   * Lets the peer act on an introduction although it lists the member. Both ends get the same one.
+   * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
+   */
+  punchAgain({ message }, introduce) {
+    const { requesterPeerId: peerId, natType, address, port } = message
+    const { gate } = this.#core
+    const partner = this.#core.getPeer(peerId)
+    const isRelayed = partner && this.#isRelay(peerId, partner.proxy ?? partner)
+    const canPunch = NAT.connectionStrategy(this.#core.natType, natType) !== NAT.STRATEGY_PROXY
+    const punches = this.#punches.get(peerId) ?? 0
+    const isDue =
+      this.#direct.has(peerId) && punches < FURTHER_PUNCHES && !gate.has(`CONN${peerId}`)
+    if (!isRelayed || !canPunch || !isDue) return introduce()
+    setNewest(this.#punches, peerId, punches + 1, REMEMBERED_MEMBERS)
+    gate.delete(peerId + address + port) // it would skip this one if another has come lately
+    Object.assign(this.#core, { bdpCache: [] }) // it would guess the same ports as last time
+    partner.connected = false
+    const attempt = introduce()
+    partner.connected = true
+    return attempt
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => void} the peer has connected to the member there */
+  noteConnection(peerId, at) {
+    if (!this.#punches.has(peerId) || this.#isRelay(peerId, at)) return
+    const way = { ...at, isDirect: true, socket: this.#partners.find(peerId)?.socket }
+    setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS) // the channel probes a new way soon
+  }
+
+  /** @type {(peerId: string, data: Uint8Array, to?: Endpoint) => void} by default on its path */
+  send(peerId, data, to) {
+    const way = to ?? this.#partners.checkPath(peerId)
+    if (!way) return
+    const direct = this.#direct.get(peerId)
+    const socket = direct && findAt([direct], way) ? direct.socket : undefined
+    this.#core.send(data, way.port, way.address, socket)
+  }
+
+  /** @type {(peerId: string) => Way | undefined} */
+  #findUnusedDirect(peerId) {
+    const direct = this.#direct.get(peerId)
+    return direct && !this.#isInUse(peerId, direct) ? direct : undefined
+  }
+
+  /**
+   * Returns the most promising relay, and each other one in turn.
+   * @type {(peerId: string, attempt: number) => Way[]}
+   */
+  #listDetours(peerId, attempt) {
+    const live = findLive(this.#core, this.#entries)
+    const best = live && this.#relays.choose(peerId, live)
+    const entries = this.#entries.filter(entry => !isLost(this.#core, entry))
+    const others = [...this.#relays.listLinked(), ...entries].filter(each => each !== best)
+    const ways = [this.#direct.get(peerId), best, others[attempt % others.length]]
+    return ways.filter(way => way && !this.#isInUse(peerId, way))
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => boolean} a server or another member */
+  #isRelay(peerId, at) {
+    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    /** @type {Partner} */
+    const listed = findAt(this.#core.peers, at)
+    return Boolean(listed) && listed.peerId !== peerId
+  }
+
+  /** @type {(peerId: string, way: Way) => boolean} */
+  #isInUse(peerId, way) {
+    const partner = this.#partners.find(peerId)
+    return Boolean(partner && findAt([partner.proxy ?? partner], way))
+  }
+}

@@ -1,0 +1,102 @@
+// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+//
+// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
+// 2. `#join` fires at that echo, or before the member's first message. Other software sends no
+//    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
+// 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
+//    ticks after the echo. It drops such copies.
+//
+// A server also introduces a member in the rooms that it had before a restart. So one that sends
+// hellos in other rooms must show itself in this room, or its arrival ends without any event.
+
+import { wrap } from '../base/base.js'
+
+const ECHO_TICKS = 3
+const DOUBT_TICKS = 10
+const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
+const GREETING_COPIES = 2
+const GREETING_PACKETS = 64
+
+export class Arrival {
+  /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
+  introductions = new Map()
+  hasShownItself = false // with a hello or a message in this room
+  #member
+  #fire
+  #isHeard
+  #ticks = 0
+  #isEchoed = false
+  #isInDoubt = false
+  #hasFired = false
+  #copiesLeft = GREETING_COPIES
+  #greeting = []
+  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
+  #listening = Promise.resolve()
+
+  /**
+   * @param {Bus} member
+   * @param {(event: string) => void} fire calls the room's listeners
+   * @param {() => boolean} isHeard whether the room has a listener for `#join`
+   */
+  constructor(member, fire, isHeard) {
+    this.#member = member
+    this.#fire = fire
+    this.#isHeard = isHeard
+    wrap(this.#member, 'on', (on, ...values) => {
+      const added = on(...values)
+      this.#listening = Promise.allSettled([this.#listening, added])
+      return added
+    })
+  }
+
+  get needsHello() {
+    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+  }
+
+  get isMistaken() {
+    return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
+  }
+
+  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  tick(sendsHellos) {
+    this.#ticks += 1
+    this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
+    if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
+    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
+    if (this.#copiesLeft === 0) this.#greeting = []
+    if (!this.#isEchoed || this.#copiesLeft === 0) return []
+    this.#copiesLeft -= 1
+    return this.#greeting
+  }
+
+  noteEcho() {
+    this.#isEchoed = true
+    this.#announce()
+  }
+
+  /** @param {Decoded[]} packets of a direct message to the member */
+  noteSent(packets) {
+    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
+    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
+  }
+
+  /** @param {() => unknown} callHandlers of a message from the member */
+  async deliver(callHandlers) {
+    this.#announce()
+    await this.#listening
+    callHandlers()
+  }
+
+  end() {
+    if (this.#isInDoubt && !this.#hasFired) return
+    this.#announce()
+    this.#fire('#leave')
+  }
+
+  /** A program may add its listener long after subcluster(), and no repeat would tell it. */
+  #announce() {
+    if (this.#hasFired || !this.#isHeard()) return
+    this.#hasFired = true
+    this.#fire('#join')
+  }
+}

@@ -1,0 +1,67 @@
+// Repairs the handling of large messages, which travel in fragments.
+
+import { Buffer } from 'socket:buffer'
+import { makeChallenge } from '../servers/entry.js'
+
+const FRAGMENT_BYTES = 1024
+const META_BYTES = 940 // the rest of the first fragment holds the size and the times
+
+/**
+ * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
+ * mix the fragments of two messages with one ID, also those of different senders.
+ * @type {Wrapper}
+ */
+export function makeHeadsUnique(split, type, message, fields) {
+  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
+}
+
+/**
+ * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
+ * @type {(meta: any) => object}
+ */
+function addNonce(meta) {
+  const content = escapeJson(meta?.toJSON?.() ?? meta)
+  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
+  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/**
+ * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
+ * short. That happens also when it passes a packet on.
+ * @type {(value: any) => any}
+ */
+export function escapeJson(value) {
+  const text = JSON.stringify(value) ?? ''
+  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
+}
+
+/** @type {(value: any) => any} */
+export function unescapeJson(value) {
+  if (typeof value?.srpJson !== 'string') return value
+  const { srpJson, ...added } = value
+  try {
+    const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+    return Array.isArray(content) ? content : { ...added, ...content }
+  } catch {
+    return value // anybody can send such a field
+  }
+}
+
+/**
+ * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
+ * @type {(core: Core) => Wrapper}
+ */
+export function composeOwnEvents(core) {
+  let parts
+  return async (onPacket, packet, ...rest) => {
+    if (packet.index < 0) return onPacket(packet, ...rest)
+    // compose() changes the head's `meta`, which mcast() is still encoding.
+    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+    if (packet.index === 0) parts = new Map()
+    parts.set(packet.packetId.toString('hex'), { ...packet, message })
+    const [head] = parts.values()
+    if (packet.index < head.message.indexes) return
+    onPacket(await core.cache.compose(packet, parts), ...rest)
+  }
+}

@@ -1,0 +1,184 @@
+// Asks the servers about each packet of the outbox, until one confirms it.
+//
+// The first question leaves in the next tick, and the further ones after growing pauses. The
+// response (lists.js) says that the packet is
+//
+//   confirmed   It leaves the outbox.
+//   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
+//               and never give up. The same holds if no response comes.
+//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, we give up.
+//
+// A refusal stops the pauses, so neither a refusal nor an outage makes us give up.
+// A partner's packet gets no question if the server sends it to us first, and only that minute.
+
+import { TICK_MS, endpointOf, findAt, isOnline, steadyMs } from '../base/base.js'
+import {
+  CONFIRMED,
+  LACKING,
+  LISTED_IDS,
+  WITHHELD,
+  decodeStates,
+  encodeList,
+  encodeQuestion,
+  takesLists
+} from './lists.js'
+import { findLive, isSilent } from '../servers/servers.js'
+
+// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
+// for three minutes, even if it has evicted the packet.
+const PAUSE_TICKS = [1, 1, 2, 4, 8, 16, 32, 2, 2]
+const LONG_PAUSE_TICKS = 60
+const LONG_BULKY_PAUSE_TICKS = 300
+const QUESTIONS_BEFORE_TURNS = 2 // a sound server has confirmed by then
+const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const QUICK_COPIES = 3 // further ones wait for a question
+// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
+const PROBE_WITHIN_MS = 2 * TICK_MS
+const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+
+export class Confirmations {
+  #core
+  #entries
+  #outbox
+  #uploads
+  #probe
+  #servedTicks = 0
+  #probeUntilMs = 0
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {{outbox: Outbox, uploads: Uploads}} parts
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, { outbox, uploads }, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+    this.#uploads = uploads
+    this.#probe = probe
+  }
+
+  /** The peer has just sent one of our events, perhaps to a dead server. */
+  noteSent() {
+    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const core = this.#core
+    const live = isOnline() && findLive(core, this.#entries)
+    if (!live) return
+    if (steadyMs() < this.#probeUntilMs) this.#probe(live)
+    if (!core.natType) return // the peer would drop the responses
+    if (live.verdict.isAdmitted) this.#servedTicks += 1
+    const events = this.#outbox.list()
+    const due = events.flatMap(each => [...each.packets.values()].filter(this.#isDue))
+    const servers = this.#listServers(live)
+    const turns = servers.map((_, turn) => due.filter(each => findTurn(each, servers) === turn))
+    for (const [turn, server] of servers.entries()) this.#ask(server, turns[turn])
+  }
+
+  /**
+   * A server that refuses one of our clusters is still live, but may never take the packet. The
+   * identities at one address share a disk, so the others come first.
+   * @type {(live: Entry) => Entry[]}
+   */
+  #listServers(live) {
+    const usable = this.#entries.filter(
+      each => !isSilent(this.#core, each) && !each.verdict.refusal
+    )
+    const [first = live, ...others] = usable
+    const isSibling = each => each.address === first.address
+    return [first, ...others.filter(each => !isSibling(each)), ...others.filter(isSibling)]
+  }
+
+  /** @param {WaitingPacket} packet */
+  #isDue = ({ event, isInFlight, isOwed, mayBeKnown, dueTick }) => {
+    if (isInFlight || (isOwed && !(mayBeKnown && event.isBulky))) return false
+    if (event.isCarried && event.ageMs < SENDERS_TURN_MS) return false
+    return dueTick <= this.#servedTicks
+  }
+
+  /** @type {(server: Entry, due: WaitingPacket[]) => Promise<void>} */
+  async #ask(server, due) {
+    const size = takesLists(server) ? LISTED_IDS : 1
+    const asked = due.slice(0, size * QUESTIONS_PER_TICK)
+    for (const each of asked) this.#planNextQuestion(each)
+    for (let at = 0; at < asked.length; at += size) {
+      const question = size > 1 ? encodeList(asked.slice(at, at + size)) : encodeQuestion(asked[at])
+      this.#core.send(await question, server.port, server.address)
+    }
+  }
+
+  /** @param {WaitingPacket} packet */
+  #planNextQuestion(packet) {
+    const { event, misses, questions } = packet
+    const pauseTicks = PAUSE_TICKS[misses + questions]
+    const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+    if (!pauseTicks && event.isCarried) this.#outbox.giveUp(event)
+    packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
+    packet.questions += 1
+  }
+
+  /**
+   * Returns false if the sync packet is no response to one of our questions.
+   * @type {(sync: Decoded, from: Endpoint) => boolean}
+   */
+  readResponse(sync, from) {
+    const server = findAt(this.#entries, from)
+    const states = server && decodeStates(sync)
+    if (!states) return false
+    const followsUpload = this.#uploads.endBatch(server, states)
+    // The peer takes only so many packets a minute from a sender, but we have asked for these.
+    if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
+    let needsUpload = followsUpload
+    for (const [id, state] of states) {
+      const packet = this.#outbox.find(id)
+      if (!packet) continue
+      packet.mayBeKnown = false
+      if (state === CONFIRMED) this.#outbox.confirm(packet)
+      else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
+      else if (state === LACKING) this.#noteLack(packet, followsUpload)
+      needsUpload ||= state === LACKING
+    }
+    if (needsUpload) this.#uploads.sendTo(server)
+    return true
+  }
+
+  /** @type {(packet: WaitingPacket, followsUpload: boolean) => void} */
+  #noteArrival(packet, followsUpload) {
+    if (followsUpload || packet.misses > 0) Object.assign(packet, { questions: 0, dueTick: 0 })
+    packet.misses = 0
+    packet.hasArrived = true
+    packet.event.owed.delete(packet)
+  }
+
+  /** @type {(packet: WaitingPacket, followsUpload: boolean) => void} */
+  #noteLack(packet, followsUpload) {
+    if (packet.isInFlight || packet.isOwed) return // the response is older than that
+    packet.hasArrived = false
+    if (followsUpload) {
+      if (packet.copies < QUICK_COPIES) packet.owe()
+      return
+    }
+    packet.questions = 0
+    packet.dueTick = Math.min(packet.dueTick, this.#servedTicks + PAUSE_TICKS[packet.misses])
+    packet.misses += 1
+    if (packet.misses < PAUSE_TICKS.length) packet.owe()
+    else this.#outbox.giveUp(packet.event)
+  }
+}
+
+/** @type {(packet: WaitingPacket, servers: Entry[]) => number} which of them gets the question */
+function findTurn({ questions, event }, servers) {
+  if (event.isCarried) return 0
+  return Math.max(questions + 1 - QUESTIONS_BEFORE_TURNS, 0) % servers.length
+}
+
+/** @type {(confirmations: Confirmations) => Wrapper} */
+export function takeConfirmations(confirmations) {
+  return async (onSync, packet, port, address) => {
+    if (!confirmations.readResponse(packet, { address, port })) await onSync(packet, port, address)
+  }
+}

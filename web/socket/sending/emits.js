@@ -1,0 +1,94 @@
+// Wraps the methods through which the peer makes, receives and sends events, for the outbox.
+
+import { Packet } from 'socket:network'
+import { PUBLISH, TYPE_AT, findAt } from '../base/base.js'
+import { countDownTtl, readGivenTtl } from './deadlines.js'
+import { shortenId } from '../base/saved.js'
+import { checkMessageSize, trackSending } from '../messages/sent.js'
+
+const KEEP_EVENT = Symbol('keep') // in the fields of an event
+const PAYLOAD_PER_PACKET = 1024
+const SEALING_BYTES = 160
+
+/**
+ * An event is stored when its `emit()` resolves, and `sent()` takes the result.
+ * @type {(core: Core, outbox: Outbox, uploads: Uploads) => Wrapper}
+ */
+export function admitEvents(core, outbox, uploads) {
+  return async (publish, sharedKey, fields) => {
+    const bytes = fields.message?.length ?? 0
+    checkMessageSize(bytes)
+    return outbox.admit(estimatePackets(bytes), async admission => {
+      let event
+      let made = []
+      const keep = async packets => {
+        made = packets
+        event = await outbox.add(packets, admission, () => uploads.isCutOff)
+      }
+      const ttl = readGivenTtl(fields)
+      const result = await publish(sharedKey, { ...fields, ttl, [KEEP_EVENT]: keep })
+      if (event.isHeld)
+        for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
+      if (event.isHeld) uploads.wake()
+      if (core.closing) event.settle('closed')
+      trackSending(result, () => event.outcome)
+      return result
+    })
+  }
+}
+
+/** @param {number} bytes */
+function estimatePackets(bytes) {
+  const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
+  return fragments > 1 ? fragments + 1 : 1
+}
+
+/**
+ * The peer sends the packets of an event as soon as this returns.
+ * @type {Wrapper}
+ */
+export async function keepOwnEvents(split, type, message, fields) {
+  const packets = await split(type, message, fields)
+  await fields[KEEP_EVENT]?.(packets)
+  return packets
+}
+
+/** @type {(outbox: Outbox) => Wrapper} */
+export function skipHeldEvents(outbox) {
+  return async (mcast, packet, ...rest) => {
+    const isHeld = packet.type === PUBLISH && outbox.find(shortenId(packet))?.event.isHeld
+    if (!isHeld) await mcast(packet, ...rest)
+  }
+}
+
+/**
+ * Each copy of an event passes here. It must be of the current user, and before its deadline.
+ * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
+ */
+export function releaseEvents(core, entries, outbox) {
+  return (send, data, ...rest) => {
+    const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
+    if (!packet) return send(data, ...rest)
+    const event = outbox.find(shortenId(packet))?.event
+    if (event && !outbox.mayLeave(event)) return
+    const sinceMs = event?.addedMs ?? core.cache.get(packet.packetId.toString('hex'))?.timestamp
+    const released = countDownTtl(data, packet.ttl, Date.now() - (sinceMs ?? Date.now()), entries)
+    if (released) send(released, ...rest)
+  }
+}
+
+/**
+ * An event with one hop comes from its sender, unless a comparison of caches has brought it.
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
+ */
+export function carryFreshEvents(outbox, core, gossip) {
+  return (onPublish, packet, port, address, data) => {
+    const isFromServer = findAt(core.peers, { address, port })?.indexed
+    const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
+    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
+    if (isFromServer) outbox.stopCarrying(shortenId(packet))
+    else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
+    return onPublish(packet, port, address, data)
+  }
+}

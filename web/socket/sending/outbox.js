@@ -1,0 +1,377 @@
+// Keeps each of the program's events until a server has confirmed it, even if the program closes.
+//
+// The peer sends an event once, to three random others, which can all be dead or out of reach. So
+// each event waits here. confirmations.js asks the servers about it, and uploads.js brings them
+// what they lack. These rules hold:
+//
+// * An event that waits here is also on the device's storage (storage.js), and in the saved state
+//   as `config.srpOutbox`, unless IndexedDB has it. Any window may send it, and the first
+//   confirmation removes it.
+// * An event leaves only under the token of the user who has emitted it. One that was emitted
+//   without a token belongs to the next user. If a token function has not responded by the next
+//   login, logout or start, as in an outage, its events belong to the last user of the device.
+// * An event is held back from the peer if it is bulky, if no server is in reach, or if it would
+//   overtake an earlier one. A bulky event delays no other.
+// * An event with a ttl of its own waits no longer than that.
+// * A full outbox refuses new events. Bulky ones have a limit of their own.
+// * We also carry what a partner has just emitted, because it may quit before a server responds.
+//   Such packets have a limit of their own, stay out of the storage, and nobody waits for them.
+
+import { Buffer } from 'socket:buffer'
+import { Packet } from 'socket:network'
+import { reportError, setNewest, waitOneTick, warnOnce } from '../base/base.js'
+import { addToSavedState, shortenId } from '../base/saved.js'
+import { makeSendError } from '../messages/sent.js'
+import { OutboxStorage } from './storage.js'
+import { BULKY_FRAGMENTS, WaitingEvent, findEventId, isTooLate } from './waiting.js'
+
+const WAITING_PACKETS = 10_000 // at most 14 MB
+const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
+const CARRIED_PACKETS = 2000
+const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
+const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
+const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
+
+export class Outbox {
+  /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
+  #own = new Map()
+  /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
+  #packets = new Map()
+  /** @type {Map<string, WaitingPacket>} */
+  #carried = new Map()
+  /** @type {Set<Admission>} the emits whose packets the peer is still making */
+  #admitted = new Set()
+  /** @type {Set<Promise<unknown>>} these may add events */
+  #additions = new Set()
+  #core
+  #credential
+  #eviction
+  #storage
+  #hasUntoldLoss = false
+  #lastAddedMs = 0
+  #ticks = 0
+
+  /**
+   * @param {Core} core
+   * @param {TokenSupply} credential
+   * @param {Eviction} eviction
+   */
+  constructor(core, credential, eviction) {
+    this.#core = core
+    this.#credential = credential
+    this.#eviction = eviction
+    this.#storage = new OutboxStorage(core)
+    if (credential.user === undefined) this.#adopt()
+    else this.#noteUser()
+    credential.onUser = () => this.#noteUser()
+    this.#restoreState()
+    addToSavedState(core, 'srpOutbox', () => this.#describeAll())
+  }
+
+  /** @returns {WaitingEvent[]} those that may leave now, in the order in which they should */
+  list() {
+    const own = this.#listOwn()
+    const carried = [...this.#carried.values()].map(each => each.event)
+    return [...own.filter(each => !each.isBulky), ...carried, ...own.filter(each => each.isBulky)]
+  }
+
+  #listOwn() {
+    return [...this.#own.values()].filter(each => this.mayLeave(each))
+  }
+
+  /** @type {(id: string) => WaitingPacket | undefined} */
+  find(id) {
+    return this.#packets.get(id) ?? this.#carried.get(id)
+  }
+
+  /** @param {WaitingEvent} event */
+  mayLeave({ user }) {
+    return !user || user === this.#credential.token?.user
+  }
+
+  // --- new events ---
+
+  /**
+   * Runs an emit, which calls `add()` with the admission. Throws if the outbox is full.
+   * @type {<T>(packets: number, emit: (admission: Admission) => Promise<T>) => Promise<T>}
+   */
+  async admit(packets, emit) {
+    const isBulky = packets > BULKY_FRAGMENTS + 1
+    const limit = isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS
+    if (this.#countPackets(isBulky) + packets > limit) throw makeSendError('outbox_full')
+    const admission = { packets, isBulky, addedMs: this.#drawTime(), user: this.#credential.user }
+    this.#admitted.add(admission)
+    return this.#track(emit(admission)).finally(() => this.#admitted.delete(admission))
+  }
+
+  /** @param {boolean} isBulky */
+  #countPackets(isBulky) {
+    let count = 0
+    for (const each of this.#admitted) if (each.isBulky === isBulky) count += each.packets
+    for (const each of this.#listOwn()) if (each.isBulky === isBulky) count += each.packets.size
+    return count
+  }
+
+  #drawTime() {
+    const isSame = Date.now() === Math.floor(this.#lastAddedMs)
+    this.#lastAddedMs = isSame ? this.#lastAddedMs + SAME_TIME_MS : Date.now()
+    return this.#lastAddedMs
+  }
+
+  /** @type {<T>(addition: Promise<T>) => Promise<T>} */
+  #track(addition) {
+    this.#additions.add(addition)
+    return addition.finally(() => this.#additions.delete(addition))
+  }
+
+  /**
+   * Resolves when the event is stored.
+   * @param {Decoded[]} packets
+   * @param {Admission} admission
+   * @param {() => boolean} isCutOff
+   * @returns {Promise<WaitingEvent>}
+   */
+  async add(packets, admission, isCutOff) {
+    const event = new WaitingEvent(findEventId(packets[0]), admission.addedMs)
+    for (const packet of packets) event.add(packet, await Packet.encode({ ...packet, hops: 1 }))
+    event.user = admission.user || this.#credential.user
+    if (event.isBulky || isCutOff() || this.#listSmall().some(each => each.isDelayed)) {
+      this.#hold(event)
+    }
+    this.#admitted.delete(admission)
+    this.#own.set(event.id, event)
+    for (const each of event.packets.values()) this.#packets.set(each.id, each)
+    await this.#storage.put(event)
+    return event
+  }
+
+  #listSmall() {
+    return this.#listOwn().filter(each => !each.isBulky)
+  }
+
+  /** @param {WaitingEvent} event */
+  #hold(event) {
+    event.isHeld = true
+    event.oweUnheard()
+    if (!event.isBulky) this.#oweUnheard()
+  }
+
+  /** All of them, or an upload would change their order. */
+  #oweUnheard() {
+    for (const each of this.#listSmall()) each.oweUnheard()
+  }
+
+  /** @type {(data: Uint8Array, addedMs?: number) => void} */
+  carry(data, addedMs = Date.now()) {
+    const packet = Packet.decode(data)
+    const event = new WaitingEvent(shortenId(packet), addedMs)
+    if (this.find(event.id)) return
+    event.isCarried = true
+    setNewest(this.#carried, event.id, event.add(packet, data), CARRIED_PACKETS)
+  }
+
+  // --- their ends ---
+
+  /** @param {string} id of a packet that a server has sent to us */
+  stopCarrying(id) {
+    this.#carried.delete(id)
+  }
+
+  /** @param {WaitingPacket} packet */
+  confirm(packet) {
+    this.#remove(packet)
+    if (packet.event.packets.size === 0) this.#end(packet.event, 'confirmed')
+  }
+
+  /** @param {WaitingEvent} event */
+  giveUp(event) {
+    this.#end(event, 'unconfirmed')
+    if (event.isCarried) return
+    this.#hasUntoldLoss = true
+    warnOnce('a server does not confirm some events, so they may be lost.')
+  }
+
+  /** @param {WaitingEvent} event one that the peer must not send from its cache either */
+  #expire(event) {
+    for (const { data } of event.packets.values()) {
+      const packet = Packet.decode(data)
+      const id = packet.packetId.toString('hex')
+      this.#eviction.remember(packet) // a member may send it back
+      this.#core.cache.data.delete(id)
+      delete this.#core.unpublished[id]
+    }
+    this.#end(event, 'expired')
+  }
+
+  /** @type {(event: WaitingEvent, outcome: Outcome) => void} */
+  #end(event, outcome) {
+    for (const each of event.packets.values()) this.#remove(each)
+    if (event.isCarried) return
+    this.#own.delete(event.id)
+    this.#storage.removeEvent(event.id)
+    event.settle(outcome)
+  }
+
+  /** @param {WaitingPacket} packet */
+  #remove(packet) {
+    packet.event.remove(packet)
+    this.#carried.delete(packet.id)
+    if (this.#packets.delete(packet.id)) this.#storage.removePacket(packet.id)
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    for (const each of this.#own.values()) each.settle('closed')
+    return close()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    // A server that has got such a packet from its sender may have forgotten it by now.
+    for (const { event } of this.#carried.values()) {
+      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.#end(event, 'expired')
+    }
+    for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
+    if (this.#listSmall().some(each => each.seemsLost)) this.#oweUnheard()
+    this.#ticks += 1
+    if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
+  }
+
+  // --- what the program can ask ---
+
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
+  async awaitConfirmations() {
+    const core = this.#core
+    await waitOneTick(core) // for an emit() that the program has not awaited
+    await Promise.allSettled(this.#additions)
+    const earlier = [...this.#own.values()]
+    // The events of another user would wait for ever, so we must know who is logged in.
+    const isInDoubt = each => each.user && this.#credential.user === undefined && each.packets.size
+    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
+    const awaited = earlier.filter(each => !this.#isOfOtherUser(each))
+    if (core.closing && awaited.length > 0) return 'closed'
+    const outcomes = await Promise.all(awaited.map(each => each.outcome))
+    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
+    this.#hasUntoldLoss = false
+    const failure = outcomes.find(outcome => outcome !== 'confirmed')
+    return failure === 'expired' ? 'unconfirmed' : (failure ?? 'confirmed')
+  }
+
+  /** @param {{user?: string}} event */
+  #isOfOtherUser({ user }) {
+    return Boolean(user) && (this.#credential.user ?? user) !== user
+  }
+
+  /** @returns {Promise<Unsent>} the events of all windows of the device */
+  async countUnsent() {
+    await Promise.allSettled(this.#additions)
+    const events = [...(await this.#storage.listEvents()), ...this.#own.values()]
+    const unsent = { own: 0, others: new Map() }
+    for (const event of new Map(events.map(each => [each.id, each])).values()) {
+      if (isTooLate(event)) continue
+      const subject = event.user?.split(':')[1]
+      if (!event.user || event.user === this.#credential.user) unsent.own += 1
+      else unsent.others.set(subject, (unsent.others.get(subject) ?? 0) + 1)
+    }
+    return unsent
+  }
+
+  // --- users, other windows and earlier starts ---
+
+  /** Runs before a login or a logout. */
+  endSession() {
+    for (const each of this.#own.values()) each.user ??= this.#storage.lastUser
+  }
+
+  #noteUser() {
+    const { user } = this.#credential
+    this.#storage.noteUser(user)
+    for (const each of this.#own.values()) {
+      if (each.user || !user) continue
+      each.user = user
+      this.#storage.put(each)
+    }
+    this.#adopt()
+  }
+
+  /** Takes the stored events of an earlier start, or of another window. */
+  #adopt() {
+    const isOurs = ({ user }) => !user || user === this.#credential.user
+    const isNew = each => isOurs(each) && !this.#own.has(each.id)
+    const packets = this.#storage.listPackets(id => !this.#packets.has(id))
+    this.#restore(packets.filter(isOurs))
+    const adoption = this.#storage.adopt(isNew, loaded => this.#restore(loaded))
+    this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
+  }
+
+  async #tellLoss() {
+    this.#hasUntoldLoss = true
+    await waitOneTick(this.#core) // the program adds its listener after connect()
+    reportError(this.#core, LOST_EVENT, { code: 'unconfirmed' })
+  }
+
+  /**
+   * A program often saves its state just before the confirmation. Hours later, a server might take
+   * such a packet for new. If it had no confirmation after all, the storage has it.
+   */
+  #restoreState() {
+    const { config, cache, unpublished } = this.#core
+    const listUnsent = () => Object.keys(unpublished).flatMap(id => cache.get(id) ?? [])
+    const unsentIds = new Set(listUnsent().map(shortenId))
+    const restored = []
+    for (const saved of config.srpOutbox ?? []) {
+      const data = Buffer.from(saved.datagram, 'base64')
+      const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
+      const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
+      if (saved.isCarried) this.carry(data, saved.addedMs)
+      else if (isDue) restored.push({ ...saved, data })
+      else if (!this.#storage.exists) {
+        warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+      }
+    }
+    this.#restore(restored)
+    this.#track(this.#restoreUnsent(listUnsent()))
+  }
+
+  /** @param {Decoded[]} packets from a state that a program without the module has saved */
+  async #restoreUnsent(packets) {
+    const restored = []
+    for (const packet of packets) {
+      // mcast() reports a packet that cannot be encoded.
+      const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
+      const addedMs = packet.ttl === Packet.ttl ? Date.now() : packet.timestamp
+      if (data) restored.push({ data, addedMs })
+      else this.#hasUntoldLoss = true
+    }
+    for (const event of this.#restore(restored)) this.#storage.put(event)
+  }
+
+  /** @type {(stored: StoredPacket[]) => Set<WaitingEvent>} */
+  #restore(stored) {
+    const events = new Set()
+    for (const { data, addedMs, user } of stored) {
+      const packet = Packet.decode(data)
+      if (this.#packets.has(shortenId(packet))) continue
+      const id = findEventId(packet)
+      const event =
+        this.#own.get(id) ?? new WaitingEvent(id, addedMs, user || this.#credential.user)
+      const waiting = event.add(packet, data)
+      waiting.mayBeKnown = true
+      waiting.owe()
+      event.isHeld = true
+      this.#packets.set(waiting.id, waiting)
+      this.#own.set(id, event)
+      events.add(event)
+    }
+    for (const each of events) if (isTooLate(each)) this.#expire(each)
+    const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
+    if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
+    return events
+  }
+
+  /** @returns {SavedPacket[]} */
+  #describeAll() {
+    const own = [...this.#packets.values()].filter(each => !this.#storage.isInDatabase(each.event))
+    return [...own, ...this.#carried.values()].map(each => this.#storage.describe(each))
+  }
+}

@@ -1,0 +1,135 @@
+// An event in the outbox, and its packets.
+
+import { Packet } from 'socket:network'
+import { SHORT_ID_DIGITS, shortenId } from '../base/saved.js'
+
+/** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
+export const BULKY_FRAGMENTS = 64
+export const OVERDUE_MS = 5000 // a confirmation normally takes less
+const SEEMS_LOST_MS = 3000
+const FRESH_MS = 500
+
+export class WaitingEvent {
+  /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
+  packets = new Map()
+  /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
+  owed = new Set()
+  /** @type {Set<WaitingPacket>} those that may not have gone to the members (sharing.js) */
+  unshared = new Set()
+  ttlMs = Packet.ttl
+  isBulky = false
+  /** Whether a partner has emitted it. */
+  isCarried = false
+  /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
+  isHeld = false
+  /** @type {(outcome: Outcome) => void} */
+  settle
+  /** @type {Promise<Outcome>} */
+  outcome = new Promise(resolve => (this.settle = resolve))
+
+  /**
+   * @param {string} id as from `findEventId()`
+   * @param {number} addedMs when it began to wait, as by `Date.now()`
+   * @param {string} [user] as in TokenSupply
+   */
+  constructor(id, addedMs, user) {
+    this.id = id
+    this.addedMs = addedMs
+    this.user = user
+  }
+
+  get ageMs() {
+    return Date.now() - this.addedMs
+  }
+
+  /** Whether an event that left now could reach the members before this one. */
+  get isDelayed() {
+    if (this.owed.size > 0) return true
+    const isOnItsWay = this.ageMs > FRESH_MS && this.#has(each => each.isInFlight)
+    return isOnItsWay || this.seemsLost
+  }
+
+  get seemsLost() {
+    return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
+  }
+
+  /** @param {(packet: WaitingPacket) => boolean} test */
+  #has(test) {
+    return [...this.packets.values()].some(test)
+  }
+
+  /** @type {(packet: Decoded, data: Uint8Array) => WaitingPacket} */
+  add(packet, data) {
+    const waiting = new WaitingPacket(shortenId(packet), data, this)
+    this.packets.set(waiting.id, waiting)
+    this.unshared.add(waiting)
+    this.ttlMs = packet.ttl
+    this.isBulky ||= packet.index > BULKY_FRAGMENTS
+    return waiting
+  }
+
+  /** @param {WaitingPacket} packet */
+  remove(packet) {
+    this.packets.delete(packet.id)
+    this.owed.delete(packet)
+    this.unshared.delete(packet)
+  }
+
+  /** Asks for a copy of each packet that no server is known to have. */
+  oweUnheard() {
+    for (const each of this.packets.values()) if (each.isUnheardOf) this.owed.add(each)
+  }
+}
+
+export class WaitingPacket {
+  /** Whether it is in an upload that the server has not responded to yet. */
+  isInFlight = false
+  /** Whether a server has said that it has the packet in its memory. */
+  hasArrived = false
+  /** Whether an earlier start or another window may have uploaded it. */
+  mayBeKnown = false
+  /** How often it has been uploaded. */
+  copies = 0
+  // confirmations.js keeps these three.
+  questions = 0
+  misses = 0
+  dueTick = 0
+
+  /**
+   * @param {string} id a short one
+   * @param {Uint8Array} data its datagram
+   * @param {WaitingEvent} event
+   */
+  constructor(id, data, event) {
+    this.id = id
+    this.data = data
+    this.event = event
+  }
+
+  get isUnheardOf() {
+    return !this.hasArrived && !this.isInFlight && this.copies === 0
+  }
+
+  get isOwed() {
+    return this.event.owed.has(this)
+  }
+
+  /** Asks for a copy, unless the packet has left the outbox. */
+  owe() {
+    if (this.event.packets.has(this.id)) this.event.owed.add(this)
+  }
+}
+
+/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
+export function findEventId(packet) {
+  const id = packet.index > 0 ? packet.previousId : packet.packetId
+  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * Even a short ttl leaves the time for a confirmation.
+ * @type {(event: {addedMs: number, ttlMs: number}) => boolean}
+ */
+export function isTooLate({ addedMs, ttlMs }) {
+  return ttlMs !== Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
+}
