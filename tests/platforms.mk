@@ -42,7 +42,7 @@ $(STAMPS)/windows-wheelhouse: $(STAMPS)/windows-wheel
 
 $(STAMPS)/wine: tests/platforms.mk | $(STAMPS)/windows-python
 	$(call install,wine wine64)
-	$(call conda,build/windows/nodejs,--platform=win-64 nodejs=22)
+	$(call conda,build/windows/nodejs,--platform=win-64 nodejs=26)
 	@touch $@
 
 # Their makers publish both on npm.
@@ -54,7 +54,7 @@ platforms: $(STAMPS)/node-frameworks
 
 # Next.js, Express, Vitest and Vite, with a Node.js that is new enough for them.
 $(STAMPS)/node-frameworks: tests/platforms.mk | $(STAMPS)
-	$(call conda,build/frameworks/nodejs,nodejs=24)
+	$(call conda,build/frameworks/nodejs,nodejs=26)
 	PATH="$(CURDIR)/build/frameworks/nodejs/bin:$$PATH" npm install --silent --ignore-scripts --no-audit --no-fund \
 	  --prefix build/frameworks next react react-dom typescript @types/node @types/react express compression vitest jsdom \
 	  vite vite-plugin-pwa

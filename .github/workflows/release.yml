@@ -69,7 +69,7 @@ jobs:
           name: release
       - uses: actions/setup-node@v6
         with:
-          node-version: 24 # trusted publishing needs npm 11.5.1, and Node.js 22 has npm 10
+          node-version: 26
           check-latest: true
       # npm rejects a package that does not name the repository of its trusted publisher.
       - run: |

@@ -150,7 +150,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
       - run: npm ci --omit=dev --ignore-scripts
         working-directory: web
       - run: node tests/platforms/offline.mjs
