@@ -2,96 +2,7 @@
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
 /*! From srpnode 0.20.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
-// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Four functions below meet the peer:
-// wrapMethods() and wrapMessages() replace its methods, readPacket() sees each packet first, and
-// startChecks() starts the periodic checks, except that of pool.js. We change these parts of it:
-//
-// what we change         in              the fault behind it
-// ---------------------  --------------  ----------------------------------------------------------
-// At the start:
-// peers                  start.js        The peer contacts Socket's public servers.
-// _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
-//   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
-// clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
-// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
-// Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
-//   createKeyPair                        the program.
-// getMetrics             index.js        rc.8 has this method only with its worker.
-// the limit of listeners index.js,       Ours, or one for each room, cause a warning about a leak.
-//                        members.js
-//
-// In wrapMethods() and wrapMessages():
-// send                   punches.js      All messages wait behind 1024 datagrams for each punch.
-//                        emits.js        One user's event would leave under the next one's token,
-//                                        and a late one with its whole ttl.
-//                        outgoing.js     The peer cannot prove a token, and often chooses a socket
-//                                        that the receiver does not know.
-// mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
-//                        outgoing.js     Events go to random peers and servers, which may be dead.
-//                        emits.js        A photo floods the line. A new event overtakes old ones.
-// publish                emits.js        Nothing limits an event, or tells what has become of it.
-// emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
-// getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
-//                                        joins and events.
-// join                   rooms.js        Events of a room in another cluster come only by gossip.
-//                        members.js      A server introduces a member long after it has vanished.
-// stream                 partners.js     rc.8 cannot send to a member that it has removed.
-// _message2packets       emits.js        An event that no server has got ends with the program.
-//                        moves.js        Only the next heartbeat shows a new endpoint.
-//                        fragments.js    Large messages of one size and millisecond share an ID.
-//                        signatures.js   A signature covers only a part of the payload, and
-//                                        confirms guesses of that part.
-//                        meta.js         A large message's `meta` travels in the clear.
-//                        hellos.js       Nothing tells that a member has met us, or has restarted.
-//                        members.js      A greeting may come before the member can receive it.
-// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
-// onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
-//   _onStream            members.js      member's events, and the messages that precede `#join`.
-// query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
-// subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
-//   emit, _emit, peers                   event once more for each member.
-// a member's on          arrival.js      The listener is added too late for the first message.
-// _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
-//   getState
-// cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
-//   _onPublish
-// _onPublish             emits.js        A partner's event from an outage never reaches a server.
-// close                  outbox.js,      sent() and caughtUp() would wait for ever.
-//                        catchup.js
-// onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
-// cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
-// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
-// _onSync               confirmations.js The peer never learns whether a server has its event.
-// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
-// _onIntro               retries.js      An idle pair repeats a failing punch every minute.
-// _onConnection          pool.js         A partner that returns to a punch socket gets another one.
-//                        servers.js      A server's ping from a new address keeps its old one.
-// onInterval             partners.js     If two partners expire at once, a live one is removed.
-// requestReflection      discovery.js    A NAT discovery hangs amid other traffic, and it asks
-//                                        relayed members.
-//
-// While it runs:
-// an entry's address,    entry.js        Any packet with the entry's ID changes them, and its
-//   port, natType,                       sender would get our proofs.
-//   proxy and socket
-// an entry's peerId      entry.js        The peer does not use a server that has new keys.
-// an entry's lastUpdate  servers.js      The peer sends to a dead server for two minutes.
-// each lastUpdate        servers.js      After the clock is set back, nobody seems to be silent.
-// peers                  names.js        The peer cannot look up a server's name.
-// reflectionId, probed,  discovery.js    A NAT discovery hangs if a server dies, a pong is lost or
-//   reflectionStage,                     the NAT has several addresses. It does not run again on
-//   address, onReady                     a new network.
-// address, port          moves.js        The peer's joins keep its old endpoint.
-// socketPool and its     pool.js         The runtime does not read from these sockets. The peer
-//   sockets                              never closes them, and ignores their errors.
-// gate                   retries.js      The peer does not remember a failed punch.
-//                        members.js      It forgets a greeting before the last copy arrives.
-// unpublished            outbox.js       The peer would send an event whose ttl has passed.
-// peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
-//   write and proxy                      peer drops the messages of a member that it has removed.
-// a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
-// rates, connections,    leftovers.js    These tables only grow.
-//   syncs
+// These are its public calls. wiring.js lists what it changes in Socket's peer.
 
 import { Buffer } from 'socket:buffer'
 import { randomBytes, sodium } from 'socket:crypto'
@@ -99,13 +10,11 @@ import { lookup } from 'socket:dns/promises'
 import { Cache, Encryption, NAT, Packet, network, sha256 } from 'socket:network'
 
 const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
-const FURTHER_LISTENERS = 16 // of one event
 const CAUGHT_UP_ERRORS = {
   closed: 'The peer has closed before the room has caught up.',
   unsupported: 'No server lists the events of a room. Update srpnode on your servers.'
 }
 
-const catchUps = new WeakMap() // by room
 const credentials = new WeakMap() // by peer, and by core
 const outboxes = new WeakMap() // by peer
 
@@ -142,7 +51,9 @@ export async function connect(options, nodes, settings) {
     credentials.set(peer, credential)
     const { signingKeys } = /** @type {any} */ (options)
     const signing = readSigning(signingKeys, settings?.clearSignatures)
-    attachParts(peer, core, entries, credential, { signing, hasState: 'data' in options })
+    const given = { signing, hasState: 'data' in options }
+    const { outbox } = attachParts(peer, core, entries, credential, given)
+    outboxes.set(peer, outbox)
   } else {
     warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
   }
@@ -232,388 +143,865 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
+// --- base/base.js ---
+// What all parts share.
+
+const TICK_MS = 1000
+const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const TYPE_AT = 4 // in a datagram
+const PING = 1
+const PONG = 2
+const INTRO = 3
+const JOIN = 4
+const PUBLISH = 5
+const STREAM = 6
+const SYNC = 7
+
+const warnings = new Set()
+let latestMs = 0
+let setBackMs = 0
+
 /**
- * @param {Bus} peer
+ * Returns a time for our own pauses, which never goes back. Unlike `performance.now()`, it advances
+ * during a sleep on every system. The peer's times, such as `lastUpdate`, follow `Date.now()`.
+ * @returns {number}
+ */
+function steadyMs() {
+  const wallMs = Date.now()
+  setBackMs += Math.max(0, latestMs - wallMs)
+  latestMs = wallMs
+  return wallMs + setBackMs
+}
+
+/** @returns {boolean} */
+function isOnline() {
+  return globalThis.navigator?.onLine !== false
+}
+
+/** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
+function findAt(list, { address, port }) {
+  return list.find(each => each.address === address && each.port === port)
+}
+
+/** @type {(core: Core, fields: Decoded) => Uint8Array | undefined} the room's private key */
+function findRoomKey({ encryption }, { subclusterId }) {
+  return encryption.keys[Buffer.from(subclusterId).toString('base64')]?.privateKey
+}
+
+/** @type {(at: Endpoint) => string} */
+function endpointOf({ address, port }) {
+  return `${address}:${port}`
+}
+
+/**
+ * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
+ * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}
+ */
+function setNewest(map, key, value, limit) {
+  map.delete(key)
+  map.set(key, value)
+  if (map.size > limit) map.delete(map.keys().next().value)
+}
+
+/**
+ * Replaces a method. A call runs the first wrapper, which gets the next one before the arguments.
+ * The last wrapper gets the method itself.
+ * @type {<T>(owner: T, name: keyof T, ...wrappers: Wrapper[]) => void}
+ */
+function wrap(owner, name, ...wrappers) {
+  const method = /** @type {any} */ (owner[name])?.bind(owner)
+  owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
+}
+
+/** @type {(core: Core) => Promise<void>} */
+function waitOneTick(core) {
+  return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
+}
+
+/**
+ * Runs the checks until the peer closes. One that returns a promise delays the others.
+ * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
+ */
+async function runEachTick(core, checks) {
+  for (; !core.closing; await waitOneTick(core)) {
+    for (const check of checks) {
+      try {
+        await check()
+      } catch (error) {
+        warnOnce('a check of the servers failed, and will be repeated.', error)
+      }
+    }
+  }
+}
+
+/** @type {(text: string, ...details: unknown[]) => void} */
+function warnOnce(text, ...details) {
+  if (!warnings.has(text)) console.warn(`socket-relay.js: ${text}`, ...details)
+  warnings.add(text)
+}
+
+/**
+ * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
+ * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ */
+async function reportError(core, text, fields) {
+  warnOnce(text)
+  core.onError(Object.assign(new Error(text), fields))
+}
+
+// --- base/items.js ---
+// Reads and writes localStorage, which may be missing, forbidden or full.
+
+/** @type {<T>(action: (storage: Storage) => T) => T | undefined} undefined if it fails */
+function useStorage(action) {
+  try {
+    return action(globalThis.localStorage)
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(key: string, text: string) => boolean} whether it has worked */
+function writeItem(key, text) {
+  const hasWorked = useStorage(storage => {
+    storage.setItem(key, text)
+    return true
+  })
+  return hasWorked ?? false
+}
+
+/** @param {string} key */
+function removeItem(key) {
+  useStorage(storage => storage.removeItem(key))
+}
+
+/** @type {(key: string) => string | undefined} */
+function readItem(key) {
+  return useStorage(storage => storage.getItem(key)) ?? undefined
+}
+
+/** @type {(prefix: string) => string[]} */
+function listKeys(prefix) {
+  const list = storage => Array.from({ length: storage.length }, (_, at) => storage.key(at))
+  return (useStorage(list) ?? []).filter(key => key?.startsWith(prefix))
+}
+
+// --- base/saved.js ---
+// What we add to the peer's saved state.
+
+const SHORT_ID_DIGITS = 12
+
+/** @type {(packet: Decoded) => string} */
+function shortenId(packet) {
+  return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * The value goes into `config`, because the peer restores no further key of a state.
+ * @type {(core: Core, key: string, read: () => unknown) => void}
+ */
+function addToSavedState(core, key, read) {
+  Object.defineProperty(core.config, key, { enumerable: true, configurable: true, get: read })
+}
+
+// --- servers/discovery.js ---
+// Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
+
+const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
+const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
+const OFFLINE_PING_TICKS = 4
+const UNREACHABLE_TICKS = 15
+const PAUSED = 'paused'
+const UNREACHABLE_CAUSES =
+  'Check that the server runs, that its firewall admits both UDP ports, that this network has ' +
+  'IPv4 and allows UDP, and that the server has not blocked this address. It keeps trying.'
+
+/** @type {(core: Core, entries: Entry[]) => void} */
+function superviseDiscovery(core, entries) {
+  let discoveryTicks = 0
+  const check = async () => {
+    skipEntries(entries, entry => isSilent(core, entry))
+    discoveryTicks = isDiscovering(core) ? discoveryTicks + 1 : 0
+    if (discoveryTicks <= DISCOVERY_TICKS) return
+    await repeatDiscovery(core, entries)
+    discoveryTicks = 1 // the new attempt has begun
+  }
+  runEachTick(core, [check])
+}
+
+/** @type {(core: Core, entries: Entry[]) => Wrapper} */
+function correctDiscovery(core, entries) {
+  // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
+  // endpoint would hide a symmetric NAT.
+  const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
+  return requestReflection => {
+    // A peer that knows its NAT type drops the second step if it has just heard from anybody.
+    if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
+    const { peers } = core
+    core.peers = peers.filter(canReflect)
+    const request = requestReflection() // it chooses before it first waits
+    core.peers = peers
+    return request
+  }
+}
+
+/**
+ * A router with two lines shows each entry another address. The peer would wait for a match.
+ * @type {(core: Core, pong: Decoded) => void}
+ */
+function acceptReflection(core, { message }) {
+  const isAwaited = message.isReflection && message.reflectionId === core.reflectionId
+  if (isAwaited) core.address = message.address
+}
+
+/**
+ * A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost.
+ * @type {(core: Core, entries: Entry[]) => Promise<void>}
+ */
+async function repeatDiscovery(core, entries) {
+  // Any ID stops the peer's own attempts, which multiply while no entry responds.
+  core.reflectionId = PAUSED
+  core.reflectionStage = 0
+  core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
+
+  // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
+  let askedMs = Date.now()
+  const isDead = entry => entry.lastUpdate < askedMs
+  let ticks = 0
+  do {
+    askedMs = Math.min(askedMs, Date.now()) // the clock may be set back meanwhile
+    if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
+      for (const entry of entries) entry.ping(core)
+    }
+    await waitOneTick(core)
+    ticks += 1
+    const hasSucceeded = core.reflectionId !== PAUSED
+    if (hasSucceeded || core.closing) return
+  } while (!canSpare(entries, isDead))
+  skipEntries(entries, isDead)
+  startDiscovery(core)
+}
+
+/**
+ * Discovers the NAT of a new network. The program has been ready all along, so `#ready` does not
+ * fire. A discovery that the peer has begun itself, as after a sleep, goes on unchanged.
  * @param {Core} core
- * @param {Entry[]} entries
- * @param {TokenSupply} credential
- * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
  */
-function attachParts(peer, core, entries, credential, { signing, hasState }) {
-  core.getMetrics ??= async () => core.metrics
-  const probe = makeProbe(core, entries)
-  const visits = new Visits(core, credential, hasState, signing.key)
-  const eviction = new Eviction(core, visits, hasState)
-  const outbox = new Outbox(core, credential, eviction)
-  outboxes.set(peer, outbox)
-  trackSending(peer, () => outbox.awaitConfirmations())
-  const sharing = new Sharing(core, entries, outbox)
-  const uploads = new Uploads(core, entries, { outbox, sharing })
-  const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
-  const largeEvents = new LargeEvents(core, eviction)
-  const catchUp = new CatchUp(core, eviction, visits, largeEvents)
-  const relays = new Relays(core, entries)
-  const prover = new Prover(core, entries, relays, credential)
-  const gossip = new Gossip(core, entries)
-  const partners = new Partners(core, entries, relays, probe)
-  const moves = new Moves(core, entries, relays, partners)
-  const parts = {
-    core,
-    entries,
-    credential,
-    outbox,
-    uploads,
-    confirmations,
-    eviction,
-    largeEvents,
-    largeMessages: new LargeMessages(core),
-    catchUp,
-    relays,
-    prover,
-    gossip,
-    partners,
-    members: new Members(peer, { core, entries, partners }, signing.key),
-    moves
-  }
+function discoverAgain(core) {
+  if (isDiscovering(core)) return
+  const { onReady } = core
+  core.onReady = () => (core.onReady = onReady)
+  startDiscovery(core)
+}
 
-  wrapMethods(parts)
-  wrapMessages(peer, parts, signing)
-  peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
-  peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
-  peer.on('#join', (_packet, partner) => partners.add(partner))
-  startChecks(parts)
+/** @type {(core: Core) => boolean} */
+function isDiscovering(core) {
+  return Boolean(!core.natType || core.reflectionId || core.reflectionStage)
+}
+
+/** @param {Core} core */
+function startDiscovery(core) {
+  // The discovery needs one entry that it has never probed.
+  for (const other of core.peers) other.probed = 0
+  core.reflectionId = null
+  core.lastUpdate = 0
+  core.requestReflection()
 }
 
 /**
- * A call passes through the wrappers from left to right, and then reaches the peer's own method.
- * @param {Parts} parts
- */
-function wrapMethods(parts) {
-  const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
-    parts
-  const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
-  wrap(
-    core,
-    'send',
-    queuePunchesApart(core),
-    releaseEvents(core, entries, outbox),
-    proveAndRoute(core, prover)
-  )
-  wrap(
-    core,
-    'mcast',
-    skipExpired,
-    noteOwnPackets(gossip, confirmations, catchUp),
-    skipHeldEvents(outbox)
-  )
-  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
-  wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
-  wrap(core, 'ping', skipStrangers(core, gossip))
-  wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core, '_onStream', parts.largeMessages.takeFragments)
-  wrap(core, '_onPublish', parts.largeEvents.takeFragments)
-  wrap(core, 'getState', parts.largeEvents.addToState)
-  wrap(core.cache, 'insert', evictFirst(eviction))
-  wrap(core, '_onPublish', skipEvicted(eviction), carryFreshEvents(outbox, core, gossip))
-  wrap(core, 'onDelete', rememberExpired(eviction))
-  wrap(core, 'cachePredicate', withholdRetained(core))
-  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
-  wrap(core, '_onSync', ...readers, compareCommonRooms(core, gossip))
-  wrap(core, '_onIntro', pauseFailingPunches(core, entries))
-  wrap(core, '_onConnection', listenOnPool(core), creditEntriesByAddress(core, entries))
-  wrap(core, 'onInterval', sortExpiredLast(core))
-  wrap(core, 'requestReflection', correctDiscovery(core, entries))
-  wrap(core, 'close', outbox.endWaits, catchUp.endWaits)
-}
-
-/**
- * The same for the methods between a room's calls and its packets.
- * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
- */
-function wrapMessages(peer, { core, catchUp, members, moves }, signing) {
-  const encoders = [
-    encryptMeta(core, signing),
-    makeHeadsUnique,
-    disguiseHello,
-    signMessages(core, signing)
-  ]
-  const decoders = [verifyMessages(core, signing), decryptMeta(core)]
-  wrap(peer, 'emit', keepTtl)
-  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
-  wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  wrap(core, '_message2packets', keepOwnEvents, moves.noteSent, members.keepGreetings, ...encoders)
-  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
-  wrap(core, '_onStream', members.takeHellos)
-  wrap(core, 'onStream', ...decoders, members.deliverMessage)
-  wrap(core, 'query', (query, question) => query(escapeJson(question)))
-  wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
-}
-
-/** @type {(catchUp: CatchUp) => Wrapper} */
-function noteRooms(catchUp) {
-  return async (subcluster, options) => {
-    const room = await subcluster(options)
-    catchUps.set(room, catchUp)
-    return room
-  }
-}
-
-/**
- * Runs for each received packet, before the peer handles it.
- * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
- */
-function readPacket(peer, parts, packet, from) {
-  const { core, entries, relays, gossip, partners, moves } = parts
-  const { type } = packet
-  gossip.read(packet, from)
-  relays.read(packet, from)
-  // One pong may move an entry, then admit us there, and then release the outbox, in this order.
-  if (type === PONG && !findAt(entries, from)) moveEntry(core, entries, packet, from)
-  const entry = findAt(entries, from)
-  if (type === PONG) {
-    // A relay sends connection pongs in the names of our partners.
-    if (entry && !packet.message.isConnection) {
-      entry.readPong(packet)
-      moves.readPong(entry, packet)
-    }
-    if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
-    parts.catchUp.readPong(packet, from)
-    acceptReflection(core, packet)
-  } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
-    partners.readMessage(packet, from)
-    moves.readMessage(packet)
-  } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
-    moves.noteEvent()
-  } else if (type === JOIN) {
-    partners.expireDeadPath(packet)
-  }
-  partners.noteHeard(from)
-  parts.members.read(packet, entry)
-  if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
-}
-
-/** @param {Parts} parts */
-function startChecks(parts) {
-  const { core, entries, credential, outbox, confirmations, members, moves } = parts
-  followNames(core, entries)
-  runEachTick(core, [
-    () => correctFutureTimes(core),
-    () => dropLeftovers(core),
-    noticeOutages(core, entries),
-    () => outbox.check(),
-    () => confirmations.check(),
-    () => parts.uploads.check(),
-    () => members.check(),
-    () => moves.check(),
-    () => parts.largeEvents.check(),
-    () => parts.largeMessages.check(),
-    () => parts.catchUp.check(),
-    rejoinWhenAdmitted(core, entries),
-    askAboutQuota(core, entries),
-    reportRefusals(core, entries, credential),
-    reportFailedStart(core, entries)
-  ])
-  superviseDiscovery(core, entries)
-}
-
-// --- admission.js ---
-// Acts on the verdicts of the servers: joins again, renews the token, and tells the program.
-
-const TOKEN_REMEDY = "Give connect() a valid `token`, or ask the server's operator."
-const OTHER_REMEDY = "It keeps trying. Ask the server's operator."
-
-/**
- * Returns a check that settles doubts, and joins the rooms where a server may have forgotten them.
- * It runs once a tick, so forged pongs cannot cause more.
+ * Returns a check that fires `#error` once if the peer never becomes ready.
  * @type {(core: Core, entries: Entry[]) => () => void}
  */
-function rejoinWhenAdmitted(core, entries) {
-  let known = {}
-  let hasRejoined = false
+function reportFailedStart(core, entries) {
+  let isDone = false
+  let onlineTicks = 0
   return () => {
-    const rooms = listRooms(core)
-    const added = Object.keys(rooms).filter(key => !(key in known))
-    known = rooms
-    // Only a later pong tells whether a server has refused a join.
-    const hasJoined = hasRejoined || added.length > 0
-    for (const entry of entries) {
-      const { isInDoubt, doubtedMs } = entry.verdict
-      const mayRespond = !isSilent(core, entry) || steadyMs() - doubtedMs < GRACE_MS
-      if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
-    }
-
-    const forgetful = entries.filter(entry => entry.verdict.needsJoin)
-    for (const entry of forgetful) entry.verdict.needsJoin = false
-    hasRejoined = forgetful.length > 0 && Boolean(core.natType)
-    for (const entry of hasRejoined ? forgetful : []) {
-      core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
-    }
-    // The first join of a room may be lost, and the next one would wait for the heartbeat.
-    for (const key of hasRejoined ? Object.keys(rooms) : added) {
-      core.join(rooms[key].sharedKey, rooms[key])
-    }
+    isDone ||= Boolean(core.isReady)
+    const isExplained = entries.some(entry => entry.verdict.refusal === 'quota')
+    onlineTicks = isOnline() && !isExplained ? onlineTicks + 1 : 0
+    if (isDone || onlineTicks <= UNREACHABLE_TICKS) return
+    isDone = true
+    const faults = new Set(entries.filter(entry => isSilent(core, entry)).map(describeSilence))
+    const found = [...faults].join(', ') || 'NAT discovery does not finish'
+    const text = `the program cannot start (unreachable): ${found}. ${UNREACHABLE_CAUSES}`
+    reportError(core, text, { code: 'unreachable' })
   }
 }
 
-/** @type {(core: Core) => Record<string, {sharedKey: Uint8Array}>} by cluster and subcluster */
-function listRooms({ clusters }) {
-  const listIn = id => Object.entries(clusters[id]).map(([key, room]) => [`${id} ${key}`, room])
-  return Object.fromEntries(Object.keys(clusters).flatMap(listIn))
+/** @type {(entry: Entry) => string} */
+function describeSilence({ address, host, port, resolvedAddress }) {
+  const tried = address ?? resolvedAddress
+  if (!tried) return `${host} does not resolve`
+  return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
+}
+
+// --- servers/entry.js ---
+// What we know of each identity of the servers.
+
+const DEFAULT_PORTS = [3511, 3512]
+const UNRESTRICTED = 31 // the NAT type of a server
+const CHALLENGE_BYTES = 6
+const IPV4 = /^\d+\.\d+\.\d+\.\d+$/
+
+/**
+ * @param {unknown} nodes as for `connect()`
+ * @returns {Entry[]}
+ */
+function readEntries(nodes) {
+  const listPorts = address => DEFAULT_PORTS.map(port => ({ address, port }))
+  const listed = [nodes].flat().flatMap(node => (typeof node === 'string' ? listPorts(node) : node))
+  if (listed.length < DISCOVERY_ENTRIES) {
+    throw new TypeError(
+      "connect() needs a server's name, or two entries or more: pass all of `srpnode info --json`"
+    )
+  }
+  const entries = listed.map(node => new Entry(node))
+  const labels = new Set()
+  for (const { address, host, port } of entries) {
+    const label = `${address ?? host}:${port}`
+    const isValid = /^[^\s:/]+$/.test(address ?? host ?? '') && Number.isInteger(port) && port > 0
+    if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
+    else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
+    labels.add(label)
+  }
+  return entries
+}
+
+/** @returns {string} */
+function makeChallenge() {
+  return randomBytes(CHALLENGE_BYTES).toString('hex')
 }
 
 /**
- * Returns a check that sends our challenge when no heartbeat gets a pong. A server that has used up
- * its quota ignores heartbeats, but still sends pings. A NAT discovery sends the challenge itself.
- * @type {(core: Core, entries: Entry[]) => () => void}
+ * One identity of a server, as an item of `core.peers`. Only a pong that echoes our random
+ * challenge changes its peer ID or its address. Private fields stay out of the saved state.
  */
-function askAboutQuota(core, entries) {
-  let askedMs = 0
-  return () => {
-    const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
-    const isOverdue = steadyMs() - sinceMs > core.config.keepalive + GRACE_MS
-    if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
-    askedMs = steadyMs()
-    for (const entry of entries) entry.ping(core)
-  }
-}
+class Entry {
+  #shipped
+  #address
+  #formerAddress
+  #resolvedAddress
+  #challenge = makeChallenge()
+  #verdict = new Verdict()
 
-/**
- * Returns a check that renews the token, and fires `#error` if all servers that respond refuse us.
- * @type {(core: Core, entries: Entry[], credential: TokenSupply) => () => void}
- */
-function reportRefusals(core, entries, credential) {
-  let reported
-  let refusedBefore = false
-  return () => {
-    const responds = entry => !isSilent(core, entry) || entry.verdict.refusal === 'quota'
-    const verdicts = entries.filter(responds).map(entry => entry.verdict)
-    const refusing = verdicts.filter(verdict => verdict.refusal)
-    credential.renewIfDue(refusing.some(verdict => verdict.isDenied))
+  /** @param {any} node */
+  constructor(node) {
+    const given = typeof node?.address === 'string' ? node.address : undefined
+    const address = IPV4.test(given) ? given : undefined
+    this.#shipped = { address, peerId: node?.peerId }
+    this.#address = address
 
-    // A ping between two heartbeats reaches only one entry, so the other verdicts may be stale.
-    const isNews = refusing.length > 0 && !refusedBefore
-    refusedBefore = refusing.length > 0
-    if (isNews) verdicts.filter(verdict => verdict.isAdmitted).forEach(verdict => verdict.doubt())
-
-    if (verdicts.some(verdict => verdict.isAdmitted)) {
-      reported = undefined
-      if (refusing.length > 0) warnOnce('only some servers admit this program.')
+    // An entry without `clusters` causes a TypeError.
+    Object.assign(this, { indexed: true }, node, { clusters: {} })
+    this.skipUntilHeard()
+    this.peerId = node?.peerId ?? ''
+    this.port = node?.port
+    /** @type {string | undefined} the server's name in the DNS */
+    this.host = given && !address ? given : node?.host
+    /** @type {string} undefined until a server has responded at the entry's name */
+    this.address = address
+    const natType = node?.natType || UNRESTRICTED
+    const fixed = { port: this.port, natType, proxy: undefined, socket: undefined }
+    for (const [key, value] of Object.entries(fixed)) {
+      Object.defineProperty(this, key, { get: () => value, set() {} })
     }
-    if (refusing.length === 0 || refusing.length < verdicts.length) return
-    const [{ isDenied, refusal }] = refusing
-    const code = isDenied && !credential.token ? 'token_missing' : refusal
-    const report = `${code} ${credential.serial}`
-    if (report === reported || (isDenied && credential.isAwaited)) return
-    reported = report
-    const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
-    const text = `the server does not admit this program (${code}). ${remedy}`
-    reportError(core, text, { name: 'AccessError', code })
+    Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
+    if (!this.peerId) this.#verdict.doubt()
   }
-}
 
-// --- arrival.js ---
-// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
-//
-// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
-// 2. `#join` fires at that echo, or before the member's first message. Other software sends no
-//    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
-// 3. The first direct messages go out again at the two ticks after the echo. A member that echoes
-//    drops such copies.
-//
-// A server also introduces a member in the rooms that it had before a restart. So one that sends
-// hellos in other rooms must show itself in this room, or its arrival ends without any event.
+  get verdict() {
+    return this.#verdict
+  }
 
-const ECHO_TICKS = 3
-const DOUBT_TICKS = 10
-const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
-const GREETING_COPIES = 2
-const GREETING_PACKETS = 64
+  /** @returns {string | undefined} */
+  get shippedAddress() {
+    return this.#shipped.address
+  }
 
-class Arrival {
-  /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
-  introductions = new Map()
-  hasShownItself = false // with a hello or a message in this room
-  #member
-  #fire
-  #isHeard
-  #ticks = 0
-  #isEchoed = false
-  #isInDoubt = false
-  #hasFired = false
-  #copiesLeft = GREETING_COPIES
-  #greeting = []
-  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
-  #listening = Promise.resolve()
+  /** @param {string | undefined} address what the resolver has last answered */
+  set resolvedAddress(address) {
+    this.#resolvedAddress = address
+  }
+
+  get resolvedAddress() {
+    return this.#resolvedAddress
+  }
+
+  /** The other addresses at which the server may be. */
+  get candidates() {
+    const addresses = new Set([this.#shipped.address, this.#resolvedAddress])
+    return [...addresses].filter(address => address && address !== this.#address)
+  }
+
+  /** @param {string} peerId */
+  isAsShipped(peerId) {
+    return peerId === this.#shipped.peerId && this.#address === this.#shipped.address
+  }
+
+  /** @param {Endpoint} endpoint */
+  hasBeenAt({ address, port }) {
+    return port === this.port && [this.#address, this.#formerAddress].includes(address)
+  }
+
+  /** @param {Decoded} pong */
+  isEchoedIn(pong) {
+    const echo = showsQuota(pong) ? String(pong.usr3) : pong.message.reflectionId
+    return echo === this.#challenge
+  }
 
   /**
-   * @param {Bus} member
-   * @param {(event: string) => void} fire calls the room's listeners
-   * @param {() => boolean} isHeard whether the room has a listener for `#join`
+   * A server that has not admitted us responds to a ping by asking for the token. One that has used
+   * up its quota responds only to a ping with a `pingId`.
+   * @param {Core} core
+   * @param {string} [address]
    */
-  constructor(member, fire, isHeard) {
-    this.#member = member
-    this.#fire = fire
-    this.#isHeard = isHeard
-    wrap(this.#member, 'on', (on, ...values) => {
-      const added = on(...values)
-      this.#listening = Promise.allSettled([this.#listening, added])
-      return added
-    })
+  ping(core, address = this.#address) {
+    const message = { reflectionId: this.#challenge, pingId: this.#challenge }
+    if (address) core.ping({ ...this, address }, false, { message })
   }
 
-  get needsHello() {
-    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+  /**
+   * The peer neither probes such an entry nor sends it joins and events, and we count it as silent.
+   * That suits an entry that has never responded, seems dead, or has used up its quota.
+   */
+  skipUntilHeard() {
+    this.lastUpdate = 0
   }
 
-  get isMistaken() {
-    return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
+  /** @param {string} address */
+  moveTo(address) {
+    this.#formerAddress = this.#address
+    this.#address = address
+    this.lastUpdate = Date.now()
+    this.#verdict.reset()
   }
 
-  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
-  tick(sendsHellos) {
-    this.#ticks += 1
-    this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
-    if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
-    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
-    if (this.#copiesLeft === 0) this.#greeting = []
-    if (!this.#isEchoed || this.#copiesLeft === 0) return []
-    this.#copiesLeft -= 1
-    return this.#greeting
-  }
-
-  noteEcho() {
-    this.#isEchoed = true
-    this.#announce()
-  }
-
-  /** @param {Decoded[]} packets of a direct message to the member */
-  noteSent(packets) {
-    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
-    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
-  }
-
-  /** @param {() => unknown} callHandlers of a message from the member */
-  async deliver(callHandlers) {
-    this.#announce()
-    await this.#listening
-    callHandlers()
-  }
-
-  end() {
-    if (this.#isInDoubt && !this.#hasFired) return
-    this.#announce()
-    this.#fire('#leave')
-  }
-
-  /** A program may add its listener long after subcluster(), and no repeat would tell it. */
-  #announce() {
-    if (this.#hasFired || !this.#isHeard()) return
-    this.#hasFired = true
-    this.#fire('#join')
+  /** @param {Decoded} pong */
+  readPong(pong) {
+    const isEchoed = this.isEchoedIn(pong)
+    // A server that is installed again has new IDs. The peer would not use it as a relay.
+    if (isEchoed) this.peerId = pong.message.responderPeerId
+    if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
+    this.#verdict.readPong(pong, isEchoed)
+    if (isEchoed && showsQuota(pong)) this.skipUntilHeard() // it responds to nothing else
   }
 }
 
-// --- assembly.js ---
+// --- servers/names.js ---
+// Follows the servers that have a name to their current addresses.
+
+const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
+const SEARCH_MAX_MS = 15_000
+const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
+const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
+
+/**
+ * An answer of the resolver is only a candidate. An entry moves when its server responds there.
+ * @type {(core: Core, entries: Entry[], pong: Decoded, from: Endpoint) => void}
+ */
+function moveEntry(core, entries, pong, { address, port }) {
+  const isCandidate = each => each.port === port && each.candidates.includes(address)
+  const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(pong))
+  if (!entry) return
+  // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
+  if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
+  // The peer credits a datagram to the first item with its source, which must not be a member.
+  if (!entry.address) core.peers.unshift(entry)
+  entry.moveTo(address)
+}
+
+/**
+ * Each name has a loop of its own, because a lookup can take many seconds.
+ * @type {(core: Core, entries: Entry[]) => void}
+ */
+function followNames(core, entries) {
+  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
+    runEachTick(core, [searchName(core, entries, name)])
+  }
+}
+
+/**
+ * Returns a check that looks for the server with growing pauses, while its entries are lost or
+ * have left their shipped address.
+ * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
+ */
+function searchName(core, entries, name) {
+  const named = entries.filter(entry => entry.host === name)
+  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
+  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
+  let pauseMs = firstPauseMs
+  let sinceMs = steadyMs()
+
+  return async () => {
+    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
+    if (sought.length === 0 || !isOnline()) {
+      pauseMs = firstPauseMs
+      sinceMs = steadyMs()
+      return
+    }
+    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
+    if (steadyMs() < sinceMs + pauseMs) return
+    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
+    for (const entry of sought) {
+      for (const address of entry.candidates) entry.ping(core, address)
+    }
+    pauseMs = Math.max(2 * pauseMs, TICK_MS)
+    sinceMs = steadyMs()
+  }
+}
+
+/**
+ * A refusal at an address from the resolver may be the result of a false answer.
+ * @type {(core: Core, entry: Entry) => boolean}
+ */
+function needsLookup(core, entry) {
+  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
+}
+
+/**
+ * The runtime reports all failures alike. The last answer stays a candidate after one.
+ * @type {(name: string, named: Entry[]) => Promise<void>}
+ */
+async function resolveName(name, named) {
+  const answer = await lookup(name, { family: 4 }).catch(() => null)
+  if (!answer || answer.address === BLOCKED_ANSWER) return
+  for (const entry of named) entry.resolvedAddress = answer.address
+}
+
+// --- servers/outages.js ---
+// Notices an outage, so that the program joins its rooms again as soon as a server responds.
+
+/**
+ * Returns a check that puts the verdicts in doubt. The joins that follow also fetch missed events.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function noticeOutages(core, entries) {
+  let wasOnline = isOnline()
+  let wereSilent = false
+  return () => {
+    const hasReturned = isOnline() && !wasOnline
+    const areSilent = Boolean(core.natType) && entries.every(entry => isSilent(core, entry))
+    if (hasReturned || (areSilent && !wereSilent)) for (const each of entries) each.verdict.doubt()
+    // The peer does this after a long silence, but not once our pings have been answered.
+    if (hasReturned) core.requestReflection()
+    wasOnline = isOnline()
+    wereSilent = areSilent
+  }
+}
+
+// --- servers/relays.js ---
+// Knows which servers can relay to each member. Each identity of a server relays only to its own
+// peers, and a member's program may name other servers than ours.
+
+const LINKED_SERVERS = 16
+const SIGN_HEARTBEATS = 2 // a server takes only every second join
+
+class Relays {
+  #core
+  #entries
+  #linked = new Map() // by endpoint: the servers that are no entries, but whose joins one passes on
+  #signs = new Map() // by peer ID: when each server last introduced it, or relayed its message
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    const entry = findAt(this.#entries, from)
+    const linked = this.findLinked(from)
+    if (linked) linked.lastUpdate = Date.now()
+    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
+    const server = entry ?? linked
+    if (server && packet.type === INTRO) this.#addSign(packet.message?.requesterPeerId, server)
+    if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
+  }
+
+  /**
+   * A member without a NAT also names itself as a rendezvous peer, but is no server.
+   * @type {(at: Endpoint) => Partner | undefined}
+   */
+  findLinked(at) {
+    const server = this.#linked.get(endpointOf(at))
+    const listed = server && this.#core.getPeer(server.peerId)
+    return listed && isMemberOfRoom(listed) ? undefined : server
+  }
+
+  /**
+   * Returns the given relay, unless only another server is known to reach the member.
+   * @type {(peerId: string, relay: Partner) => Partner}
+   */
+  choose(peerId, relay) {
+    const known = [...this.#readSigns(peerId).keys()].filter(each => !isLost(this.#core, each))
+    return known.includes(relay) ? relay : (known[0] ?? relay)
+  }
+
+  /** @returns {Partner[]} */
+  listLinked() {
+    return [...this.#linked.values()].filter(each => this.findLinked(each))
+  }
+
+  /** After a move, only the servers that we hear from again know our endpoint. */
+  forgetSigns() {
+    this.#signs.clear()
+  }
+
+  /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
+  #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
+    const isValid = typeof address === 'string' && Number.isInteger(port)
+    if (!isValid || findAt(this.#entries, { address, port })) return
+    const key = endpointOf({ address, port })
+    const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
+    server.peerId = peerId
+    setNewest(this.#linked, key, server, LINKED_SERVERS)
+  }
+
+  /** @type {(peerId: string, server: Partner) => void} */
+  #addSign(peerId, server) {
+    const signs = this.#readSigns(peerId).set(server, steadyMs())
+    setNewest(this.#signs, peerId, signs, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Map<Partner, number>} only the recent ones */
+  #readSigns(peerId) {
+    const sinceMs = steadyMs() - SIGN_HEARTBEATS * this.#core.config.keepalive
+    return new Map([...(this.#signs.get(peerId) ?? [])].filter(([, atMs]) => atMs >= sinceMs))
+  }
+}
+
+// --- servers/servers.js ---
+// Finds the entries that respond.
+
+const DISCOVERY_ENTRIES = 2
+const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+const PROBE_TICKS = 3
+const NO_CLUSTER = 'AA==' // what a server's connection ping names
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isSilent(core, other) {
+  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
+}
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isLost(core, other) {
+  return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
+}
+
+/**
+ * After the clock is set back, a time in the future would hide a silence.
+ * @param {Core} core
+ */
+function correctFutureTimes(core) {
+  for (const each of [core, ...core.peers]) each.lastUpdate = Math.min(each.lastUpdate, Date.now())
+}
+
+/**
+ * All members prefer the same entry, so that it knows both ends of a relayed pair.
+ * @type {(core: Core, entries: Entry[]) => Entry | undefined}
+ */
+function findLive(core, entries) {
+  return entries.find(entry => !isLost(core, entry))
+}
+
+/**
+ * Returns a function that finds out within PROBE_TICKS whether an entry has died. If no other
+ * server responds either, the fault is probably ours, and nothing changes.
+ * @type {(core: Core, entries: Entry[]) => (entry: Entry) => Promise<void>}
+ */
+function makeProbe(core, entries) {
+  const probed = new Set()
+  return async entry => {
+    const isElsewhere = other => other.address !== entry.address && !isLost(core, other)
+    if (probed.has(entry) || !isOnline() || !entries.some(isElsewhere)) return
+    probed.add(entry)
+    const askedMs = Date.now()
+    const isDead = other => other.lastUpdate < askedMs
+    for (let tick = 0; tick < PROBE_TICKS && isDead(entry); tick++) {
+      for (const other of tick === 0 ? [entry] : entries) other.ping(core)
+      await waitOneTick(core)
+    }
+    if (isDead(entry)) skipEntries(entries, isDead)
+    probed.delete(entry)
+  }
+}
+
+/**
+ * The peer sends joins and events to a dead entry for two minutes, and probes it for ever.
+ * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
+ */
+function skipEntries(entries, isDead) {
+  if (!canSpare(entries, isDead)) return
+  for (const entry of entries.filter(isDead)) entry.skipUntilHeard()
+}
+
+/** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
+function canSpare(entries, isDead) {
+  return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+/**
+ * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
+ * server pings us from a new address, and we would never look that address up.
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
+ */
+function creditEntriesByAddress(core, entries) {
+  return async (accept, ...values) => {
+    const [, peerId, port, address] = values
+    const named = core.getPeer(peerId)
+    const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
+    if (!isElsewhere) await accept(...values)
+  }
+}
+
+// --- servers/verdict.js ---
+// Whether one entry admits the program.
+
+const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
+const DENIED = 'denied' // a refusal of the token, for any reason
+const QUOTA_CODE = 8
+const DENIAL_CODES = {
+  3: 'token_invalid',
+  4: 'token_expired',
+  5: 'token_revoked',
+  6: 'subject_full',
+  7: 'node_full'
+}
+// The packet ID of a server's pong has the label, its traits, and a mark with these bits.
+const LABEL = 'srp1'
+const FEATURES_AT = 18
+const LABEL_AT = 20
+const TRAITS_AT = 24
+const MARK_AT = 25
+const MARK_CHECKS_TOKENS = 0x01
+const MARK_ADMITTED = 0x02
+const MARK_CLUSTER_REFUSED = 0x20
+const MARK_APPLICATION_FULL = 0x40
+const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
+const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
+
+/**
+ * The states are admitted, in doubt and refused.
+ *
+ * Anybody can forge a pong, so one without our challenge can only put the verdict in doubt. The
+ * entry then gets the challenge once a tick. One echo without a refusal admits us, and REFUSALS
+ * echoes with the same refusal refuse us. One echo is enough for the quota, which is told seldom.
+ */
+class Verdict {
+  /** A server forgets the rooms of a peer that it has not admitted. */
+  needsJoin = false
+  isInDoubt = false
+  doubtedMs = 0
+  lastPongMs = 0
+  /** @type {number | undefined} the server's bits, such as TAKES_LISTS, from its first pong on */
+  features
+  #shown // the refusal in the last echo
+  #refusals = 0
+  #countedMs = 0
+  #denialCode
+
+  get isAdmitted() {
+    return !this.#shown && !this.isInDoubt
+  }
+
+  get isDenied() {
+    return this.#believed === DENIED
+  }
+
+  /** @returns {string | undefined} its code, or a general one if the server has told none */
+  get refusal() {
+    return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
+  }
+
+  /** The refusal `cluster` may concern only one of several rooms. */
+  get refusesAll() {
+    return Boolean(this.#believed) && this.#believed !== 'cluster'
+  }
+
+  get #believed() {
+    return this.#refusals >= REFUSALS ? this.#shown : undefined
+  }
+
+  doubt() {
+    this.isInDoubt = true
+    this.doubtedMs = steadyMs()
+  }
+
+  /** Earlier refusals say nothing about a new token or a new address. */
+  reset() {
+    this.#refusals = 0
+    this.doubt()
+  }
+
+  /** @type {(pong: Decoded, isEchoed: boolean) => void} */
+  readPong(pong, isEchoed) {
+    this.lastPongMs = steadyMs()
+    const shown = readRefusal(pong)
+    const isNews = shown !== this.#believed
+    if (pong.message.rejected === undefined) this.features = readFeatures(pong)
+    else this.#denialCode = DENIAL_CODES[pong.usr1[0]]
+    if (!isEchoed) {
+      if (isNews) this.doubt()
+      return
+    }
+    // A forged join can cause the mark of a refused join. A real join then clears it.
+    if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
+    if (shown !== this.#shown) this.#refusals = 0
+    this.#countEcho()
+    if (shown === 'quota') this.#refusals = REFUSALS
+    this.#shown = shown
+    this.isInDoubt = Boolean(shown) && !this.#believed
+  }
+
+  /** A stalled line delivers many echoes at once, before we could answer any with our proof. */
+  #countEcho() {
+    if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
+    this.#refusals += 1
+    this.#countedMs = steadyMs()
+  }
+}
+
+/** @type {(pong: Decoded) => boolean} */
+function showsQuota(pong) {
+  return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
+}
+
+/** @type {(pong: Decoded) => {traits: number, mark: number}} */
+function readTrailer({ packetId }) {
+  const hasLabel = packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length) === LABEL
+  return hasLabel
+    ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
+    : { traits: 0, mark: 0 }
+}
+
+/** @type {(pong: Decoded) => number} */
+function readFeatures(pong) {
+  const [high, low] = pong.packetId.subarray(FEATURES_AT)
+  return readTrailer(pong).mark & MARK_FEATURES ? (high << 8) | low : 0
+}
+
+/** @type {(pong: Decoded) => string | undefined} */
+function readRefusal(pong) {
+  if (showsQuota(pong)) return 'quota'
+  const { mark } = readTrailer(pong)
+  if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
+  if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
+  if (mark & MARK_APPLICATION_FULL) return 'application_full'
+}
+
+// --- messages/assembly.js ---
 // Collects the fragments of large messages until each message is whole.
 //
 // A large message is a head, which tells the number of fragments, and the fragments, which name
@@ -737,375 +1125,3136 @@ function composeMessage(core, [head, ...fragments]) {
   return core.cache.compose({ ...head, index, previousId, nextId }, parts)
 }
 
-// --- base.js ---
-// What all parts share.
+// --- messages/fragments.js ---
+// Repairs the handling of large messages, which travel in fragments.
 
-const TICK_MS = 1000
-const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
-const TYPE_AT = 4 // in a datagram
-const PING = 1
-const PONG = 2
-const INTRO = 3
-const JOIN = 4
-const PUBLISH = 5
-const STREAM = 6
-const SYNC = 7
-
-const warnings = new Set()
-let latestMs = 0
-let setBackMs = 0
+const FRAGMENT_BYTES = 1024
+const META_BYTES = 940 // the rest of the first fragment holds the size and the times
 
 /**
- * Returns a time for our own pauses, which never goes back. Unlike `performance.now()`, it advances
- * during a sleep on every system. The peer's times, such as `lastUpdate`, follow `Date.now()`.
- * @returns {number}
+ * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
+ * mix the fragments of two messages with one ID, also those of different senders.
+ * @type {Wrapper}
  */
-function steadyMs() {
-  const wallMs = Date.now()
-  setBackMs += Math.max(0, latestMs - wallMs)
-  latestMs = wallMs
-  return wallMs + setBackMs
-}
-
-/** @returns {boolean} */
-function isOnline() {
-  return globalThis.navigator?.onLine !== false
-}
-
-/** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
-function findAt(list, { address, port }) {
-  return list.find(each => each.address === address && each.port === port)
-}
-
-/** @type {(core: Core, fields: Decoded) => Uint8Array | undefined} the room's private key */
-function findRoomKey({ encryption }, { subclusterId }) {
-  return encryption.keys[Buffer.from(subclusterId).toString('base64')]?.privateKey
-}
-
-/** @type {(at: Endpoint) => string} */
-function endpointOf({ address, port }) {
-  return `${address}:${port}`
+function makeHeadsUnique(split, type, message, fields) {
+  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
 /**
- * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
- * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}
+ * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
+ * @type {(meta: any) => object}
  */
-function setNewest(map, key, value, limit) {
-  map.delete(key)
-  map.set(key, value)
-  if (map.size > limit) map.delete(map.keys().next().value)
+function addNonce(meta) {
+  const content = escapeJson(meta?.toJSON?.() ?? meta)
+  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
+  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
 }
 
 /**
- * Replaces a method. A call runs the first wrapper, which gets the next one before the arguments.
- * The last wrapper gets the method itself.
- * @type {<T>(owner: T, name: keyof T, ...wrappers: Wrapper[]) => void}
+ * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
+ * short. That happens also when it passes a packet on.
+ * @type {(value: any) => any}
  */
-function wrap(owner, name, ...wrappers) {
-  const method = /** @type {any} */ (owner[name])?.bind(owner)
-  owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
+function escapeJson(value) {
+  const text = JSON.stringify(value) ?? ''
+  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
 }
 
-/** @type {(core: Core) => Promise<void>} */
-function waitOneTick(core) {
-  return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
-}
-
-/**
- * Runs the checks until the peer closes. One that returns a promise delays the others.
- * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
- */
-async function runEachTick(core, checks) {
-  for (; !core.closing; await waitOneTick(core)) {
-    for (const check of checks) {
-      try {
-        await check()
-      } catch (error) {
-        warnOnce('a check of the servers failed, and will be repeated.', error)
-      }
-    }
+/** @type {(value: any) => any} */
+function unescapeJson(value) {
+  if (typeof value?.srpJson !== 'string') return value
+  const { srpJson, ...added } = value
+  try {
+    const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+    return Array.isArray(content) ? content : { ...added, ...content }
+  } catch {
+    return value // anybody can send such a field
   }
 }
 
-/** @type {(text: string, ...details: unknown[]) => void} */
-function warnOnce(text, ...details) {
-  if (!warnings.has(text)) console.warn(`socket-relay.js: ${text}`, ...details)
-  warnings.add(text)
-}
-
 /**
- * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
- * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
+ * @type {(core: Core) => Wrapper}
  */
-async function reportError(core, text, fields) {
-  warnOnce(text)
-  core.onError(Object.assign(new Error(text), fields))
+function composeOwnEvents(core) {
+  let parts
+  return async (onPacket, packet, ...rest) => {
+    if (packet.index < 0) return onPacket(packet, ...rest)
+    // compose() changes the head's `meta`, which mcast() is still encoding.
+    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+    if (packet.index === 0) parts = new Map()
+    parts.set(packet.packetId.toString('hex'), { ...packet, message })
+    const [head] = parts.values()
+    if (packet.index < head.message.indexes) return
+    onPacket(await core.cache.compose(packet, parts), ...rest)
+  }
 }
 
-// --- catchup.js ---
-// Fetches the events that the program lacks.
+// --- messages/meta.js ---
+// Encrypts the `meta` of a large message, which the peer sends in the clear.
 //
-// An event that a server holds reaches the program, however long that was away. Only the device
-// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
-// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
-// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
-// event begins walks too. This file has what the walks of all rooms share.
+// It must fit into the first fragment, as ASCII text in JSON, and base64 would take a quarter of
+// that space. So a stream cipher maps each character to another of the same 94. Each message has
+// its own key stream, from the room's key and the random start of the sealed payload.
+// Like a clear `meta`, the result is not authenticated.
 
-const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
-const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+const SMALL_MESSAGE_BYTES = 1024 // such a message has no `meta` on the wire
+const META_CHARACTERS = 956 // the rest of the first fragment holds the size and the time
+const SEED_BYTES = 32
+const ASCII = String.fromCharCode(...Array.from({ length: 96 }, (_, at) => 0x20 + at))
+const PLAIN_ALPHABET = ASCII.replace(/[~\x7f]/g, '') // JSON can escape these two
+const CIPHER_ALPHABET = ASCII.replace(/["\\]/g, '') // and would have to escape these
 
-class CatchUp {
-  window = new RequestWindow()
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function encryptMeta(core, { sendsClear }) {
+  return async (split, kind, sealed, fields) => {
+    const hasMeta = fields.meta && sealed?.length > SMALL_MESSAGE_BYTES
+    const roomKey = hasMeta && findRoomKey(core, fields)
+    if (!roomKey) return split(kind, sealed, fields)
+    const text = writeMeta(fields.meta)
+    if (sendsClear) return split(kind, sealed, fields)
+    const shifts = deriveShifts(roomKey, sealed, text.length)
+    const srp = shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET)
+    return split(kind, sealed, { ...fields, meta: { srp } })
+  }
+}
+
+/** @type {(core: Core) => Wrapper} */
+function decryptMeta(core) {
+  return (deliver, packet, ...rest) => {
+    packet.meta = readEncrypted(core, packet) ?? unescapeJson(packet.meta)
+    return deliver(packet, ...rest)
+  }
+}
+
+/** @type {(meta: unknown) => string} */
+function writeMeta(meta) {
+  const escapeCharacter = each => `\\u00${each.charCodeAt(0).toString(16)}`
+  const text = JSON.stringify(escapeJson(meta)).replace(/[~\x7f]/g, escapeCharacter)
+  if (text.length <= META_CHARACTERS) return text
+  const message =
+    `\`meta\` takes ${text.length} bytes, but only ${META_CHARACTERS} fit. ` +
+    'Put the rest into the payload.'
+  throw Object.assign(new RangeError(message), { code: 'too_large' })
+}
+
+/** @type {(core: Core, packet: Decoded) => unknown} nothing for a clear or a damaged `meta` */
+function readEncrypted(core, packet) {
+  const { srp, ...added } = packet.meta ?? {}
+  if (typeof srp !== 'string') return undefined
+  try {
+    const shifts = deriveShifts(findRoomKey(core, packet), packet.message, srp.length)
+    const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
+    const meta = unescapeJson(
+      JSON.parse(shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET))
+    )
+    return meta.constructor === Object ? { ...added, ...meta } : meta
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(roomKey: Uint8Array, sealed: Uint8Array, count: number) => number[]} */
+function deriveShifts(roomKey, sealed, count) {
+  const seed = sodium.crypto_generichash(SEED_BYTES, sealed.subarray(0, SEED_BYTES), roomKey)
+  const stream = sodium.randombytes_buf_deterministic(4 * count, seed)
+  const words = new DataView(stream.buffer, stream.byteOffset)
+  return Array.from({ length: count }, (_, at) => words.getUint32(4 * at) % PLAIN_ALPHABET.length)
+}
+
+/** @type {(text: string, shifts: number[], from: string, to: string) => string} */
+function shiftText(text, shifts, from, to) {
+  return shifts.map((shift, at) => to[(from.indexOf(text[at]) + shift) % to.length]).join('')
+}
+
+// --- messages/reassembly.js ---
+// Takes the fragments that we receive away from the peer, and hands it only whole messages.
+//
+// The peer keeps the fragments of an event in its cache. It searches the whole cache for each one,
+// and evicts the head of a very large event before the rest is there. rc.8 also drops an unfinished
+// direct message when another one begins. So both kinds wait in an Assembly instead.
+//
+// The saved state lists the fragments of unfinished events in `data`, after the cached packets.
+
+// Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
+// An event that has no more enters the cache when it is whole.
+const GOSSIPED_FRAGMENTS = 64
+const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
+const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
+
+class LargeEvents {
   #core
   #eviction
-  #visits
-  #largeEvents
-  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
-  #sources = new WeakMap()
-  /** @type {Map<string, Walk>} by room */
-  #walks = new Map()
-  /** @type {Set<Waiter>} */
-  #waiters = new Set()
-  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
-  #pageless = new WeakSet()
-  #noticedMs = -Infinity
+  #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
+  /** @type {Set<Promise<void>>} */
+  #deliveries = new Set()
 
   /**
    * @param {Core} core
    * @param {Eviction} eviction
-   * @param {Visits} visits
-   * @param {LargeEvents} largeEvents
    */
-  constructor(core, eviction, visits, largeEvents) {
+  constructor(core, eviction) {
     this.#core = core
     this.#eviction = eviction
-    this.#visits = visits
-    this.#largeEvents = largeEvents
+    this.#restore()
   }
 
-  /** @param {RoomIds} join our own */
-  begin({ clusterId, subclusterId }) {
-    this.#followUser()
-    const key = nameRoom({ clusterId, subclusterId })
-    if (!this.#walks.has(key)) {
-      const room = { clusterId, subclusterId }
-      this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
-    }
-    this.#walks.get(key).begin()
+  /** Takes the unfinished events out of the cache of a saved state. */
+  #restore() {
+    const { data } = this.#core.cache
+    const fragments = [...data.values()].filter(each => each.index >= 0 && !this.#isPast(each))
+    for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
+    for (const [id] of this.#listEntries()) data.delete(id)
   }
 
-  /** Each user has times of their own, so a new one begins all walks anew. */
-  #followUser() {
-    if (!this.#visits.followUser()) return
-    const rooms = [...this.#walks.values()].map(each => each.room)
-    this.#walks.clear()
-    for (const room of rooms) this.begin(room)
+  /** @param {Decoded} packet whose event may have been delivered or given up */
+  #isPast(packet) {
+    return this.#eviction.hasDropped(nameHead(packet).slice(0, SHORT_ID_DIGITS))
   }
 
-  /**
-   * Waits for the end of a walk whose last page we request from now on.
-   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
-   */
-  async awaitEnd(subclusterId) {
-    if (this.#core.closing) return 'closed'
-    const outcome = await new Promise(settle => {
-      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
-      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
-    })
-    if (outcome !== 'complete') return outcome
-    await this.#largeEvents.awaitDeliveries()
-    // The peer opens each event in a promise of its own.
-    if (!this.#core.closing) await new Promise(resolve => this.#core._setTimeout(resolve, 0))
-    return outcome
-  }
-
-  /** @type {(room: RoomIds) => Waiter[]} */
-  #listWaiters({ subclusterId }) {
-    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
-  }
-
-  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
-  noteEnd(room, askedMs) {
-    // The room's events carry the peer's cluster, also if the program has joined it in another one.
-    if (!Buffer.from(room.clusterId).equals(Buffer.from(this.#core.clusterId ?? ''))) return
-    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
-    this.#release(served, 'complete')
-  }
-
-  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
-  #release(waiters, outcome) {
-    for (const waiter of waiters) {
-      this.#waiters.delete(waiter)
-      waiter.settle(outcome)
-    }
+  /** @returns {[string, Decoded][]} as in the cache */
+  #listEntries() {
+    const packets = this.#assembly.list().flatMap(({ parts }) => [...parts.values()])
+    return packets.map(each => [each.packetId.toString('hex'), each])
   }
 
   /** @type {Wrapper} */
-  endWaits = close => {
-    this.#release([...this.#waiters], 'closed')
-    return close()
+  addToState = getState => {
+    const state = getState()
+    return { ...state, data: [...state.data, ...this.#listEntries()] }
+  }
+
+  /** @param {string} id a short one */
+  has(id) {
+    return this.#assembly.has(id)
+  }
+
+  /** @type {(room: RoomIds) => Unfinished[]} */
+  listUnfinished({ subclusterId }) {
+    return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @returns {Promise<unknown>} resolves when the peer has got the events that are whole by now */
+  awaitDeliveries() {
+    return Promise.allSettled(this.#deliveries)
+  }
+
+  /** @type {Wrapper} */
+  takeFragments = async (onPublish, packet, port, address, data) => {
+    const core = this.#core
+    if (!isReadableFragment(core, packet)) return onPublish(packet, port, address, data)
+    const isCached = core.cache.data.has(packet.packetId.toString('hex'))
+    if (isCached || this.has(shortenId(packet))) return
+    // Without its ID, each walk would ask for the packet again.
+    if (this.#isPast(packet) || !this.#assembly.fits(packet)) return this.#eviction.remember(packet)
+
+    liftRateLimit(core, { address, port })
+    const packets = this.#assembly.add(packet)
+    if (packets) this.#retire(packets)
+    this.#passOn(packet, { address, port })
+    if (!packets) return
+    const delivery = this.#deliver(packets, { address, port })
+    this.#deliveries.add(delivery)
+    await delivery.finally(() => this.#deliveries.delete(delivery))
+  }
+
+  /**
+   * A server gives a large event to each member itself, so further copies would only fill the lines.
+   * @type {(packet: Decoded, from: Endpoint) => void}
+   */
+  #passOn(packet, from) {
+    const core = this.#core
+    /** @type {Partner} */
+    const sender = findAt(core.peers, from)
+    const isServed = sender?.indexed && packet.index > GOSSIPED_FRAGMENTS
+    if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
+  }
+
+  /** @param {Decoded[]} packets of a whole event */
+  #retire(packets) {
+    if (packets.at(-1).index <= GOSSIPED_FRAGMENTS) {
+      for (const packet of packets) this.#eviction.keep(packet)
+    } else {
+      // The head's ID stands for the whole event, so it must be forgotten last.
+      for (const packet of [...packets].reverse()) this.#eviction.remember(packet)
+    }
+  }
+
+  /** @type {(packets: Decoded[], from: Endpoint) => Promise<void>} */
+  async #deliver(packets, { port, address }) {
+    this.#core.onPacket(await composeMessage(this.#core, packets), port, address)
+  }
+
+  /** @param {Unfinished} event */
+  #giveUp({ headId, parts }) {
+    for (const packet of parts.values()) this.#eviction.remember(packet)
+    this.#eviction.remember({ packetId: Buffer.from(headId, 'hex') })
+    const text = 'too many large events are unfinished at once, so one of them is lost.'
+    reportError(this.#core, text, { code: 'events_missed' })
   }
 
   /** Runs once a tick. */
   check() {
-    const isGrowing = ({ grownMs }) =>
-      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
-    const isAwaited = room => this.#listWaiters(room).length > 0
-    this.#resumeWalks(({ room }) => isAwaited(room) || this.listUnfinished(room).some(isGrowing))
+    this.#assembly.expire()
+  }
+}
 
-    const servers = this.#core.peers.filter(each => each.indexed)
-    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
-    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
+class LargeMessages {
+  #core
+  #assembly = new Assembly(MESSAGE_LIFETIME_MS, () => this.#reportLoss())
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
   }
 
-  /** @param {(walk: Walk) => boolean} isDue */
-  #resumeWalks(isDue) {
-    if (!this.#core.natType) return // the peer would drop the responses
-    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
+  /** @type {Wrapper} */
+  takeFragments = async (onStream, packet, port, address, data) => {
+    const core = this.#core
+    const isForUs = packet.usr3.toString('hex') === core.peerId
+    if (!isForUs || !isReadableFragment(core, packet)) return onStream(packet, port, address, data)
+    const id = packet.packetId.toString('hex')
+    if (core.gate.has(id) || !this.#assembly.fits(packet)) return
+    core.gate.set(id, 1)
+    liftRateLimit(core, { address, port })
+    const packets = this.#assembly.add(packet)
+    if (packets) await onStream(await composeMessage(core, packets), port, address, data)
   }
 
-  /** @type {(pong: Decoded, from: Endpoint) => void} */
-  readPong(pong, from) {
-    /** @type {Partner} */
-    const server = findAt(this.#core.peers, from)
-    // A relay sends connection pongs in the names of our partners.
-    if (!server?.indexed || pong.message.isConnection) return
-    if (!servesPages(pong)) {
-      this.#sources.delete(server)
-      this.#pageless.add(server)
-      return
-    }
-    this.#pageless.delete(server)
-    if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    this.#sources.get(server).cookie = pong.clock
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} */
-  readListing(listing, from) {
-    if (this.#visits.awaitsUser) return
-    this.#followUser()
-    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
-    if (!walk) return
-    liftRateLimit(this.#core, from) // we have asked for these packets
-    walk.readListing(listing)
-  }
-
-  /** @returns {Source[]} those that respond, and admit us */
-  listSources() {
-    const live = this.#core.peers.filter(each => this.#sources.has(each))
-    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
-  }
-
-  countWalks() {
-    return [...this.#walks.values()].filter(each => each.isUnderWay).length
-  }
-
-  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
-  listUnknown(ids) {
-    const isElsewhere = id => this.#eviction.hasDropped(id) || this.#largeEvents.has(id)
-    const unknown = new Set(ids.filter(id => !isElsewhere(id)))
-    for (const id of this.#core.cache.data.keys()) {
-      if (unknown.size === 0) break
-      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
-    }
-    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
-  }
-
-  /** @param {RoomIds} room */
-  listUnfinished(room) {
-    return this.#largeEvents.listUnfinished(room)
-  }
-
-  reportGap() {
-    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
-    this.#noticedMs = steadyMs()
-    const text = 'the server does not reach back far enough, so events may be missing.'
+  #reportLoss() {
+    const text = 'too many large direct messages are unfinished at once, so one of them is lost.'
     reportError(this.#core, text, { code: 'events_missed' })
   }
-}
 
-/** @type {(room: RoomIds) => string} */
-function nameRoom({ clusterId, subclusterId }) {
-  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
-  return `${shorten(clusterId)} ${shorten(subclusterId)}`
-}
-
-/** @type {(catchUp: CatchUp) => Wrapper} */
-function takeListings(catchUp) {
-  return async (onSync, packet, port, address) => {
-    if (!isListing(packet)) return onSync(packet, port, address)
-    const listing = decodeListing(packet)
-    if (listing) catchUp.readListing(listing, { address, port })
+  /** Runs once a tick. */
+  check() {
+    this.#assembly.expire()
   }
 }
 
-// --- comparisons.js ---
-// Limits a comparison of caches with a member to the rooms that the two have in common.
-//
-// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
-
-const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
+/** @type {(core: Core, packet: Decoded) => boolean} */
+function isReadableFragment(core, { index, subclusterId }) {
+  return index >= 0 && core.encryption.has(subclusterId.toString('base64'))
+}
 
 /**
- * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
- * command whose ttl has passed.
+ * The peer may take only 512 packets a minute from a sender, depending on that sender's first one.
+ * @type {(core: Core, from: Endpoint) => void}
+ */
+function liftRateLimit(core, from) {
+  for (const kind of 'RC') core.rates.delete(`${kind}:${endpointOf(from)}`)
+}
+
+// --- messages/sent.js ---
+// What `sent()` can wait for, and the errors of `sent()` and `emit()`.
+//
+// Whoever sends a message registers the result of its `emit()` here, with the message's outcome.
+
+const MESSAGE_BYTES = 8_000_000 // as in srpnode's own clients
+
+/** The text for each code. Any outcome but `confirmed` is such a code. */
+const SEND_ERRORS = {
+  too_large: 'A message may have at most 8 MB. Shrink it, or split it into several.',
+  outbox_full: 'Too many events wait for a server. Await sent(peer), and emit this one again.',
+  unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
+  expired: "The event's ttl has passed before a server confirmed it. Emit it again if needed.",
+  closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
+}
+
+/** @type {WeakMap<object, () => Promise<string | Error>>} */
+const sendings = new WeakMap()
+
+/**
+ * @param {object} subject a peer, or the result of an `emit()`
+ * @param {() => Promise<string | Error>} awaitOutcome resolves to `confirmed`, to a code of the
+ *   table above, or to the error for `sent()`
+ */
+function trackSending(subject, awaitOutcome) {
+  sendings.set(subject, awaitOutcome)
+}
+
+/** @type {(subject: unknown) => Promise<void>} */
+async function awaitSending(subject) {
+  const awaitOutcome = sendings.get(/** @type {object} */ (await subject))
+  if (!awaitOutcome) {
+    throw new TypeError('sent() needs the result of `await connect()`, or that of an emit()')
+  }
+  const outcome = await awaitOutcome()
+  if (outcome instanceof Error) throw outcome
+  if (outcome !== 'confirmed') throw makeSendError(outcome)
+}
+
+/** @type {(code: string, text?: string) => Error} */
+function makeSendError(code, text = SEND_ERRORS[code]) {
+  return Object.assign(new Error(text), { code })
+}
+
+/** @param {number} bytes of a payload, before it is sealed */
+function checkMessageSize(bytes) {
+  if (bytes > MESSAGE_BYTES) throw makeSendError('too_large')
+}
+
+// --- messages/signatures.js ---
+// Makes `packet.verified` mean that the holder of the key in `usr2` has sent this payload, under
+// this name, to this room, as an event or as a direct message to this member.
+//
+// The peer signs only the payload, from its 65th byte on, so one signature fits all short events.
+// It also lets anybody test guesses of those bytes. We sign a hash under the room's key instead.
+
+const SIGNATURE_BYTES = 64
+const PUBLIC_KEY_BYTES = 32
+const STATEMENT_LABEL = 'srpnode\0message' // the key also signs other statements
+const MASKED_BIT = 0x80 // in the last byte; Ed25519 never sets it
+
+/** @type {(roomKey: Uint8Array, type: number, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
+function makeStatement(roomKey, type, { clusterId, usr1, usr3, usr4 }, sealed) {
+  const named = type === STREAM ? [clusterId, usr1, usr3, usr4] : [clusterId, usr1]
+  const withLengths = named.flatMap(field => [[field.length], field])
+  const covered = Buffer.concat([[type], ...withLengths, sealed].map(part => Buffer.from(part)))
+  const hash = sodium.crypto_generichash(SIGNATURE_BYTES, covered, roomKey)
+  return Buffer.concat([Buffer.from(STATEMENT_LABEL), Buffer.from(hash)])
+}
+
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function signMessages(core, { privateKey, sendsClear }) {
+  return (split, kind, sealed, fields) => {
+    if (sendsClear || !fields.sig) return split(kind, sealed, fields)
+    const statement = makeStatement(findRoomKey(core, fields), kind.type, fields, sealed)
+    const sig = Buffer.from(sodium.crypto_sign_detached(statement, privateKey))
+    return split(kind, sealed, { ...fields, sig })
+  }
+}
+
+/**
+ * The handlers get a copy, because the cache may hold the packet. The peer then checks whatever
+ * signature the copy has, by its own rule.
+ * @type {(core: Core, signing: Signing) => Wrapper}
+ */
+function verifyMessages(core, { acceptsClear }) {
+  return (deliver, packet, ...rest) => {
+    const copy = Packet.from(packet.copy()) // rc.8 would copy an untyped packet again
+    const roomKey = findRoomKey(core, packet)
+    if (roomKey && isSigned(roomKey, packet)) copy.verified = true
+    const needsPeersCheck = roomKey && acceptsClear && !copy.verified
+    copy.sig = needsPeersCheck ? unmask(roomKey, packet) : Buffer.alloc(0)
+    return deliver(copy, ...rest)
+  }
+}
+
+/** @type {(roomKey: Uint8Array, packet: Decoded) => boolean} */
+function isSigned(roomKey, packet) {
+  const { type, sig, usr2, message } = packet
+  if (sig.length !== SIGNATURE_BYTES || usr2.length !== PUBLIC_KEY_BYTES) return false
+  if (!(message instanceof Uint8Array)) return false // the peer has parsed a stranger's JSON
+  const statement = makeStatement(roomKey, type, packet, message)
+  return sodium.crypto_sign_verify_detached(sig, statement, usr2)
+}
+
+/**
+ * The module of 0.19.0 has XORed the peer's signature with a keyed hash of the sealed payload.
+ * @type {(roomKey: Uint8Array, packet: Decoded) => Uint8Array}
+ */
+function unmask(roomKey, { sig, message }) {
+  const isMasked = sig[SIGNATURE_BYTES - 1] & MASKED_BIT
+  if (!isMasked || !(message instanceof Uint8Array)) return sig
+  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, message, roomKey)
+  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
+  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
+}
+
+/** @type {(keys: {publicKey: Uint8Array, privateKey: Uint8Array}, setting: unknown) => Signing} */
+function readSigning({ publicKey, privateKey }, clearSignatures) {
+  const acceptsClear = Boolean(clearSignatures)
+  const sendsClear = acceptsClear && clearSignatures !== 'accept'
+  return { key: publicKey, privateKey, acceptsClear, sendsClear }
+}
+
+// --- paths/partners.js ---
+// Keeps a working path to each member, and accepts its direct messages.
+
+const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
+
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the
+// event once more for each.
+const IS_EVENT = Symbol('event')
+
+class Partners {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #probe
+  #known = new Map() // by peer ID, in the order of their last `#join`
+  #elsewhere = new WeakSet() // their last message has not come on their path
+  #heardMs = new WeakMap() // by item of `core.peers`
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, relays, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#probe = probe
+  }
+
+  /** @param {Partner} partner one that has fired `#join` */
+  add(partner) {
+    if (!partner?.write) return
+    // In 0.5.4, a member object keeps the partner of its first `#join`.
+    const value = (sharedKey, fields) =>
+      fields[IS_EVENT] ? [] : this.#write(this.find(partner.peerId) ?? partner, [sharedKey, fields])
+    if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
+    setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} the one of its last `#join` */
+  find(peerId) {
+    return this.#known.get(peerId)
+  }
+
+  /**
+   * A broken path gives way to the preferred entry, and so does a bad relay. Any relay gives way if
+   * only another one knows both ends.
+   * @type {(partner: Partner, state: {isBroken: boolean}) => void}
+   */
+  updatePath(partner, { isBroken }) {
+    const live = findLive(this.#core, this.#entries)
+    const relay = isBroken && live ? live : this.#findRelay(partner, live)
+    if (!relay) return
+    const chosen = this.#relays.choose(partner.peerId, relay)
+    if (isBroken || !findAt([partner.proxy ?? partner], chosen)) partner.proxy = chosen
+  }
+
+  /** @type {(peerId: string, way: Way) => void} one that a probe of its channel has shown to work */
+  takePath(peerId, way) {
+    const partner = this.find(peerId)
+    if (!partner) return
+    const { address, port, socket, isDirect } = way
+    if (isDirect) Object.assign(partner, { address, port, socket, lastUpdate: Date.now() })
+    partner.proxy = isDirect ? null : way
+  }
+
+  /** @type {(peerId: string) => Endpoint | undefined} where a packet for the member must go now */
+  checkPath(peerId) {
+    const partner = this.find(peerId)
+    if (partner) this.#prepare(partner)
+    return partner?.proxy ?? partner
+  }
+
+  /**
+   * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
+   * or have moved, or it is a member that has introduced the two and may not reach both.
+   * @type {(partner: Partner, live: Entry | undefined) => Partner | undefined} none on a direct path
+   */
+  #findRelay(partner, live) {
+    const way = partner.proxy ?? partner
+    const entry = findAt(this.#entries, way) ?? this.#entries.find(each => each.hasBeenAt(way))
+    const server = entry ?? this.#relays.findLinked(way)
+    if (!server && way.peerId === partner.peerId) return undefined
+    const isMember = !server && isMemberOfRoom(way)
+    if (live && (isMember || isLost(this.#core, server ?? way))) return live
+    return server ?? way
+  }
+
+  /** @type {(partner: Partner, message: [Uint8Array, any]) => Promise<Decoded[]>} */
+  #write(partner, [sharedKey, fields]) {
+    checkMessageSize(fields.message.length)
+    this.#prepare(partner)
+    return Object.getPrototypeOf(partner).write.call(partner, sharedKey, fields)
+  }
+
+  /**
+   * This precedes each message, because 0.5.4 also sends to partners that it has removed.
+   * @param {Partner} partner
+   */
+  #prepare(partner) {
+    // A partner that is only silent may have fallen asleep.
+    const hasMoved = this.#isOverdue(partner.lastUpdate) && this.#elsewhere.has(partner)
+    this.updatePath(partner, { isBroken: hasMoved && !partner.proxy })
+    const entry = findAt(this.#entries, partner.proxy ?? partner)
+    if (entry && Date.now() - entry.lastUpdate > TICK_MS) this.#probe(entry)
+  }
+
+  /**
+   * The partner keeps its path, on which it may return after a sleep.
+   * @type {(relay: Entry, partner: Partner, message: unknown[]) => Promise<Decoded[]>}
+   */
+  writeThrough(relay, partner, message) {
+    const detour = { ...partner, proxy: this.#relays.choose(partner.peerId, relay) }
+    return Object.getPrototypeOf(partner).write.apply(detour, message)
+  }
+
+  /** @param {number} heardMs */
+  #isOverdue(heardMs) {
+    return Date.now() - heardMs > DEAD_PATH_HEARTBEATS * this.#core.config.keepalive
+  }
+
+  /**
+   * rc.8 drops our messages to a member that it has removed. Its path has probably died.
+   * @type {Wrapper}
+   */
+  streamToRemoved = async (stream, peerId, sharedKey, fields) => {
+    const copy = { ...fields } // write() encrypts in place, once for each receiver
+    const removed = !this.#core.getPeer(peerId) && this.#known.get(peerId)
+    if (!removed) return stream(peerId, sharedKey, copy)
+    this.updatePath(removed, { isBroken: true })
+    return removed.write(sharedKey, copy)
+  }
+
+  /**
+   * The peer drops the messages of a member that it has removed, often a live one. Anybody can
+   * forge a message, so only a known member is listed again, and only with the path that it had.
+   * @type {(message: Decoded, from: Endpoint) => void}
+   */
+  readMessage(message, from) {
+    const partner = this.#known.get(message.usr4.toString('hex'))
+    if (!partner) return
+    if (!this.#core.getPeer(partner.peerId)) this.#core.peers.push(partner)
+    if (findAt([partner], from)) this.#elsewhere.delete(partner)
+    else this.#elsewhere.add(partner)
+  }
+
+  /** @param {Endpoint} from the source of any packet */
+  noteHeard(from) {
+    const sender = findAt(this.#core.peers, from)
+    if (sender) this.#heardMs.set(sender, Date.now())
+  }
+
+  /**
+   * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
+   * a dead direct path for ever, because it ignores introductions to a listed member.
+   * @param {Decoded} join
+   */
+  async expireDeadPath(join) {
+    const partner = this.#core.getPeer(join.message?.requesterPeerId)
+    const isDirect =
+      partner?.write && findAt(this.#core.peers, partner.proxy ?? partner) === partner
+    if (!isDirect) return
+    await Promise.resolve() // the peer handles the join first
+    const heardMs = this.#heardMs.get(partner)
+    if (this.#isOverdue(heardMs)) partner.lastUpdate = heardMs
+  }
+}
+
+/**
+ * A heartbeat removes each expired partner by its index, but each removal shifts the later ones.
+ * So the second removal would hit a live partner. At the end of the list, it hits none.
  * @type {(core: Core) => Wrapper}
  */
-function withholdRetained(core) {
-  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
-  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
-  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
-  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
-  return (isCurrent, packet) => restrict(isCurrent)(packet)
+function sortExpiredLast(core) {
+  const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
+  return onInterval => {
+    onInterval?.() // from the program's options
+    core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+  }
+}
+
+// --- paths/pool.js ---
+// Lets the sockets for hole punching receive, and closes those that nobody uses any more.
+
+const SILENT_TICKS = 300 // ticks, because the clock also advances in a sleep, and can jump
+const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
+
+/**
+ * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
+ * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
+ * attempt, and replaces each socket that it keeps for a partner. It never closes one.
+ *
+ * @param {Core} core
+ * @returns {Wrapper} for `_onConnection`
+ */
+function listenOnPool(core) {
+  /** @type {Map<UdpSocket, PunchSocket>} */
+  const open = new Map()
+  let pool = core.socketPool
+  const isInPool = socket => pool.includes(socket)
+  Object.defineProperty(core, 'socketPool', {
+    get() {
+      for (const socket of pool ?? []) {
+        if (!open.has(socket)) open.set(socket, new PunchSocket(core, socket, isInPool))
+      }
+      return pool
+    },
+    set(sockets) {
+      pool = sockets
+    }
+  })
+
+  const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
+
+  const closeSilent = () => {
+    const kept = listKept()
+    for (const each of kept) each.silentTicks += 1
+    const silent = kept.filter(each => each.silentTicks > SILENT_TICKS)
+    silent.sort((a, b) => a.silentTicks - b.silentTicks)
+    for (const each of silent.slice(SPARE_SOCKETS)) {
+      open.delete(each.socket)
+      each.close()
+    }
+  }
+  runEachTick(core, [closeSilent]).then(async () => {
+    await waitOneTick(core) // the program's last messages may still be in the send queue
+    open.forEach(each => each.close())
+  })
+
+  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
+  return (accept, ...values) => {
+    const [packet, peerId, port, address, proxy, given] = values
+    const isNew = !proxy && !core.getPeer(peerId)
+    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
+    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
+  }
+}
+
+/**
+ * Each bound socket checks every datagram of the page, so each is bound only at its first use.
+ * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
+ * ignores late replies of earlier targets until a partner keeps it.
+ */
+class PunchSocket {
+  silentTicks = 0
+  #target
+  #isClosed = false
+
+  /**
+   * @param {Core} core
+   * @param {UdpSocket} socket
+   * @param {(socket: UdpSocket) => boolean} isInPool
+   */
+  constructor(core, socket, isInPool) {
+    const { send, emit } = socket
+    this.socket = socket
+    socket.legacy = true // rc.8 would open a WebSocket for each
+    socket.send = (data, port, address, ...rest) => {
+      if (core.closing && isInPool(socket)) return
+      // A send would bind a closed socket again.
+      if (this.#isClosed) return core.socket.send(data, port, address, ...rest)
+      if (!this.#target) socket.bind(0)
+      this.#target = { address, port }
+      return send.call(socket, data, port, address, ...rest)
+    }
+    socket.emit = (event, ...values) => {
+      // The peer does not listen for errors here, so a failed punch would throw.
+      if (event === 'error' && socket.listenerCount(event) === 0) return false
+      if (event !== 'message') return emit.call(socket, event, ...values)
+      const isStray = !findAt([this.#target], values[1]) && isInPool(socket)
+      if (isStray || core.closing) return false
+      this.silentTicks = 0
+      return emit.call(socket, event, ...values)
+    }
+  }
+
+  /** @param {Endpoint} sender */
+  hasJustHeard(sender) {
+    return this.silentTicks === 0 && Boolean(this.#target && findAt([this.#target], sender))
+  }
+
+  close() {
+    this.#isClosed = true
+    if (this.#target) this.socket.close(() => {}) // a socket whose bind has failed would throw
+  }
+}
+
+// --- paths/punches.js ---
+// Keeps the datagrams that open our NAT for a member from delaying all others.
+
+const PUNCH_BYTES = 1
+const PUNCH_MS = 10_240 // the member gives up after that long
+
+/**
+ * The peer has one send queue, from which a timer takes one datagram at a time. It adds 1024 for
+ * each member behind a symmetric NAT. These get a queue of their own, with the same pace.
+ * @type {(core: Core) => Wrapper}
+ */
+function queuePunchesApart(core) {
+  let waiting = []
+
+  return (send, data, port, address, socket) => {
+    if (data.length !== PUNCH_BYTES) return send(data, port, address, socket)
+    if (waiting.length === 0) core._setTimeout(sendNext, 0)
+    waiting.push({ data, port, address, untilMs: Date.now() + PUNCH_MS })
+  }
+
+  function sendNext() {
+    const isUseful = punch => Date.now() < punch.untilMs && !core.closing
+    if (!isUseful(waiting[0])) waiting = waiting.filter(isUseful)
+    const punch = waiting.shift()
+    if (waiting.length > 0) core._setTimeout(sendNext, 0)
+    // A punch that fails is no error, because the two members then use a relay.
+    if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
+  }
+}
+
+// --- paths/retries.js ---
+// Keeps a pair whose punches fail from repeating them every minute.
+
+const PUNCHING = [NAT.STRATEGY_TRAVERSAL_OPEN, NAT.STRATEGY_TRAVERSAL_CONNECT]
+const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
+const FALLBACK_MS = 3000 // by then the peer has taken the relay
+const PAUSE_HEARTBEATS = 60
+
+/**
+ * 0.5.4 removes an idle relayed partner, and punches again at the next introduction. The two ends
+ * do so at different times, so a NAT that forgets quickly makes each attempt fail. After two
+ * failures, a pair gets one attempt in PAUSE_HEARTBEATS, until either end has another address.
+ *
+ * A NAT may show each entry another address. The end behind it then pauses first, and takes the
+ * relay at once. So our punch has also failed if the partner arrives through the relay meanwhile.
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
+ */
+function pauseFailingPunches(core, entries) {
+  const countFailure = (peerId, key) => {
+    const partner = core.getPeer(peerId)
+    const isDirect = partner && !partner.proxy && !findAt(entries, partner)
+    if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
+  }
+
+  return (introduce, ...values) => {
+    const [packet, port, address, data, progress] = values
+    const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
+    const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
+    const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
+    if (progress || !needsPunch || core.getPeer(peerId)) return introduce(...values)
+    const key = `punch ${core.address} ${itsAddress} ${peerId}`
+    if (core.gate.get(key) > PAUSE_HEARTBEATS) {
+      return introduce(packet, port, address, data, { attempts: FALLBACK_ATTEMPTS })
+    }
+    const wasTrying = isTrying()
+    const attempt = introduce(packet, port, address, data)
+    if (isTrying() && !wasTrying) core._setTimeout(() => countFailure(peerId, key), FALLBACK_MS)
+    return attempt
+  }
+}
+
+// --- direct/channel.js ---
+// The direct messages between us and one member.
+//
+// If the member has this module, they arrive once and in the order of their emits, or the program
+// is told. Nothing is sent again to a member that has restarted, and nothing arrives after its ttl.
+//
+// undecided  No hello has told yet whether the member sends receipts. Each message goes out at once
+//            as an early copy, which only other software delivers, and also waits here.
+// open       Its hello has offered receipts. sender.js and receiver.js do the work.
+// plain      It has not, or it has sent none for UNDECIDED_TICKS. Each message goes out once.
+// ended      The member has left or restarted, or our peer has closed. Nothing leads out of it.
+//
+// Invariants:
+// * Each message gets one outcome, and waits here only until then.
+// * The waiting messages have at most QUEUE_BYTES.
+// * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
+// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
+
+const UNDECIDED_TICKS = 35 // until our last hello has had its response
+const QUEUE_BYTES = 24_000_000 // two messages of the largest size, with their headers
+const SHORT_QUEUE_BYTES = 256_000 // beyond it, an emit waits
+const ATTEMPTS_PER_HELLO = 3
+
+/**
+ * @typedef {object} ChannelHooks
+ * @property {Route} route the fields that lead a packet to the member
+ * @property {Timers} timers
+ * @property {Paths} paths
+ * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
+ * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
+ * @property {() => void} sayHello
+ * @property {() => void} reportLoss
+ */
+
+class Channel {
+  /** @type {'undecided' | 'open' | 'plain' | 'ended'} */
+  #state = 'undecided'
+  #hooks
+  #firstSeq
+  #stamps
+  #sender
+  #receiver
+  #pathFinder
+  /** @type {Set<DirectMessage>} in the order of their emits */
+  #waiting = new Set()
+  #waitingBytes = 0
+  /** @type {(() => void)[]} */
+  #blockedEmits = []
+  #ticks = 0
+  #hasAbandonedEarlyCopy = false // a member with receipts will not have delivered it
+  #hasReported = false
+  /** @type {DirectOutcome} of a message in the states `plain` and `ended` */
+  #lateOutcome = 'unconfirmable'
+
+  /**
+   * @param {ChannelHooks} hooks
+   * @param {Channel} [former] a late hello can bring its IDs back, so we do not reuse its numbers
+   */
+  constructor(hooks, former) {
+    this.#hooks = hooks
+    this.#firstSeq = former ? (former.#sender?.nextSeq ?? former.#firstSeq) : 0
+  }
+
+  get isOpen() {
+    return this.#state === 'open'
+  }
+
+  /** @type {(ourId: string, hello: Hello) => void} one with an ID */
+  readHello(ourId, { id, clockMs }) {
+    if (this.#state === 'open' || this.#state === 'ended') return
+    if (clockMs === undefined) this.#becomePlain()
+    else this.#open(new Stamps(ourId, id), clockMs)
+  }
+
+  /** Runs once a tick. */
+  tick() {
+    this.#ticks += 1
+    if (this.#state === 'open') this.#pathFinder.tick()
+    if (this.#state !== 'undecided' || this.#ticks < UNDECIDED_TICKS) return
+    if (this.#waiting.size > 0) this.#hasAbandonedEarlyCopy = true
+    this.#becomePlain()
+  }
+
+  /** @param {'undelivered' | 'closed'} outcome of the messages that wait in an open channel */
+  end(outcome) {
+    const isUnknown = !this.isOpen && outcome === 'undelivered'
+    this.#state = 'ended'
+    if (!isUnknown) this.#lateOutcome = outcome
+    this.#failAll(this.#lateOutcome)
+  }
+
+  /**
+   * Gives a message its place in the order. fill() or cancel() must follow.
+   * @type {(ttlMs: number | undefined) => DirectMessage}
+   */
+  reserve(ttlMs) {
+    /** @type {DirectMessage} */
+    const message = { numberedParts: 0, bytes: 0 }
+    message.outcome = new Promise(resolve => (message.settle = resolve))
+    this.#waiting.add(message)
+    if (this.#state === 'plain' || this.#state === 'ended') {
+      this.cancel(message, this.#lateOutcome)
+      return message
+    }
+    this.#sender?.add(message)
+    if (ttlMs === undefined) return message
+    message.expiresMs = steadyMs() + ttlMs
+    message.timer = this.#hooks.timers.set(() => this.#expire(message), ttlMs)
+    return message
+  }
+
+  /** @type {(message: DirectMessage, packets: Decoded[]) => Decoded[]} what the peer must send */
+  fill(message, packets) {
+    if (!this.#waiting.has(message)) return this.isOpen ? [] : packets
+    const bytes = packets.reduce((sum, packet) => sum + weighPacket(packet), 0)
+    if (this.#waitingBytes + bytes > QUEUE_BYTES) {
+      this.cancel(message, this.isOpen ? 'undelivered' : 'unconfirmable')
+      if (!this.isOpen) this.#hasAbandonedEarlyCopy = true
+      return this.isOpen ? [] : packets.map(markEarly)
+    }
+    // The head has the fields of the whole message.
+    const [head, ...fragments] = packets
+    const bare = fragments.map(each => makeBarePacket(this.#hooks.route, each.message))
+    Object.assign(message, { packets: [head, ...bare], bytes })
+    this.#waitingBytes += bytes
+    this.#sender?.flush()
+    return this.isOpen ? [] : packets.map(markEarly)
+  }
+
+  /** @type {(message: DirectMessage, outcome: DirectOutcome) => void} */
+  cancel(message, outcome) {
+    this.#settle(message, outcome)
+    this.#sender?.flush()
+  }
+
+  /** @returns {Promise<void>} resolves when the queue is short, or the member is silent */
+  async awaitRoom() {
+    if (this.#isBlocking) await new Promise(resolve => this.#blockedEmits.push(() => resolve(null)))
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => boolean} whether the member has sent it */
+  read(packet, from) {
+    const stamp = this.isOpen && this.#stamps.read(packet)
+    if (!stamp) return false
+    if (stamp.kind === KIND.receipt) {
+      this.#pathFinder.readReceipt(stamp)
+      this.#sender.readReceipt(stamp, packet.message)
+    } else {
+      this.#receiver.read(packet, stamp, from)
+    }
+    return true
+  }
+
+  /** @type {(stamps: Stamps, itsClockMs: number) => void} */
+  #open(stamps, itsClockMs) {
+    const { route, timers, paths, send, deliver } = this.#hooks
+    this.#state = 'open'
+    this.#stamps = stamps
+    this.#receiver = new Receiver({
+      timers,
+      deliver,
+      sendReceipt: (stamp, bits, to) => send(stamps.write(makeBarePacket(route, bits), stamp), to)
+    })
+    const senderHooks = {
+      timers,
+      send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
+      onConfirmed: message => this.#settle(message, 'confirmed'),
+      onStalled: attempt => this.#handleStall(attempt),
+      onHopeless: () => this.#failAll('undelivered')
+    }
+    this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
+    this.#pathFinder = new PathFinder(paths, this.#sender)
+    if (this.#hasAbandonedEarlyCopy) this.#reportLoss()
+    for (const message of this.#waiting) this.#sender.add(message)
+    this.#sender.flush()
+  }
+
+  #becomePlain() {
+    this.#state = 'plain'
+    this.#failAll('unconfirmable')
+  }
+
+  /** @param {number} attempt */
+  #handleStall(attempt) {
+    this.#pathFinder.seekDetour(attempt)
+    // The member may lack our ID, or it has restarted or given us up.
+    if (attempt % ATTEMPTS_PER_HELLO === 1) this.#hooks.sayHello()
+    this.#unblockEmits()
+  }
+
+  /** @param {DirectMessage} message */
+  #expire(message) {
+    if (!this.isOpen) this.#hasAbandonedEarlyCopy = true
+    this.cancel(message, this.isOpen ? 'undelivered' : 'unconfirmable')
+  }
+
+  /** @param {DirectOutcome} outcome */
+  #failAll(outcome) {
+    // From the newest on, so that the sender has nothing left to release with a probe.
+    for (const message of [...this.#waiting].reverse()) this.#settle(message, outcome)
+  }
+
+  /** @type {(message: DirectMessage, outcome: DirectOutcome) => void} */
+  #settle(message, outcome) {
+    if (!this.#waiting.delete(message)) return
+    this.#waitingBytes -= message.bytes
+    if (message.timer !== undefined) this.#hooks.timers.clear(message.timer)
+    if (outcome === 'confirmed') this.#hasReported = false
+    else this.#sender?.withdraw(message)
+    if (outcome === 'undelivered') this.#reportLoss()
+    message.settle(outcome)
+    this.#unblockEmits()
+  }
+
+  #reportLoss() {
+    if (!this.#hasReported) this.#hooks.reportLoss()
+    this.#hasReported = true
+  }
+
+  get #isBlocking() {
+    return this.isOpen && !this.#sender.isStalled && this.#waitingBytes > SHORT_QUEUE_BYTES
+  }
+
+  #unblockEmits() {
+    if (this.#isBlocking) return
+    for (const unblock of this.#blockedEmits.splice(0)) unblock()
+  }
+}
+
+// --- direct/congestion.js ---
+// Decides how much a channel may have in flight, and how long it waits for a receipt.
+//
+// The window follows NewReno (RFC 9002) with the decrease of CUBIC, and the timeout RFC 6298.
+
+const FULL_PART_BYTES = 1400
+const LEAST_WINDOW_BYTES = 4 * FULL_PART_BYTES
+const LARGEST_WINDOW_BYTES = 64 * FULL_PART_BYTES // events wait behind it in the peer's send queue
+const WINDOW_DECREASE = 0.7
+const FIRST_RTO_MS = 400
+const LEAST_RTO_MS = 150
+const LONGEST_RTO_MS = 4000
+// A device finds its new endpoint within seconds, and the next attempt must follow soon.
+const EAGER_TIMEOUTS = 10
+const EAGER_RTO_MS = 700
+const RECEIPT_DELAY_MS = 20
+
+class CongestionWindow {
+  bytes = LEAST_WINDOW_BYTES
+  #slowStartUntilBytes = LARGEST_WINDOW_BYTES
+  #recoveryUntilSerial = 0
+
+  /** @type {(part: Part, flyingBytes: number) => void} */
+  noteArrival({ bytes, serial }, flyingBytes) {
+    const isUsed = 2 * flyingBytes >= this.bytes // a sparse chat proves nothing about the line
+    if (!isUsed || serial <= this.#recoveryUntilSerial) return
+    const isSlowStart = this.bytes < this.#slowStartUntilBytes
+    const growthBytes = isSlowStart ? bytes : (FULL_PART_BYTES * bytes) / this.bytes
+    this.bytes = Math.min(this.bytes + growthBytes, LARGEST_WINDOW_BYTES)
+  }
+
+  /**
+   * All losses of one round trip count once.
+   * @type {(part: Part, latestSerial: number) => void}
+   */
+  noteLoss({ serial }, latestSerial) {
+    if (serial <= this.#recoveryUntilSerial) return
+    this.#recoveryUntilSerial = latestSerial
+    this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
+    this.#slowStartUntilBytes = this.bytes
+  }
+
+  /** After a stall, the path may be another one. */
+  restart() {
+    this.bytes = LEAST_WINDOW_BYTES
+  }
+}
+
+class RoundTrip {
+  /** @type {number | undefined} */
+  smoothedMs
+  #deviationMs = 0
+
+  /** @param {number} measuredMs */
+  addSample(measuredMs) {
+    const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
+    if (this.smoothedMs === undefined) {
+      this.smoothedMs = sampleMs
+      this.#deviationMs = sampleMs / 2
+      return
+    }
+    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
+    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
+  }
+
+  /** @type {(timeouts: number) => number} after this number of timeouts in a row */
+  computeTimeoutMs(timeouts) {
+    const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
+    const firstMs =
+      this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
+    const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
+    return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
+  }
+}
+
+// --- direct/detours.js ---
+// Finds a path for a channel: a detour when it stalls, and afterwards the direct path again.
+//
+// A path is taken only when the receipt of a probe has shown that it works in both directions.
+// A relay must be the first to respond in a stall, but a direct path always wins.
+
+const RETURN_TICKS = [1, 2, 4, 8, 16, 32] // since the pair has left its direct path
+const LATER_RETURN_TICKS = 30 // only while we send messages, so that an idle pair stays silent
+const OPEN_PROBES = 16
+
+class PathFinder {
+  #paths
+  #sender
+  /** @type {Map<number, Way>} by serial */
+  #probes = new Map()
+  /** @type {Way | undefined} the direct path to which we try to return */
+  #unusedDirect
+  #ticks = 0
+  #probedSeq = 0
+
+  /**
+   * @param {Paths} paths
+   * @param {import('./sender.js').Sender} sender
+   */
+  constructor(paths, sender) {
+    this.#paths = paths
+    this.#sender = sender
+  }
+
+  /** @param {number} attempt counts from 0 in each stall */
+  seekDetour(attempt) {
+    for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
+  }
+
+  tick() {
+    const direct = this.#paths.findUnusedDirect()
+    if (direct !== this.#unusedDirect || this.#sender.isStalled) this.#ticks = 0
+    this.#unusedDirect = direct
+    if (!direct || this.#sender.isStalled) return
+    this.#ticks += 1
+    const hasSent = this.#sender.nextSeq !== this.#probedSeq
+    const isLaterTurn = hasSent && this.#ticks % LATER_RETURN_TICKS === 0
+    if (!RETURN_TICKS.includes(this.#ticks) && !isLaterTurn) return
+    this.#probedSeq = this.#sender.nextSeq
+    this.#probe(direct)
+  }
+
+  /** @param {Stamp} receipt before the sender reads it, which ends a stall */
+  readReceipt({ serial }) {
+    const way = this.#probes.get(serial)
+    this.#probes.delete(serial)
+    if (way && (way.isDirect || this.#sender.isStalled)) this.#paths.take(way)
+  }
+
+  /** @param {Way} way */
+  #probe(way) {
+    setNewest(this.#probes, this.#sender.probe(way), way, OPEN_PROBES)
+  }
+}
+
+// --- direct/direct.js ---
+// Connects member.emit() and the peer's packets to the channel of each member (channel.js).
+//
+// The peer still seals and splits a message. We take its packets away before they are sent, and
+// hand the peer each received message whole.
+
+const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
+const LONGEST_TTL_MS = 86_400_000
+const FILL_MESSAGE = Symbol('fill') // among the options of an emit
+const DIRECT_ERRORS = {
+  undelivered: 'The member has not confirmed a direct message, so it may be lost.',
+  unconfirmable:
+    'The direct message went out once, and cannot be confirmed: its ttl is under a second, ' +
+    'or the member lacks the current socket-relay.js.',
+  closed: 'The peer has closed before the member confirmed a direct message.'
+}
+
+class DirectMessages {
+  #core
+  #partners
+  #ways
+  /** @type {Map<string, Channel>} by peer ID, for the members that are there */
+  #channels = new Map()
+
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  constructor(parts) {
+    this.#core = parts.core
+    this.#partners = parts.partners
+    this.#ways = new Ways(parts)
+  }
+
+  /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
+  beginChannel(peerId, sayHello) {
+    const core = this.#core
+    const former = this.#channels.get(peerId)
+    former?.end('undelivered')
+    const [usr3, usr4] = [peerId, core.peerId].map(id => Buffer.from(id, 'hex'))
+    let delivery = Promise.resolve()
+    const hooks = {
+      route: { clusterId: Buffer.from(core.clusterId, 'base64'), usr3, usr4 },
+      timers: {
+        set: (action, ms) => core._setTimeout(action, ms),
+        clear: timer => core._clearTimeout(timer)
+      },
+      paths: this.#ways.bindTo(peerId),
+      send: (packet, to) => this.#send(peerId, packet, to),
+      deliver: (packets, from) => {
+        delivery = delivery.then(() => this.#deliver(peerId, packets, from))
+      },
+      sayHello,
+      reportLoss: () => this.#reportLoss(peerId)
+    }
+    this.#channels.set(peerId, new Channel(hooks, former))
+  }
+
+  /** @param {string} peerId */
+  endChannel(peerId) {
+    this.#channels.get(peerId)?.end('undelivered')
+    this.#channels.delete(peerId)
+  }
+
+  /** @type {Wrapper} */
+  endAll = close => {
+    for (const channel of this.#channels.values()) channel.end('closed')
+    return close()
+  }
+
+  /** @type {(peerId: string) => boolean} */
+  sendsReceipts(peerId) {
+    return Boolean(this.#channels.get(peerId)?.isOpen)
+  }
+
+  /** @type {(peerId: string, ourId: string, hello: Hello, from: Endpoint) => void} */
+  readHello(peerId, ourId, hello, from) {
+    this.#ways.noteSource(peerId, from)
+    this.#channels.get(peerId).readHello(ourId, hello)
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const channel of this.#channels.values()) channel.tick()
+  }
+
+  /**
+   * A program may keep the object of a member that has left, and that may return.
+   * @type {(peerId: string) => Wrapper} for the member's `emit`
+   */
+  makeEmitter(peerId) {
+    let channel = this.#channels.get(peerId)
+    return async (emit, name, value, options) => {
+      channel = this.#channels.get(peerId) ?? channel
+      const ttlMs = Number.isFinite(options?.ttl)
+        ? Math.min(options.ttl, LONGEST_TTL_MS)
+        : undefined
+      const emitWith = more => emit(name, value, { ...options, ...more })
+      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      return emitThrough(channel, emitWith, { ttlMs, peerId })
+    }
+  }
+
+  /** @type {Wrapper} for `_message2packets` */
+  takePackets = async (split, type, sealed, fields) => {
+    const packets = await split(type, sealed, fields)
+    return fields[FILL_MESSAGE]?.(packets) ?? packets
+  }
+
+  /** @type {Wrapper} for `_onStream` */
+  takeStamped = async (onStream, packet, port, address, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (!isForUs || !isStamped(packet)) return onStream(packet, port, address, ...rest)
+    const peerId = packet.usr4.toString('hex')
+    const from = { address, port }
+    if (!this.#channels.get(peerId)?.read(packet, from)) return
+    this.#ways.noteSource(peerId, from)
+    // 0.5.4 takes only 4096 packets a minute from one endpoint. The window is limit enough.
+    this.#core.rates.delete(`C:${endpointOf(from)}`)
+  }
+
+  /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
+  punchAgain = (onIntro, packet, ...rest) => {
+    const introduce = () => onIntro(packet, ...rest)
+    const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
+    const isRepeatedCall = Boolean(rest[3]) // by the peer itself, with the progress of its attempt
+    return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
+  }
+
+  /** @type {Wrapper} for `_onConnection` */
+  notePunched = async (accept, ...values) => {
+    const [, peerId, port, address, proxy] = values
+    await accept(...values)
+    if (!proxy) this.#ways.noteConnection(peerId, { address, port })
+  }
+
+  /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => Promise<void>} */
+  async #send(peerId, packet, to) {
+    const data = await Packet.encode(packet)
+    if (!this.#core.closing) this.#ways.send(peerId, data, to)
+  }
+
+  /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */
+  async #deliver(peerId, packets, { address, port }) {
+    const core = this.#core
+    const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
+    if (!partner || !core.encryption.has(packets[0].subclusterId.toString('base64'))) return
+    try {
+      await core.onStream(joinParts(packets), partner, port, address)
+    } catch (error) {
+      warnOnce('a direct message could not be delivered.', error)
+    }
+  }
+
+  /**
+   * A member that quits is ordinary, so this prints nothing. It is asynchronous, so that a listener
+   * does not run amid a change of the channel.
+   * @param {string} peerId
+   */
+  async #reportLoss(peerId) {
+    await Promise.resolve()
+    this.#core.onError(makeDirectError('undelivered', peerId))
+  }
+}
+
+/**
+ * The peer hashes and seals at a pace of its own, so the message gets its place before that.
+ * @param {Channel} channel
+ * @param {(options: object) => Promise<any>} emitWith
+ * @param {{ttlMs?: number, peerId: string}} details
+ */
+async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
+  const message = channel.reserve(ttlMs)
+  let taken
+  const fill = async packets => {
+    await Packet.encode(packets[0]) // it throws if the program's options do not fit
+    taken = packets
+    return channel.fill(message, packets)
+  }
+  let result
+  try {
+    result = await emitWith({ [FILL_MESSAGE]: fill })
+  } catch (error) {
+    channel.cancel(message, 'refused')
+    throw error
+  }
+  if (!taken) channel.cancel(message, 'undelivered') // the peer knows no way to the member
+  await channel.awaitRoom()
+  return trackDirect(result?.[0] ? result : taken, message.outcome, peerId)
+}
+
+/** @type {(result: any, outcome: DirectOutcome | Promise<DirectOutcome>, peerId: string) => object} */
+function trackDirect(result, outcome, peerId) {
+  const subject = result ?? []
+  trackSending(subject, async () => {
+    const code = await outcome
+    return code === 'confirmed' ? code : makeDirectError(code, peerId)
+  })
+  return subject
+}
+
+/** @type {(code: string, peerId: string) => Error} */
+function makeDirectError(code, peerId) {
+  const text = `${DIRECT_ERRORS[code]} The member is ${peerId}.`
+  return Object.assign(makeSendError(code, text), { peerId })
+}
+
+/** @type {(packets: Decoded[]) => Decoded} as the peer composes them */
+function joinParts([head, ...fragments]) {
+  if (head.index < 0) return head
+  const { meta, ts } = head.message
+  meta.ts ||= ts
+  const message = Buffer.concat(fragments.map(each => each.message))
+  return Object.assign(head.copy(), { message, meta, index: -1, isComposed: true })
+}
+
+// --- direct/receiver.js ---
+// The receiving half of a channel: it delivers whole messages in their order, and sends receipts.
+//
+// Invariants:
+// * Each part before `awaitedSeq` has been released once, or the sender has withdrawn it.
+// * The last part of a message is released only if the message is delivered, so a receipt never
+//   confirms a message that has expired.
+// * At most SPAN_PARTS parts are held behind a gap, and one message is unfinished.
+
+const PARTS_PER_RECEIPT = 4
+const UNFINISHED_PARTS = 10_000 // more than the largest message has
+
+/**
+ * @typedef {object} ReceiverHooks
+ * @property {Timers} timers
+ * @property {(receipt: Stamp, heldBits: Uint8Array, to: Endpoint) => void} sendReceipt
+ * @property {(packets: Decoded[], from: Endpoint) => void} deliver
+ */
+
+class Receiver {
+  #hooks
+  #awaitedSeq = 0
+  /** @type {Map<number, {packet: Decoded, stamp: Stamp}>} by `seq` */
+  #held = new Map()
+  /** @type {Decoded[]} */
+  #unfinished = []
+  /** @type {{serial: number, from: Endpoint}} of the last packet; its receipt takes its way back */
+  #latest
+  #owedParts = 0
+  #timer
+
+  /** @param {ReceiverHooks} hooks */
+  constructor(hooks) {
+    this.#hooks = hooks
+  }
+
+  /** @type {(packet: Decoded, stamp: Stamp, from: Endpoint) => void} a part or a probe */
+  read(packet, stamp, from) {
+    this.#latest = { serial: stamp.serial, from }
+    this.#skipTo(stamp.floor)
+    const isPart = stamp.kind !== KIND.probe
+    const offset = stamp.seq - this.#awaitedSeq
+    const isInOrder = isPart && offset === 0 && this.#held.size === 0
+    if (isPart && offset >= 0 && offset < SPAN_PARTS) this.#held.set(stamp.seq, { packet, stamp })
+    while (this.#held.has(this.#awaitedSeq)) this.#release()
+
+    this.#owedParts += 1
+    if (!isInOrder || this.#owedParts >= PARTS_PER_RECEIPT) this.#confirm()
+    else this.#timer ??= this.#hooks.timers.set(() => this.#confirm(), RECEIPT_DELAY_MS)
+  }
+
+  /** @param {number} floor */
+  #skipTo(floor) {
+    if (floor <= this.#awaitedSeq) return
+    this.#awaitedSeq = floor
+    this.#unfinished = []
+    for (const seq of this.#held.keys()) {
+      if (seq < floor) this.#held.delete(seq)
+    }
+  }
+
+  #release() {
+    const { packet, stamp } = this.#held.get(this.#awaitedSeq)
+    this.#held.delete(this.#awaitedSeq)
+    if (isPastItsTtl(stamp)) return // the sender withdraws it, or corrects its time
+    this.#awaitedSeq += 1
+    const beginsMessage = packet.index <= 0
+    if (beginsMessage || this.#unfinished.length === UNFINISHED_PARTS) this.#unfinished = []
+    this.#unfinished.push(packet)
+    if (stamp.kind === KIND.part) return
+    const packets = this.#unfinished.splice(0)
+    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from)
+  }
+
+  #confirm() {
+    if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
+    this.#timer = undefined
+    this.#owedParts = 0
+    const { serial, from } = this.#latest
+    const receipt = { kind: KIND.receipt, seq: this.#awaitedSeq, serial, timeMs: steadyMs() }
+    this.#hooks.sendReceipt(receipt, encodeHeld(this.#awaitedSeq, [...this.#held.keys()]), from)
+  }
+}
+
+/** @type {(stamp: Stamp) => boolean} its time has only the low 32 bits of our clock */
+function isPastItsTtl({ kind, timeMs }) {
+  return kind === KIND.lastPartWithTtl && ((timeMs - steadyMs()) | 0) < 0
+}
+
+// --- direct/sender.js ---
+// The sending half of a channel: it retransmits the parts of each message until they are confirmed.
+//
+// A part gets the next `seq` when it first goes out. Each transmission, also that of a probe, gets
+// the next `serial`, and a receipt echoes the last serial that has arrived. A part is in one state:
+//
+// flying  It counts against the window. A receipt for a later transmission shows it held or lost.
+// lost    It goes out again, before any new part.
+// held    The member has it, but waits for an earlier one.
+//
+// Invariants:
+// * Parts are numbered in the order of their messages, and those of one message without a gap.
+// * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
+// * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
+// * The timer runs exactly while a part is unconfirmed.
+
+const PART_HEADER_BYTES = 300 // on average
+const STALL_TIMEOUTS = 3
+const GIVE_UP_MS = 120_000
+const REORDERED_SERIALS = 3
+
+/**
+ * @typedef {object} SenderHooks
+ * @property {Timers} timers
+ * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
+ * @property {(message: DirectMessage) => void} onConfirmed
+ * @property {(timeouts: number) => void} onStalled at each timeout, from STALL_TIMEOUTS on
+ * @property {() => void} onHopeless nothing has been confirmed for GIVE_UP_MS
+ */
+
+class Sender {
+  nextSeq
+  #hooks
+  #window = new CongestionWindow()
+  #roundTrip = new RoundTrip()
+  /** @type {Set<DirectMessage>} those with parts that have no number yet */
+  #unsent = new Set()
+  /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
+  #parts = new Map()
+  #serial = 0
+  #echoedSerial = 0
+  #clockLeadMs // of the member's clock over ours; never too large, because reports take time
+  #timer
+  #timeouts = 0 // in a row
+  #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
+
+  /**
+   * @param {SenderHooks} hooks
+   * @param {{firstSeq: number, itsClockMs: number}} start
+   */
+  constructor(hooks, { firstSeq, itsClockMs }) {
+    this.#hooks = hooks
+    this.nextSeq = firstSeq
+    this.#clockLeadMs = itsClockMs - steadyMs()
+  }
+
+  get isStalled() {
+    return this.#timeouts >= STALL_TIMEOUTS
+  }
+
+  /** @param {DirectMessage} message it holds up the later ones until it has its packets */
+  add(message) {
+    this.#unsent.add(message)
+  }
+
+  /** @param {DirectMessage} message one that is no longer worth sending */
+  withdraw(message) {
+    const floor = this.#floor
+    this.#unsent.delete(message)
+    for (const part of this.#parts.values()) {
+      if (part.message === message) this.#parts.delete(part.seq)
+    }
+    const mayReleaseOthers = this.#floor > floor && this.#parts.size > 0
+    if (mayReleaseOthers && !this.isStalled) this.probe()
+    if (this.#parts.size === 0) this.#restartTimer()
+  }
+
+  /** Sends what the window allows. */
+  flush() {
+    let flyingBytes = this.#countFlyingBytes()
+    while (flyingBytes < this.#window.bytes) {
+      const part = this.#listParts('lost')[0] ?? this.#numberNextPart()
+      if (!part) break
+      this.#transmit(part)
+      flyingBytes += part.bytes
+    }
+    if (this.#timer !== undefined) return
+    this.#waitedMs = 0
+    this.#restartTimer()
+  }
+
+  /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
+  probe(way) {
+    this.#serial += 1
+    this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
+    return this.#serial
+  }
+
+  /** @type {(receipt: Stamp, heldBits: Uint8Array) => void} */
+  readReceipt({ seq: awaitedSeq, serial, timeMs }, heldBits) {
+    const isFresh = serial > this.#echoedSerial
+    if (isFresh) this.#noteEcho(serial, timeMs)
+    const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
+    if (isFresh) this.#noteLosses(awaitedSeq)
+    if (hasProgressed) this.#waitedMs = 0
+    if (hasProgressed || (isFresh && this.isStalled)) {
+      this.#timeouts = 0
+      this.#restartTimer()
+    }
+    this.flush()
+  }
+
+  get #floor() {
+    const [first] = this.#parts.keys()
+    return first ?? this.nextSeq
+  }
+
+  /** @type {(state: Part['state']) => Part[]} */
+  #listParts(state) {
+    return [...this.#parts.values()].filter(part => part.state === state)
+  }
+
+  #countFlyingBytes() {
+    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
+  }
+
+  /** @returns {Part | undefined} */
+  #numberNextPart() {
+    const [message] = this.#unsent
+    if (!message?.packets || this.nextSeq - this.#floor >= SPAN_PARTS) return undefined
+    const packet = message.packets[message.numberedParts]
+    message.numberedParts += 1
+    const isLast = message.numberedParts === message.packets.length
+    if (isLast) this.#unsent.delete(message)
+    const part = { message, packet, isLast, seq: this.nextSeq, bytes: weighPacket(packet) }
+    this.#parts.set(part.seq, part)
+    this.nextSeq += 1
+    return part
+  }
+
+  /** @param {Part} part */
+  #transmit(part) {
+    this.#serial += 1
+    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
+    const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
+    const { expiresMs } = part.message
+    if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
+    const timeMs = stamp.kind === KIND.lastPartWithTtl ? expiresMs + this.#clockLeadMs : 0
+    this.#hooks.send(part.packet, { ...stamp, timeMs })
+  }
+
+  /** @type {(serial: number, itsClockMs: number) => void} */
+  #noteEcho(serial, itsClockMs) {
+    this.#echoedSerial = serial
+    this.#clockLeadMs = itsClockMs - steadyMs()
+    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
+    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
+  }
+
+  /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
+  #noteArrivals(awaitedSeq, heldBits) {
+    const flyingBytes = this.#countFlyingBytes()
+    let hasProgressed = false
+    for (const part of this.#parts.values()) {
+      const isConfirmed = part.seq < awaitedSeq
+      const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
+      if (!isConfirmed && !isNewlyHeld) continue
+      hasProgressed = true
+      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
+      part.state = 'held'
+      if (isConfirmed) this.#parts.delete(part.seq)
+      if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
+    }
+    return hasProgressed
+  }
+
+  /** @param {number} awaitedSeq */
+  #noteLosses(awaitedSeq) {
+    for (const part of this.#listParts('flying')) {
+      const overtakenBy = this.#echoedSerial - part.serial
+      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
+      const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
+      if (!isLost) continue
+      part.state = 'lost'
+      this.#window.noteLoss(part, this.#serial)
+    }
+    // The member drops a held part that seems to have expired.
+    const awaited = this.#parts.get(awaitedSeq)
+    if (awaited?.state === 'held') awaited.state = 'lost'
+  }
+
+  #restartTimer() {
+    if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
+    this.#timer = undefined
+    if (this.#parts.size === 0) return
+    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
+    this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
+  }
+
+  /** @param {number} waitMs */
+  #timeOut(waitMs) {
+    this.#waitedMs += waitMs
+    if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
+    this.#timeouts += 1
+    this.#restartTimer()
+    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
+    if (!this.isStalled) return
+    this.#window.restart()
+    this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
+  }
+}
+
+/** @type {(packet: Decoded) => number} about its bytes on the wire; a head has no buffer */
+function weighPacket({ message }) {
+  return PART_HEADER_BYTES + (message.length ?? 0)
+}
+
+// --- direct/stamps.js ---
+// The wire format of the channel. docs/internals/socket-channel.md describes it.
+//
+// Each packet has a stamp in `nextId`, which no peer reads. The stamp ends with a tag: a hash of the
+// packet under the IDs of both hellos. So only members of the room can write one, and it is void
+// after a restart of either end.
+
+const KIND = { early: 0, part: 1, lastPart: 2, lastPartWithTtl: 3, probe: 4, receipt: 5 }
+const SPAN_PARTS = 256 // the most that may be numbered and unconfirmed
+
+const STAMP_NUMBERS = ['seq', 'floor', 'serial', 'timeMs'] // 32 bits each, after the kind
+const STAMP_HEAD_BYTES = 17
+const STAMP_TAG_BYTES = 12
+const STAMP_HASH_BYTES = 16 // the shortest that sodium computes
+const BARE_ID_BYTES = 8
+const TAGGED_FIELDS = ['subclusterId', 'usr1', 'usr2', 'sig']
+
+/** @type {(packet: Decoded) => boolean} */
+function isStamped({ nextId }) {
+  return nextId.length === STAMP_HEAD_BYTES + STAMP_TAG_BYTES
+}
+
+/** @type {(packet: Decoded) => boolean} whether it has nothing of a message */
+function isProbeOrReceipt(packet) {
+  return isStamped(packet) && [KIND.probe, KIND.receipt].includes(packet.nextId[0])
+}
+
+/**
+ * Returns a copy that other software delivers, and that a member with a channel drops.
+ * @type {(packet: Decoded) => Decoded}
+ */
+function markEarly(packet) {
+  return Object.assign(packet.copy(), { nextId: Buffer.alloc(STAMP_HEAD_BYTES + STAMP_TAG_BYTES) })
+}
+
+/**
+ * Returns a packet with only what a relay needs. It poses as a fragment without a head.
+ * @type {(route: Route, message?: Uint8Array) => Decoded}
+ */
+function makeBarePacket({ clusterId, usr3, usr4 }, message) {
+  return new Packet({ type: STREAM, index: 1, clusterId, usr3, usr4, message })
+}
+
+class Stamps {
+  #ourId
+  #itsId
+
+  /**
+   * @param {string} ourId of our hellos
+   * @param {string} itsId of the member's hellos
+   */
+  constructor(ourId, itsId) {
+    this.#ourId = ourId
+    this.#itsId = itsId
+  }
+
+  /** @type {(packet: Decoded, stamp: Stamp) => Decoded} returns a copy */
+  write(packet, stamp) {
+    const head = Buffer.alloc(STAMP_HEAD_BYTES)
+    head[0] = stamp.kind
+    STAMP_NUMBERS.forEach((name, at) => head.writeUInt32BE(stamp[name] >>> 0, 1 + 4 * at))
+    const tag = computeTag(`${this.#ourId} ${this.#itsId}`, head, packet)
+    // The peer would compute a longer ID for a bare packet.
+    const packetId = packet.index > 0 ? tag.slice(0, BARE_ID_BYTES) : packet.packetId
+    return { ...packet, packetId, nextId: Buffer.concat([head, tag]) }
+  }
+
+  /** @type {(packet: Decoded) => Stamp | undefined} none unless the member has written it */
+  read(packet) {
+    const head = packet.nextId.slice(0, STAMP_HEAD_BYTES)
+    const tag = computeTag(`${this.#itsId} ${this.#ourId}`, head, packet)
+    if (!tag.equals(packet.nextId.slice(STAMP_HEAD_BYTES))) return undefined
+    const numbers = STAMP_NUMBERS.map((name, at) => [name, head.readUInt32BE(1 + 4 * at)])
+    return { kind: head[0], ...Object.fromEntries(numbers) }
+  }
+}
+
+/** @type {(ids: string, head: Uint8Array, packet: Decoded) => any} */
+function computeTag(ids, head, packet) {
+  const content = packet.index === 0 ? JSON.stringify(packet.message) : packet.message
+  const fields = [...TAGGED_FIELDS.map(name => packet[name]), content].map(each =>
+    Buffer.from(each)
+  )
+  const layout = `${ids} ${packet.index} ${fields.map(each => each.length)};`
+  const hashed = Buffer.concat([Buffer.from(layout), head, ...fields])
+  return Buffer.from(sodium.crypto_generichash(STAMP_HASH_BYTES, hashed)).slice(0, STAMP_TAG_BYTES)
+}
+
+/**
+ * Returns the content of a receipt: a bit for each number from `awaitedSeq` on.
+ * @type {(awaitedSeq: number, heldSeqs: number[]) => Uint8Array}
+ */
+function encodeHeld(awaitedSeq, heldSeqs) {
+  const offsets = heldSeqs.map(seq => seq - awaitedSeq)
+  const bits = Buffer.alloc(1 + (Math.max(0, ...offsets) >> 3))
+  for (const offset of offsets) bits[offset >> 3] |= 1 << (offset & 7)
+  return bits
+}
+
+/** @type {(bits: Uint8Array, offset: number) => boolean} */
+function isHeldIn(bits, offset) {
+  return Boolean(bits[offset >> 3] & (1 << (offset & 7)))
+}
+
+// --- direct/ways.js ---
+// Knows the ways to each member, for its channel: the relays, and the direct path that it has had.
+//
+// The peer forgets a member's own endpoint as soon as a server relays one of its messages. It also
+// never punches towards a member that it lists, although NATs close a path that is not used.
+
+const FURTHER_PUNCHES = 2 // for each direct path that is lost
+
+class Ways {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #partners
+  /** @type {Map<string, Way>} by peer ID */
+  #direct = new Map()
+  /** @type {Map<string, number>} by peer ID, since its direct path last worked */
+  #punches = new Map()
+
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  constructor({ core, entries, relays, partners }) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#partners = partners
+  }
+
+  /** @type {(peerId: string) => Paths} */
+  bindTo(peerId) {
+    return {
+      listDetours: attempt => this.#listDetours(peerId, attempt),
+      findUnusedDirect: () => this.#findUnusedDirect(peerId),
+      take: way => this.#partners.takePath(peerId, way)
+    }
+  }
+
+  /** @type {(peerId: string, from: Endpoint) => void} of a packet that the member has written */
+  noteSource(peerId, from) {
+    if (this.#isRelay(peerId, from)) return
+    const known = this.#direct.get(peerId)
+    const way = known && findAt([known], from) ? known : { ...from, isDirect: true }
+    way.socket = this.#partners.find(peerId)?.socket ?? way.socket
+    setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS)
+    if (this.#isInUse(peerId, way)) this.#punches.delete(peerId)
+  }
+
+  /**
+   * Lets the peer act on an introduction although it lists the member. Both ends get the same one.
+   * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
+   */
+  punchAgain({ message }, introduce) {
+    const { requesterPeerId: peerId, natType, address, port } = message
+    const { gate } = this.#core
+    const partner = this.#core.getPeer(peerId)
+    const isRelayed = partner && this.#isRelay(peerId, partner.proxy ?? partner)
+    const canPunch = NAT.connectionStrategy(this.#core.natType, natType) !== NAT.STRATEGY_PROXY
+    const punches = this.#punches.get(peerId) ?? 0
+    const isDue =
+      this.#direct.has(peerId) && punches < FURTHER_PUNCHES && !gate.has(`CONN${peerId}`)
+    if (!isRelayed || !canPunch || !isDue) return introduce()
+    setNewest(this.#punches, peerId, punches + 1, REMEMBERED_MEMBERS)
+    gate.delete(peerId + address + port) // it would skip this one if another has come lately
+    Object.assign(this.#core, { bdpCache: [] }) // it would guess the same ports as last time
+    partner.connected = false
+    const attempt = introduce()
+    partner.connected = true
+    return attempt
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => void} the peer has connected to the member there */
+  noteConnection(peerId, at) {
+    if (!this.#punches.has(peerId) || this.#isRelay(peerId, at)) return
+    const way = { ...at, isDirect: true, socket: this.#partners.find(peerId)?.socket }
+    setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS) // the channel probes a new way soon
+  }
+
+  /** @type {(peerId: string, data: Uint8Array, to?: Endpoint) => void} by default on its path */
+  send(peerId, data, to) {
+    const way = to ?? this.#partners.checkPath(peerId)
+    if (!way) return
+    const direct = this.#direct.get(peerId)
+    const socket = direct && findAt([direct], way) ? direct.socket : undefined
+    this.#core.send(data, way.port, way.address, socket)
+  }
+
+  /** @type {(peerId: string) => Way | undefined} */
+  #findUnusedDirect(peerId) {
+    const direct = this.#direct.get(peerId)
+    return direct && !this.#isInUse(peerId, direct) ? direct : undefined
+  }
+
+  /**
+   * Returns the most promising relay, and each other one in turn.
+   * @type {(peerId: string, attempt: number) => Way[]}
+   */
+  #listDetours(peerId, attempt) {
+    const live = findLive(this.#core, this.#entries)
+    const best = live && this.#relays.choose(peerId, live)
+    const entries = this.#entries.filter(entry => !isLost(this.#core, entry))
+    const others = [...this.#relays.listLinked(), ...entries].filter(each => each !== best)
+    const ways = [this.#direct.get(peerId), best, others[attempt % others.length]]
+    return ways.filter(way => way && !this.#isInUse(peerId, way))
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => boolean} a server or another member */
+  #isRelay(peerId, at) {
+    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    /** @type {Partner} */
+    const listed = findAt(this.#core.peers, at)
+    return Boolean(listed) && listed.peerId !== peerId
+  }
+
+  /** @type {(peerId: string, way: Way) => boolean} */
+  #isInUse(peerId, way) {
+    const partner = this.#partners.find(peerId)
+    return Boolean(partner && findAt([partner.proxy ?? partner], way))
+  }
+}
+
+// --- members/arrival.js ---
+// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+//
+// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
+// 2. `#join` fires at that echo, or before the member's first message. Other software sends no
+//    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
+// 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
+//    ticks after the echo. It drops such copies.
+//
+// A server also introduces a member in the rooms that it had before a restart. So one that sends
+// hellos in other rooms must show itself in this room, or its arrival ends without any event.
+
+const ECHO_TICKS = 3
+const DOUBT_TICKS = 10
+const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
+const GREETING_COPIES = 2
+const GREETING_PACKETS = 64
+
+class Arrival {
+  /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
+  introductions = new Map()
+  hasShownItself = false // with a hello or a message in this room
+  #member
+  #fire
+  #isHeard
+  #ticks = 0
+  #isEchoed = false
+  #isInDoubt = false
+  #hasFired = false
+  #copiesLeft = GREETING_COPIES
+  #greeting = []
+  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
+  #listening = Promise.resolve()
+
+  /**
+   * @param {Bus} member
+   * @param {(event: string) => void} fire calls the room's listeners
+   * @param {() => boolean} isHeard whether the room has a listener for `#join`
+   */
+  constructor(member, fire, isHeard) {
+    this.#member = member
+    this.#fire = fire
+    this.#isHeard = isHeard
+    wrap(this.#member, 'on', (on, ...values) => {
+      const added = on(...values)
+      this.#listening = Promise.allSettled([this.#listening, added])
+      return added
+    })
+  }
+
+  get needsHello() {
+    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+  }
+
+  get isMistaken() {
+    return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
+  }
+
+  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  tick(sendsHellos) {
+    this.#ticks += 1
+    this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
+    if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
+    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
+    if (this.#copiesLeft === 0) this.#greeting = []
+    if (!this.#isEchoed || this.#copiesLeft === 0) return []
+    this.#copiesLeft -= 1
+    return this.#greeting
+  }
+
+  noteEcho() {
+    this.#isEchoed = true
+    this.#announce()
+  }
+
+  /** @param {Decoded[]} packets of a direct message to the member */
+  noteSent(packets) {
+    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
+    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
+  }
+
+  /** @param {() => unknown} callHandlers of a message from the member */
+  async deliver(callHandlers) {
+    this.#announce()
+    await this.#listening
+    callHandlers()
+  }
+
+  end() {
+    if (this.#isInDoubt && !this.#hasFired) return
+    this.#announce()
+    this.#fire('#leave')
+  }
+
+  /** A program may add its listener long after subcluster(), and no repeat would tell it. */
+  #announce() {
+    if (this.#hasFired || !this.#isHeard()) return
+    this.#hasFired = true
+    this.#fire('#join')
+  }
+}
+
+// --- members/gossip.js ---
+// Keeps joins, events and heartbeats among the members of each room, while a server serves us.
+//
+// The peer passes each join on, and introduces the joiner to its own partners. One shared member
+// thus merges two rooms, until all users of an application carry the events of all others.
+// Without a server that is the only way to meet, so the peer is then left alone.
+
+const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const COMPARISON_MS = 30_000 // a member needs that long to send a full cache
+const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
+const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
+const STRANGER_CLAIM = 1
+// In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
+// In a join, it says that the servers introduce the sender, so that nobody has to pass it on.
+const KEEPS_TO_ROOMS = 2
+
+/**
+ * Decides who gets a packet from us. It learns the members of our rooms from joins and
+ * introductions. It also notes the rooms that still need gossip, because a server introduces only a
+ * sample of their members.
+ */
+class Gossip {
+  #core
+  #entries
+  #roomsOf = new Map() // sets by peer ID, in the order of the last news
+  #sampledUntilMs = new Map() // by room
+  #comparedMs = new Map() // by endpoint, because a member may list us before we list it
+  #oldEvents = new WeakSet()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  get isLimited() {
+    return this.#entries.some(entry => !isSilent(this.#core, entry) && !entry.verdict.refusal)
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, from)
+    const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
+    const isCompared = steadyMs() < this.#comparedMs.get(endpointOf(from)) + COMPARISON_MS
+    if (packet.type === PUBLISH && isCompared && !isFromServer) this.#oldEvents.add(packet)
+    const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
+    if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
+    const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
+    // A peer responds to a rendezvous with a join, also for a room that is not its own.
+    if (!requesterPeerId || rendezvousRequesterPeerId || packet.usr3[0] === STRANGER_CLAIM) return
+    this.#addMember(requesterPeerId, roomOf(packet))
+
+    // A server passes a join on only if it cannot introduce everybody: the room is too large for
+    // it, or has members on another server.
+    const { rendezvousAddress: address, rendezvousPort: port } = packet.message
+    const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
+    if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
+    const untilMs = steadyMs() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
+    this.#sampledUntilMs.set(roomOf(packet), untilMs)
+  }
+
+  /** @type {(peerId: string, room: string) => void} */
+  #addMember(peerId, room) {
+    const rooms = this.#roomsOf.get(peerId) ?? new Set()
+    setNewest(this.#roomsOf, peerId, rooms.add(room), REMEMBERED_MEMBERS)
+  }
+
+  /**
+   * A comparison brings old events, which look like new ones. A server that has evicted them would
+   * take them again, so we do not pass on what this member sends next.
+   * @param {Endpoint | undefined} other
+   */
+  noteComparison(other) {
+    if (other) setNewest(this.#comparedMs, endpointOf(other), steadyMs(), REMEMBERED_MEMBERS)
+  }
+
+  /** @param {Decoded} packet */
+  isOld(packet) {
+    return this.#oldEvents.has(packet)
+  }
+
+  /** @param {Decoded} join our own */
+  mark(join) {
+    const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
+    if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+  }
+
+  /** @param {Partner} other */
+  isStranger(other) {
+    return this.isLimited && !other.indexed && !this.#roomsOf.has(other.peerId)
+  }
+
+  /** @type {(other: Partner, packet: Decoded) => boolean} */
+  isMember(other, packet) {
+    return Boolean(this.#roomsOf.get(other.peerId)?.has(roomOf(packet)))
+  }
+
+  /**
+   * Returns those who may get a packet from us, or be introduced to the sender of a join.
+   * @type {(packet: Decoded, others: Partner[]) => Partner[]}
+   */
+  listReceivers(packet, others) {
+    if (this.isOld(packet)) return others.filter(each => !each.indexed && !this.isLimited)
+    if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
+    const isOwn = packet.hops === 0
+    const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
+    const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
+    const isReminder = packet.type === JOIN && packet.hops >= HOPS_MAX
+    const endsHere = isServed || isReminder || !this.#core.encryption.has(roomOf(packet))
+    if (endsHere && !isOwn) return []
+    return others.filter(other => other.indexed || this.isMember(other, packet))
+  }
+}
+
+/** @type {(packet: Decoded) => string} */
+function roomOf(packet) {
+  return Buffer.from(packet.subclusterId).toString('base64')
 }
 
 /** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
-function offerCommonRooms(core, entries, gossip) {
-  return async (sync, to, sinceMs) => {
-    const other = typeof to === 'string' ? core.getPeer(to) : to
-    gossip.noteComparison(other)
-    const isRequested = sinceMs === undefined // by the program, or by us
-    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
-    // For a relayed partner, the peer would compare its cache with the server, again and again.
-    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
-    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
+function limitReceivers(core, entries, gossip) {
+  return (getPeers, packet, others, ...rest) => {
+    const chosen = new Set(getPeers(packet, gossip.listReceivers(packet, others), ...rest))
+    // The choice is random, so the members of a room might seldom reach the same server.
+    const isOwnJoin = packet.type === JOIN && packet.hops === 0
+    if (isOwnJoin) chosen.add(findLive(core, entries))
+    return [...chosen].filter(Boolean)
   }
-}
-
-/** @type {(core: Core, gossip: Gossip) => Wrapper} */
-function compareCommonRooms(core, gossip) {
-  return async (onSync, packet, port, address) => {
-    const other = findAt(core.peers, { address, port })
-    gossip.noteComparison({ address, port })
-    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
-    if (gossip.isStranger(other)) return
-    const restricted = restrictTo(other, core, gossip)
-    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
-  }
-}
-
-/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
-function isLimitedFor(other, gossip) {
-  return Boolean(other) && !other.indexed && gossip.isLimited
 }
 
 /**
- * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
- * Several comparisons may run at once, so the core keeps its own.
- * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
+ * A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
+ * @type {(core: Core, gossip: Gossip) => Wrapper}
  */
-function restrictTo(other, core, gossip) {
-  // The partner gets our large events from a server, at its own pace.
-  const isShared = packet => gossip.isMember(other, packet) && packet.index <= GOSSIPED_FRAGMENTS
-  const restrict = isCurrent => packet => isCurrent(packet) && isShared(packet)
-  const predicate = core.dgram
-    ? ms => restrict(core.cachePredicate(ms))
-    : restrict(core.cachePredicate)
-  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
+function skipStrangers(core, gossip) {
+  return async (ping, to, withRetry, fields, socket) => {
+    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
+    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
+  }
 }
 
-// --- confirmations.js ---
+// --- members/hellos.js ---
+// The hello, by which two members with this module agree that they have met in a room.
+//
+// It is a sealed direct message that poses as a fragment without a head, so no application sees it.
+// Its text has these words:
+//
+// sender  the start of the sender's peer ID, so that nobody can replay it under another name
+// id      random, and new whenever the sender begins to list the receiver; empty while it does not
+// echo    the last `id` that the sender has got from the receiver, or empty
+// asks    "1" if the receiver should respond. A response never asks.
+// clock   the low 32 bits of the sender's time in ms. This word offers receipts (channel.js).
+
+const HELLO_LABEL = 'srp/hello' // in `usr1`
+const HELLO_INDEX = 1
+const SENDER_DIGITS = 8
+
+/** @type {(packet: Decoded) => boolean} */
+function isHello({ usr1 }) {
+  return usr1?.length === HELLO_LABEL.length && String(usr1) === HELLO_LABEL
+}
+
+/**
+ * Returns the fields for a partner's write().
+ * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ */
+function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+  const sender = core.peerId.slice(0, SENDER_DIGITS)
+  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0].join(' ')
+  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+}
+
+/** @type {Wrapper} */
+async function disguiseHello(split, ...message) {
+  const packets = await split(...message)
+  if (isHello(packets[0])) packets[0].index = HELLO_INDEX
+  return packets
+}
+
+/** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
+function readHello(core, { message, subclusterId, usr4 }) {
+  try {
+    const opened = core.encryption.open(message, subclusterId.toString('base64'))
+    const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
+    const [sender, id, echo, asks, clock] = text.split(' ')
+    const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
+    const clockMs = clock ? Number(clock) : undefined
+    return isOwnName ? { id, echo, asks: asks === '1', clockMs } : undefined
+  } catch {
+    return undefined
+  }
+}
+
+// --- members/members.js ---
+// Keeps `room.peers` to those who are there, and fires `#join` and `#leave` in turn for each.
+//
+// The peer creates a member object, and fires `#join` again and again. We take the first of these
+// as an arrival (arrival.js). A member leaves all its rooms:
+//
+// * when its hello has a new ID, because it has restarted or has given us up;
+// * when it has been silent, and then responds to no hello while our server responds;
+// * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
+//
+// A server goes on introducing a member for minutes after it has vanished. So a member that has
+// not responded returns only with a sign of life.
+
+const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
+const QUESTION_EVERY_TICKS = 4 // after that silence
+const RESPONSE_TICKS = 35 // some NATs let nothing in until the member's next heartbeat
+const UNASKED_TICKS = 165 // the silence of a member that sends no hellos
+// A server introduces only some members of a large room at each join, so the limits grow with it.
+const ABSENT_TICKS_PER_MEMBER = 5
+const UNASKED_TICKS_PER_MEMBER = 30
+const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
+const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
+const ECHO_HOPS = 16 // of a join that a server writes about a member
+const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+
+class Members {
+  #peer
+  #core
+  #entries
+  #partners
+  #direct
+  #signingKey
+  /** @type {Map<string, Presence>} by peer ID */
+  #present = new Map()
+  #vanished = new Map() // its keys are peer IDs
+  #repaired = new WeakSet()
+  #joinedMs = 0
+
+  /**
+   * @param {Bus} peer
+   * @param {{core: Core, entries: Entry[], partners: Partners, direct: DirectMessages}} parts
+   * @param {Uint8Array} signingKey our public one
+   */
+  constructor(peer, { core, entries, partners, direct }, signingKey) {
+    this.#peer = peer
+    this.#core = core
+    this.#entries = entries
+    this.#partners = partners
+    this.#direct = direct
+    this.#signingKey = signingKey
+  }
+
+  /** @type {Wrapper} */
+  repairRoom = async (subcluster, options) => {
+    const room = await subcluster(options)
+    if (this.#repaired.has(room)) return room
+    this.#repaired.add(room)
+    this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
+    wrap(room, 'emit', (emit, name, value, more) =>
+      emit(name, value, { ...more, [IS_EVENT]: true })
+    )
+    wrap(room, '_emit', (fire, event, ...values) => {
+      if (event === '#join') this.#list(room, values[0], later => fire(later, ...values))
+      else if (event !== '#leave') fire(event, ...values)
+    })
+    return room
+  }
+
+  /** @type {(room: Bus, member: Bus, fire: (event: string) => void) => void} */
+  #list(room, member, fire) {
+    const { peerId } = member
+    const presence = this.#present.get(peerId) ?? this.#admit(member)
+    if (presence?.arrivals.has(room)) return
+    // A listener that throws must not disturb the other members.
+    const fireSafely = async event => fire(event)
+    const isHeard = () => room.listenerCount('#join') > 0
+    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
+    else room.peers.delete(peerId)
+    if (presence) wrap(member, 'emit', this.#direct.makeEmitter(peerId))
+    if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
+  }
+
+  /** @type {(member: Bus) => Presence | undefined} */
+  #admit({ peerId, _peer: partner }) {
+    if (!partner.write || this.#vanished.has(peerId)) return undefined
+    if (this.#present.size === REMEMBERED_MEMBERS) {
+      warnOnce(`the rooms list only ${REMEMBERED_MEMBERS} members. All others still get events.`)
+      return undefined
+    }
+    const presence = { peerId, id: makeChallenge(), silentTicks: 0, arrivals: new Map() }
+    this.#present.set(peerId, presence)
+    this.#beginChannel(presence)
+    return presence
+  }
+
+  /** @param {Presence} presence */
+  #beginChannel({ peerId, arrivals }) {
+    this.#direct.beginChannel(peerId, () => {
+      const [room] = arrivals.keys()
+      const relay = findLive(this.#core, this.#entries)
+      if (room) this.#sayHello(room, peerId, { asks: true, relay })
+    })
+  }
+
+  /** @param {Presence} presence */
+  #endArrivals({ peerId, arrivals }) {
+    const ended = [...arrivals.values()]
+    for (const room of arrivals.keys()) room.peers.delete(peerId)
+    arrivals.clear()
+    for (const arrival of ended) arrival.end()
+  }
+
+  /** @param {Presence} presence */
+  #remove(presence) {
+    this.#present.delete(presence.peerId)
+    this.#direct.endChannel(presence.peerId)
+    if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
+    this.#endArrivals(presence)
+  }
+
+  /** @type {(room: Bus, peerId: string, hello: {asks: boolean, relay?: Entry}) => Promise<void>} */
+  async #sayHello(room, peerId, { asks, relay }) {
+    await Promise.resolve() // partners.js and the reader of a hello finish first
+    const { id, itsId: echo } = this.#present.get(peerId) ?? {}
+    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    const partner = this.#partners.find(peerId)
+    if (partner && relay)
+      await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
+    else await partner?.write(room.sharedKey, fields)
+  }
+
+  /** @type {Wrapper} */
+  takeHellos = async (onStream, packet, port, address, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (isForUs && isHello(packet)) return this.#takeHello(packet, { address, port })
+    await onStream(packet, port, address, ...rest)
+    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  #takeHello(packet, from) {
+    const peerId = packet.usr4.toString('hex')
+    const room = this.#findRoom(packet)
+    const partner = this.#core.getPeer(peerId)
+    const hello = room && partner && readHello(this.#core, packet)
+    if (!hello) return
+    const earlier = this.#present.get(peerId)
+    if (hello.id && earlier?.itsId && hello.id !== earlier.itsId) this.#meetAgain(earlier, room)
+    const wasListed = earlier?.arrivals.has(room)
+    const arrival = this.#listSender(packet, partner)
+    if (!arrival) return
+    const presence = this.#present.get(peerId)
+    if (hello.id) presence.itsId = hello.id
+    if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
+    if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
+    if (hello.echo === presence.id) arrival.noteEcho()
+  }
+
+  /**
+   * Our own ID stays, or the two would renew each other for ever. The member returns to its other
+   * rooms if it responds there.
+   * @type {(presence: Presence, room: Bus) => void}
+   */
+  #meetAgain(presence, room) {
+    const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    this.#beginChannel(presence)
+    this.#endArrivals(presence)
+    for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
+  }
+
+  /**
+   * Often only one of two members has learnt of the other in a room, above all on linked servers.
+   * @type {(packet: Decoded, partner: Partner) => Arrival | undefined}
+   */
+  #listSender(packet, partner) {
+    const room = this.#findRoom(packet)
+    const isListed = room?.peers.get(partner.peerId)?._peer === partner
+    if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) presence.signingKey = packet.usr2
+    const arrival = presence?.arrivals.get(room)
+    if (arrival) arrival.hasShownItself = true
+    return arrival
+  }
+
+  /** @type {(packet: Decoded) => Bus | undefined} */
+  #findRoom(packet) {
+    return this.#peer.subclusters.get(packet.subclusterId.toString('base64'))
+  }
+
+  /** @type {Wrapper} */
+  deliverMessage = (deliver, packet, partner, ...rest) => {
+    const callHandlers = () => deliver(packet, partner, ...rest)
+    const arrival = this.#listSender(packet, partner)
+    return arrival ? arrival.deliver(callHandlers) : callHandlers()
+  }
+
+  /**
+   * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
+   * @type {Wrapper}
+   */
+  deliverEvent = (deliver, packet, port, address, isOwn) => {
+    const callHandlers = () => deliver(packet, port, address, isOwn)
+    const room = this.#findRoom(packet)
+    const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
+    const sender = !isOwn && [...this.#present.values()].find(isSender)
+    if (!sender) return callHandlers()
+    packet.streamFrom = sender.peerId
+    return sender.arrivals.get(room).deliver(callHandlers)
+  }
+
+  /** @type {Wrapper} */
+  keepGreetings = async (split, ...message) => {
+    const packets = await split(...message)
+    const [first] = packets
+    if (first.type !== STREAM || isHello(first)) return packets
+    const peerId = first.usr3.toString('hex')
+    const arrival = this.#present.get(peerId)?.arrivals.get(this.#findRoom(first))
+    if (!this.#direct.sendsReceipts(peerId)) arrival?.noteSent(packets)
+    return packets
+  }
+
+  /** @type {Wrapper} */
+  noteJoin = (join, ...room) => {
+    this.#joinedMs = steadyMs()
+    return join(...room)
+  }
+
+  /** @type {(packet: Decoded, entry: Entry | undefined) => void} */
+  read(packet, entry) {
+    if (packet.type === INTRO && entry) this.#readIntroduction(packet, entry)
+    const author = findAuthor(packet)
+    this.#vanished.delete(author)
+    const presence = this.#present.get(author)
+    if (!presence) return
+    presence.silentTicks = 0
+    presence.isDirect = packet.type === PING || packet.type === PONG
+  }
+
+  /**
+   * An introduction follows the join of either end, and only the member's join shows that it lives.
+   * A symmetric NAT shows each entry another endpoint.
+   * @type {(packet: Decoded, entry: Entry) => void}
+   */
+  #readIntroduction(packet, entry) {
+    const presence = this.#present.get(packet.message?.requesterPeerId)
+    const arrival = presence?.arrivals.get(this.#findRoom(packet))
+    if (!arrival) return
+    const { address, port } = packet.message
+    const earlier = arrival.introductions.get(entry)
+    arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
+    const gapMs = steadyMs() - earlier?.atMs
+    const mayBeOurs = steadyMs() < this.#joinedMs + OWN_JOIN_MS
+    if (!presence.itsId && earlier && !findAt([earlier], { address, port })) {
+      this.#remove(presence)
+    } else if (!presence.itsId || !mayBeOurs) {
+      presence.silentTicks = 0
+    } else if (gapMs < REPEATED_JOIN_MS) {
+      presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
+    }
+  }
+
+  /** Runs once a tick. Without a server, a member's silence means nothing. */
+  check() {
+    const server = findLive(this.#core, this.#entries)
+    for (const presence of this.#present.values()) {
+      for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
+      presence.silentTicks = server ? presence.silentTicks + 1 : 0
+      this.#checkSilence(presence, server)
+    }
+  }
+
+  /** @type {(presence: Presence, room: Bus) => void} */
+  #checkArrival({ peerId, itsId, arrivals }, room) {
+    const arrival = arrivals.get(room)
+    const greeting = arrival.tick(Boolean(itsId))
+    if (!this.#direct.sendsReceipts(peerId)) {
+      for (const packet of greeting) this.#sendAgain(peerId, packet)
+    }
+    if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
+    if (!arrival.isMistaken) return
+    arrivals.delete(room)
+    room.peers.delete(peerId)
+  }
+
+  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
+  async #sendAgain(peerId, packet) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
+  }
+
+  /** @type {(presence: Presence, server: Entry) => void} */
+  #checkSilence(presence, server) {
+    const { peerId, itsId, silentTicks, arrivals } = presence
+    const [room] = arrivals.keys()
+    const overdueTicks = silentTicks - allowedTicks(presence)
+    const isDue = overdueTicks >= 0 && overdueTicks % QUESTION_EVERY_TICKS === 0
+    if (itsId && room && isDue) this.#sayHello(room, peerId, { asks: true, relay: server })
+    if (overdueTicks < RESPONSE_TICKS) return
+    const isOurFault = Date.now() - server.lastUpdate > RESPONSE_TICKS * TICK_MS
+    if (isOurFault) presence.silentTicks = 0
+    else this.#remove(presence)
+  }
+}
+
+/** @type {(presence: Presence) => number} for how long the member may be silent */
+function allowedTicks({ itsId, isDirect, arrivals }) {
+  const sizes = [...arrivals.keys()].map(room => room.peers.size)
+  const members = isDirect && itsId ? 0 : Math.min(REMEMBERED_MEMBERS, ...sizes)
+  if (itsId) return Math.max(ABSENT_TICKS, members * ABSENT_TICKS_PER_MEMBER)
+  return Math.max(UNASKED_TICKS, members * UNASKED_TICKS_PER_MEMBER)
+}
+
+/**
+ * A server also writes connection pongs and joins in a member's name, which prove nothing.
+ * @type {(packet: Decoded) => string | undefined} the ID of the peer that has just sent it
+ */
+function findAuthor({ type, message, hops, usr4 }) {
+  if (type === STREAM) return usr4.toString('hex')
+  if (type === PONG && !message.isConnection) return message.responderPeerId
+  const isRealJoin = type === JOIN && (hops < ECHO_HOPS || message?.rendezvousPort)
+  return type === PING || isRealJoin ? message?.requesterPeerId : undefined
+}
+
+// --- members/moves.js ---
+// Keeps a conversation going when the device changes its network, or its NAT picks new ports.
+//
+// 1. A conversation falls silent, so we ping a server. Each pong shows our endpoint.
+// 2. A pong shows a new endpoint, so we send a challenge of this part.
+// 3. The echo shows the same new endpoint. We join again, and reach all partners through the relay.
+// 4. At a new address, we also discover the NAT type again.
+//
+// Only step 3 changes anything, and its pong never leads back to step 2. So a forged pong costs at
+// most a ping a tick, and a NAT with a new port for each datagram causes no move at all.
+
+const QUIET_TICKS = 2 // a sender pings after this long without a sign that it can be reached
+const STEADY_MESSAGES = 3 // in a row, each within STEADY_GAP_TICKS of the one before
+const STEADY_GAP_TICKS = 4
+const LISTENER_PING_TICKS = [2, 5, 8] // after the last of those messages
+const ACTIVE_TICKS = 60 // after a message in either direction
+const NUDGES = 3 // one a tick, because a restarted server first needs the joins of both ends
+
+class Moves {
+  #core
+  #entries
+  #relays
+  #partners
+  #conversation = new Conversation()
+  #endpoints
+  #lastMessages = new WeakMap() // the last direct message of each partner
+  #echoedMs = new Map() // by entry
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {Partners} partners
+   */
+  constructor(core, entries, relays, partners) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#partners = partners
+    this.#endpoints = new Endpoints(core, this.#conversation, endpoint => this.#moveTo(endpoint))
+  }
+
+  /** Runs once a tick, and pings a server when a conversation has fallen silent. */
+  check() {
+    this.#endpoints.mayChallenge = true
+    this.#conversation.tick()
+    if (!this.#conversation.needsPing || !isOnline()) return
+    this.#conversation.notePing()
+    findLive(this.#core, this.#entries)?.ping(this.#core)
+  }
+
+  /** @type {Wrapper} */
+  noteSent = (split, type, message, fields) => {
+    if (!isHello(fields)) this.#conversation.noteSent()
+    return split(type, message, fields)
+  }
+
+  /** An event of one of our rooms has arrived. */
+  noteEvent() {
+    this.#conversation.noteReceived()
+  }
+
+  /** @param {Decoded} message a direct one */
+  readMessage(message) {
+    if (isHello(message) || isProbeOrReceipt(message)) return
+    const sender = this.#core.getPeer(message.usr4.toString('hex'))
+    const namesRoom = message.index <= 0 // the further parts of a channel do not
+    if (sender && namesRoom) this.#lastMessages.set(sender, message)
+    this.#conversation.noteReceived()
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    this.#endpoints.readPong(entry, pong)
+    if (!entry.isEchoedIn(pong)) return
+    // A server connects a pair through its relay only if it has the joins of both.
+    const hasRestarted = pong.message.uptime < steadyMs() - this.#echoedMs.get(entry)
+    if (hasRestarted) entry.verdict.needsJoin = true
+    this.#echoedMs.set(entry, steadyMs())
+  }
+
+  /** @param {Endpoint} endpoint our new one */
+  #moveTo({ address, port }) {
+    if (address !== this.#core.address) discoverAgain(this.#core)
+    Object.assign(this.#core, { address, port })
+    for (const entry of this.#entries) entry.verdict.needsJoin = true
+    this.#relays.forgetSigns()
+    this.#useRelay()
+  }
+
+  /**
+   * No partner's NAT is open for our new endpoint. A partner turns to the relay when the server
+   * relays a packet of ours, so each one that has been sending gets a nudge.
+   */
+  async #useRelay() {
+    const core = this.#core
+    const relay = findLive(core, this.#entries)
+    if (!relay) return
+    const cutOff = core.peers.filter(other => !other.indexed && !other.proxy?.indexed)
+    for (const partner of cutOff) this.#partners.updatePath(partner, { isBroken: true })
+    const messages = cutOff.map(partner => this.#lastMessages.get(partner)).filter(Boolean)
+    const nudges = await Promise.all(messages.map(encodeNudge))
+    for (let round = 0; round < NUDGES; round++) {
+      await waitOneTick(core)
+      if (core.closing) return
+      for (const data of nudges) core.send(data, relay.port, relay.address)
+    }
+  }
+}
+
+/** Decides when a silence is worth a ping. That is at most once for each message. */
+class Conversation {
+  #hasSent = false // since the last message or ping
+  #quietTicks = 0 // since then
+  #silentTicks = Infinity // since the last received message
+  #idleTicks = Infinity // since the last message in either direction
+  #steadyMessages = 0
+
+  get isActive() {
+    return this.#idleTicks < ACTIVE_TICKS
+  }
+
+  get needsPing() {
+    const isSteady = this.#steadyMessages >= STEADY_MESSAGES
+    const isWaiting = this.#hasSent || (isSteady && LISTENER_PING_TICKS.includes(this.#silentTicks))
+    return isWaiting && this.#quietTicks >= QUIET_TICKS
+  }
+
+  tick() {
+    this.#quietTicks += 1
+    this.#silentTicks += 1
+    this.#idleTicks += 1
+  }
+
+  noteSent() {
+    this.#hasSent = true
+    this.#idleTicks = 0
+  }
+
+  noteReceived() {
+    if (this.#silentTicks > STEADY_GAP_TICKS) this.#steadyMessages = 0
+    if (this.#silentTicks > 0) this.#steadyMessages += 1 // a burst counts once
+    this.#silentTicks = this.#idleTicks = 0
+    this.notePing()
+  }
+
+  notePing() {
+    this.#hasSent = false
+    this.#quietTicks = 0
+  }
+}
+
+/** Our endpoint as each entry sees it. A symmetric NAT shows each entry another one. */
+class Endpoints {
+  mayChallenge = true
+  #core
+  #conversation
+  #onMove
+  #known = new Map() // by entry
+  #suspected
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Conversation} conversation
+   * @param {(endpoint: Endpoint) => void} onMove
+   */
+  constructor(core, conversation, onMove) {
+    this.#core = core
+    this.#conversation = conversation
+    this.#onMove = onMove
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    const { address, port, reflectionId } = pong.message
+    const seen = { address, port }
+    if (!address || !this.#core.natType) return
+    if (!this.#known.has(entry) && entry.isEchoedIn(pong)) this.#known.set(entry, seen)
+    const known = this.#known.get(entry)
+    if (!known || isSame(seen, known)) return
+
+    if (reflectionId === this.#challenge) {
+      if (!isSame(seen, this.#suspected)) return
+      this.#known = new Map([[entry, seen]]) // the pings that follow our joins teach the others
+      this.#onMove(seen)
+      return
+    }
+    // Some NATs pick a new port for each heartbeat. An idle program leaves that to the server.
+    const matters = address !== known.address || this.#conversation.isActive
+    if (!matters || !this.mayChallenge) return
+    this.mayChallenge = false
+    this.#suspected = seen
+    this.#core.ping(entry, false, { message: { reflectionId: this.#challenge } })
+  }
+}
+
+/** @type {(one: Endpoint, other: Endpoint) => boolean} */
+function isSame(one, other) {
+  return one.address === other.address && one.port === other.port
+}
+
+/**
+ * A nudge is a reply that no application sees: a fragment of a message that has no head.
+ * @type {(message: Decoded) => Promise<Uint8Array>}
+ */
+function encodeNudge({ clusterId, subclusterId, usr3, usr4 }) {
+  const fields = { clusterId, subclusterId, usr3: usr4, usr4: usr3, index: 1, message: usr3 }
+  return Packet.encode(new Packet({ type: STREAM, ...fields }))
+}
+
+// --- members/rooms.js ---
+// Lets the members of each room meet.
+
+const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
+const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
+
+/**
+ * Members of two linked servers may be introduced in only one of their rooms. Then only their own
+ * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
+ * @type {(core: Core, packet: Decoded, from: Endpoint) => boolean}
+ */
+function isOwnJoinOfPartner(core, { type, message }, from) {
+  const partner = type === JOIN && core.getPeer(message?.requesterPeerId)
+  return Boolean(partner && findAt([partner], from) && !message.rendezvousRequesterPeerId)
+}
+
+/**
+ * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
+ * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
+ * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet that we believe
+ */
+async function meetInEveryRoom(peer, core, packet) {
+  const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
+  const { type, usr3 } = packet
+  const namesMember =
+    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
+  if (!namesMember) return
+  const members = peer.subclusters.get(packet.subclusterId.toString('base64'))?.peers
+  if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
+  const peerId = packet.message?.requesterPeerId
+  for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
+  const partner = core.getPeer(peerId)
+  const isNew = partner?.write && members.get(peerId)?._peer !== partner
+  if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
+}
+
+/**
+ * A room may name another cluster, but its events still carry that of the peer. A server sends them
+ * only to those who have joined the room there.
+ * @type {(core: Core) => Wrapper}
+ */
+function joinInOwnCluster(core) {
+  const own = Buffer.from(core.clusterId ?? '')
+  return (join, sharedKey, room) => {
+    const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
+    if (isElsewhere) join(sharedKey)
+    return join(sharedKey, room)
+  }
+}
+
+// --- access/admission.js ---
+// Acts on the verdicts of the servers: joins again, renews the token, and tells the program.
+
+const TOKEN_REMEDY = "Give connect() a valid `token`, or ask the server's operator."
+const OTHER_REMEDY = "It keeps trying. Ask the server's operator."
+
+/**
+ * Returns a check that settles doubts, and joins the rooms where a server may have forgotten them.
+ * It runs once a tick, so forged pongs cannot cause more.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function rejoinWhenAdmitted(core, entries) {
+  let known = {}
+  let hasRejoined = false
+  return () => {
+    const rooms = listRooms(core)
+    const added = Object.keys(rooms).filter(key => !(key in known))
+    known = rooms
+    // Only a later pong tells whether a server has refused a join.
+    const hasJoined = hasRejoined || added.length > 0
+    for (const entry of entries) {
+      const { isInDoubt, doubtedMs } = entry.verdict
+      const mayRespond = !isSilent(core, entry) || steadyMs() - doubtedMs < GRACE_MS
+      if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
+    }
+
+    const forgetful = entries.filter(entry => entry.verdict.needsJoin)
+    for (const entry of forgetful) entry.verdict.needsJoin = false
+    hasRejoined = forgetful.length > 0 && Boolean(core.natType)
+    for (const entry of hasRejoined ? forgetful : []) {
+      core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
+    }
+    // The first join of a room may be lost, and the next one would wait for the heartbeat.
+    for (const key of hasRejoined ? Object.keys(rooms) : added) {
+      core.join(rooms[key].sharedKey, rooms[key])
+    }
+  }
+}
+
+/** @type {(core: Core) => Record<string, {sharedKey: Uint8Array}>} by cluster and subcluster */
+function listRooms({ clusters }) {
+  const listIn = id => Object.entries(clusters[id]).map(([key, room]) => [`${id} ${key}`, room])
+  return Object.fromEntries(Object.keys(clusters).flatMap(listIn))
+}
+
+/**
+ * Returns a check that sends our challenge when no heartbeat gets a pong. A server that has used up
+ * its quota ignores heartbeats, but still sends pings. A NAT discovery sends the challenge itself.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function askAboutQuota(core, entries) {
+  let askedMs = 0
+  return () => {
+    const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
+    const isOverdue = steadyMs() - sinceMs > core.config.keepalive + GRACE_MS
+    if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
+    askedMs = steadyMs()
+    for (const entry of entries) entry.ping(core)
+  }
+}
+
+/**
+ * Returns a check that renews the token, and fires `#error` if all servers that respond refuse us.
+ * @type {(core: Core, entries: Entry[], credential: TokenSupply) => () => void}
+ */
+function reportRefusals(core, entries, credential) {
+  let reported
+  let refusedBefore = false
+  return () => {
+    const responds = entry => !isSilent(core, entry) || entry.verdict.refusal === 'quota'
+    const verdicts = entries.filter(responds).map(entry => entry.verdict)
+    const refusing = verdicts.filter(verdict => verdict.refusal)
+    credential.renewIfDue(refusing.some(verdict => verdict.isDenied))
+
+    // A ping between two heartbeats reaches only one entry, so the other verdicts may be stale.
+    const isNews = refusing.length > 0 && !refusedBefore
+    refusedBefore = refusing.length > 0
+    if (isNews) verdicts.filter(verdict => verdict.isAdmitted).forEach(verdict => verdict.doubt())
+
+    if (verdicts.some(verdict => verdict.isAdmitted)) {
+      reported = undefined
+      if (refusing.length > 0) warnOnce('only some servers admit this program.')
+    }
+    if (refusing.length === 0 || refusing.length < verdicts.length) return
+    const [{ isDenied, refusal }] = refusing
+    const code = isDenied && !credential.token ? 'token_missing' : refusal
+    const report = `${code} ${credential.serial}`
+    if (report === reported || (isDenied && credential.isAwaited)) return
+    reported = report
+    const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
+    const text = `the server does not admit this program (${code}). ${remedy}`
+    reportError(core, text, { name: 'AccessError', code })
+  }
+}
+
+// --- access/credential.js ---
+// Keeps the access token fresh.
+
+const RETRY_MAX_MS = 30_000
+const RENEW_AT = 0.8 // of the time that a token has left
+// ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
+const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
+
+/**
+ * What the next call of a function does to the current token. With `keep`, the token serves until a
+ * call succeeds. With `end`, a call that fails ends it too. With `same user`, the token has come
+ * after the function, which stays only if its next token is for that user.
+ * @typedef {'keep' | 'end' | 'same user'} Handover
+ */
+
+/** One text or function that the program has given us, and when to call that function. */
+class TokenSource {
+  dueMs = 0
+  earliestMs = 0
+  pauseMs = TICK_MS
+  awaitedUntilMs = 0
+  wasRefused = false
+
+  /**
+   * @param {Function | undefined} fetch
+   * @param {Handover} handover
+   */
+  constructor(fetch, handover) {
+    this.fetch = fetch
+    this.handover = handover
+    this.startAfresh()
+  }
+
+  /** The next call is due at once, and a refusal is no error until that call has ended. */
+  startAfresh() {
+    this.earliestMs = 0
+    this.pauseMs = TICK_MS
+    if (this.fetch) this.awaitedUntilMs = steadyMs() + RETRY_MAX_MS
+  }
+}
+
+/** The token, and its current source. */
+class TokenSupply {
+  /** @type {ReturnType<typeof readToken> | null} */
+  token = null
+  onChange = () => {}
+  onUser = () => {}
+  serial = 0 // counts the sources
+  /** @type {TokenSource} */
+  #source
+
+  /** @param {import('../index.js').Token} given */
+  constructor(given) {
+    this.use(given)
+  }
+
+  /** @returns {string | undefined} '' without a token, and undefined until a function has one */
+  get user() {
+    const { fetch, handover } = this.#source
+    const isUnknown = fetch && (!this.token || handover === 'end')
+    return isUnknown ? undefined : (this.token?.user ?? '')
+  }
+
+  get isAwaited() {
+    return steadyMs() < this.#source.awaitedUntilMs
+  }
+
+  /**
+   * @param {import('../index.js').Token} given
+   * @param {Handover} [handover]
+   */
+  use(given, handover = 'keep') {
+    const isFunction = typeof given === 'function'
+    const token = given && !isFunction ? readToken(given) : null
+    this.serial += 1
+    this.#source = new TokenSource(isFunction ? given : undefined, handover)
+    if (isFunction) this.onUser()
+    else this.#change(token)
+  }
+
+  /**
+   * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
+   * @param {import('../index.js').Token} given
+   */
+  offer(given) {
+    const token = typeof given === 'string' && readToken(given)
+    if (!token || (this.token && token.user !== this.token.user)) return this.use(given)
+    this.#source.handover = 'same user'
+    if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
+  }
+
+  /** @param {boolean} isRefused */
+  async renewIfDue(isRefused) {
+    const source = this.#source
+    const isDue = steadyMs() >= source.dueMs
+    // A new refusal proves that the network works. Earlier calls may have failed in an outage.
+    if (isDue && isRefused && !source.wasRefused && !this.isAwaited) source.startAfresh()
+    source.wasRefused = isRefused
+    if (!source.fetch || !(isDue || isRefused) || steadyMs() < source.earliestMs) return
+    source.earliestMs = steadyMs() + RETRY_MAX_MS // in case the call hangs
+    const token = await fetchToken(source.fetch)
+    if (source !== this.#source) return // another user has logged in meanwhile
+    source.awaitedUntilMs = 0
+
+    if (token && source.handover === 'same user' && token.user !== this.token.user) {
+      source.fetch = undefined
+      return
+    }
+    if (token || source.handover === 'end') {
+      source.handover = 'keep'
+      if (token || this.token) this.#change(token)
+    }
+    if (token) {
+      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
+      source.dueMs = steadyMs() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      if (!isRefused) source.pauseMs = TICK_MS
+    }
+    source.earliestMs = steadyMs() + source.pauseMs
+    source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
+  }
+
+  /** @param {TokenSupply['token']} token */
+  #change(token) {
+    this.token = token
+    this.onUser()
+    this.onChange()
+  }
+}
+
+/** @type {(fetch: Function) => Promise<TokenSupply['token']>} */
+async function fetchToken(fetch) {
+  try {
+    return readToken(await fetch())
+  } catch (error) {
+    warnOnce('the token function failed, and will be called again.', error)
+    return null
+  }
+}
+
+/** @type {(text: string) => {claims: string, user: string, key: Uint8Array, expiresMs: number}} */
+function readToken(text) {
+  const match = TOKEN.exec(String(text).trim())
+  if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
+  const [, claims, expiry, guestExpiry = expiry, key] = match
+  const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
+  const [issuer, , subject] = claims.split(/[:/]/)
+  return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
+}
+
+// --- access/proof.js ---
+// Proves the access token to the servers.
+
+const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
+const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
+const PULLS_FRAGMENTS = 1 // in `previousId`: we fetch the rest of a large event at our own pace
+
+/**
+ * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
+ * linked server also serves us without being an entry. Only those to a server have the proof.
+ * We add no cookie, because the server would then stop working around the faults of this peer.
+ */
+class Prover {
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #credential
+  #lastResponses = new Map() // by entry, without a proof
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {TokenSupply} credential
+   */
+  constructor(core, entries, relays, credential) {
+    this.#entries = entries
+    this.#relays = relays
+    this.#credential = credential
+    // A server accepts a further response to its last ping, so a new token need not wait.
+    credential.onChange = () => {
+      if (core.closing) return
+      for (const [entry, data] of this.#lastResponses) core.send(data, entry.port, entry.address)
+      for (const entry of entries) entry.verdict.reset()
+    }
+  }
+
+  /**
+   * Returns the changed datagram, or undefined if it is no such response.
+   * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
+   */
+  prove(data, to) {
+    const pong = data[TYPE_AT] === PONG && Packet.decode(data)
+    if (!pong?.message?.pingId) return undefined
+    pong.usr2 = Buffer.from([HAS_OUTBOX])
+    pong.nextId = Buffer.from([REQUESTS_PAGES])
+    pong.previousId = Buffer.from([PULLS_FRAGMENTS])
+    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+    const entry = findAt(this.#entries, to)
+    if (entry) this.#lastResponses.set(entry, data)
+    const { token } = this.#credential
+    if (!token || !(entry ?? this.#relays.findLinked(to))) return Packet.encode(pong)
+    // Only a shipped entry gets a proof without its endpoint. Any other host, such as one that a
+    // false DNS answer or a join names, must not be able to pass the proof on to the real server.
+    const isShipped = entry?.isAsShipped(pong.message.requesterPeerId)
+    return addProof(pong, token, isShipped ? undefined : to)
+  }
+}
+
+/**
+ * @param {Decoded} pong
+ * @param {TokenSupply['token']} token
+ * @param {Endpoint | undefined} destination where alone the proof is valid
+ * @returns {Promise<Uint8Array>}
+ */
+async function addProof(pong, { claims, key }, destination) {
+  const { pingId, requesterPeerId, responderPeerId } = pong.message
+  const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
+  const context = [Buffer.from(`srp-access1${pingId}`), ids]
+  if (destination) {
+    const { address, port } = destination
+    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...address.split('.')]
+    pong.usr3 = Buffer.from([...mappedAddress, port >> 8, port & 0xff].map(Number))
+    context.push(pong.usr3)
+  }
+  return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
+}
+
+/**
+ * HMAC-SHA-256 of RFC 2104, for a key of at most one block.
+ * @type {(key: Uint8Array, parts: Uint8Array[]) => Promise<Uint8Array>}
+ */
+async function hmac(key, parts) {
+  const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
+  const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))
+  return hash(pad(0x5c), await hash(pad(0x36), ...parts))
+}
+
+// --- sending/confirmations.js ---
 // Asks the servers about each packet of the outbox, until one confirms it.
 //
 // The first question leaves in the next tick, and the further ones after growing pauses. The
@@ -1278,156 +4427,7 @@ function takeConfirmations(confirmations) {
   }
 }
 
-// --- credential.js ---
-// Keeps the access token fresh.
-
-const RETRY_MAX_MS = 30_000
-const RENEW_AT = 0.8 // of the time that a token has left
-// ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
-const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
-
-/**
- * What the next call of a function does to the current token. With `keep`, the token serves until a
- * call succeeds. With `end`, a call that fails ends it too. With `same user`, the token has come
- * after the function, which stays only if its next token is for that user.
- * @typedef {'keep' | 'end' | 'same user'} Handover
- */
-
-/** One text or function that the program has given us, and when to call that function. */
-class TokenSource {
-  dueMs = 0
-  earliestMs = 0
-  pauseMs = TICK_MS
-  awaitedUntilMs = 0
-  wasRefused = false
-
-  /**
-   * @param {Function | undefined} fetch
-   * @param {Handover} handover
-   */
-  constructor(fetch, handover) {
-    this.fetch = fetch
-    this.handover = handover
-    this.startAfresh()
-  }
-
-  /** The next call is due at once, and a refusal is no error until that call has ended. */
-  startAfresh() {
-    this.earliestMs = 0
-    this.pauseMs = TICK_MS
-    if (this.fetch) this.awaitedUntilMs = steadyMs() + RETRY_MAX_MS
-  }
-}
-
-/** The token, and its current source. */
-class TokenSupply {
-  /** @type {ReturnType<typeof readToken> | null} */
-  token = null
-  onChange = () => {}
-  onUser = () => {}
-  serial = 0 // counts the sources
-  /** @type {TokenSource} */
-  #source
-
-  /** @param {import('./index.js').Token} given */
-  constructor(given) {
-    this.use(given)
-  }
-
-  /** @returns {string | undefined} '' without a token, and undefined until a function has one */
-  get user() {
-    const { fetch, handover } = this.#source
-    const isUnknown = fetch && (!this.token || handover === 'end')
-    return isUnknown ? undefined : (this.token?.user ?? '')
-  }
-
-  get isAwaited() {
-    return steadyMs() < this.#source.awaitedUntilMs
-  }
-
-  /**
-   * @param {import('./index.js').Token} given
-   * @param {Handover} [handover]
-   */
-  use(given, handover = 'keep') {
-    const isFunction = typeof given === 'function'
-    const token = given && !isFunction ? readToken(given) : null
-    this.serial += 1
-    this.#source = new TokenSource(isFunction ? given : undefined, handover)
-    if (isFunction) this.onUser()
-    else this.#change(token)
-  }
-
-  /**
-   * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
-   * @param {import('./index.js').Token} given
-   */
-  offer(given) {
-    const token = typeof given === 'string' && readToken(given)
-    if (!token || (this.token && token.user !== this.token.user)) return this.use(given)
-    this.#source.handover = 'same user'
-    if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
-  }
-
-  /** @param {boolean} isRefused */
-  async renewIfDue(isRefused) {
-    const source = this.#source
-    const isDue = steadyMs() >= source.dueMs
-    // A new refusal proves that the network works. Earlier calls may have failed in an outage.
-    if (isDue && isRefused && !source.wasRefused && !this.isAwaited) source.startAfresh()
-    source.wasRefused = isRefused
-    if (!source.fetch || !(isDue || isRefused) || steadyMs() < source.earliestMs) return
-    source.earliestMs = steadyMs() + RETRY_MAX_MS // in case the call hangs
-    const token = await fetchToken(source.fetch)
-    if (source !== this.#source) return // another user has logged in meanwhile
-    source.awaitedUntilMs = 0
-
-    if (token && source.handover === 'same user' && token.user !== this.token.user) {
-      source.fetch = undefined
-      return
-    }
-    if (token || source.handover === 'end') {
-      source.handover = 'keep'
-      if (token || this.token) this.#change(token)
-    }
-    if (token) {
-      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
-      source.dueMs = steadyMs() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
-      if (!isRefused) source.pauseMs = TICK_MS
-    }
-    source.earliestMs = steadyMs() + source.pauseMs
-    source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
-  }
-
-  /** @param {TokenSupply['token']} token */
-  #change(token) {
-    this.token = token
-    this.onUser()
-    this.onChange()
-  }
-}
-
-/** @type {(fetch: Function) => Promise<TokenSupply['token']>} */
-async function fetchToken(fetch) {
-  try {
-    return readToken(await fetch())
-  } catch (error) {
-    warnOnce('the token function failed, and will be called again.', error)
-    return null
-  }
-}
-
-/** @type {(text: string) => {claims: string, user: string, key: Uint8Array, expiresMs: number}} */
-function readToken(text) {
-  const match = TOKEN.exec(String(text).trim())
-  if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
-  const [, claims, expiry, guestExpiry = expiry, key] = match
-  const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
-  const [issuer, , subject] = claims.split(/[:/]/)
-  return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
-}
-
-// --- database.js ---
+// --- sending/database.js ---
 // A table of large values in IndexedDB, which may be missing, forbidden, full or stalled.
 
 const DATABASE = 'srpOutbox'
@@ -1509,7 +4509,7 @@ function awaitCommit(transaction) {
   })
 }
 
-// --- deadlines.js ---
+// --- sending/deadlines.js ---
 // Makes an event's ttl a deadline that counts from its emit.
 //
 // The peer cuts a ttl to six hours, which is also its value for none, and passes a packet on with
@@ -1575,138 +4575,7 @@ function ignoresLongTtl({ verdict }) {
   return verdict.features !== undefined && !(verdict.features & TAKES_LISTS)
 }
 
-// --- discovery.js ---
-// Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
-
-const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
-const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
-const OFFLINE_PING_TICKS = 4
-const UNREACHABLE_TICKS = 15
-const PAUSED = 'paused'
-const UNREACHABLE_CAUSES =
-  'Check that the server runs, that its firewall admits both UDP ports, that this network has ' +
-  'IPv4 and allows UDP, and that the server has not blocked this address. It keeps trying.'
-
-/** @type {(core: Core, entries: Entry[]) => void} */
-function superviseDiscovery(core, entries) {
-  let discoveryTicks = 0
-  const check = async () => {
-    skipEntries(entries, entry => isSilent(core, entry))
-    discoveryTicks = isDiscovering(core) ? discoveryTicks + 1 : 0
-    if (discoveryTicks <= DISCOVERY_TICKS) return
-    await repeatDiscovery(core, entries)
-    discoveryTicks = 1 // the new attempt has begun
-  }
-  runEachTick(core, [check])
-}
-
-/** @type {(core: Core, entries: Entry[]) => Wrapper} */
-function correctDiscovery(core, entries) {
-  // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
-  // endpoint would hide a symmetric NAT.
-  const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
-  return requestReflection => {
-    // A peer that knows its NAT type drops the second step if it has just heard from anybody.
-    if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
-    const { peers } = core
-    core.peers = peers.filter(canReflect)
-    const request = requestReflection() // it chooses before it first waits
-    core.peers = peers
-    return request
-  }
-}
-
-/**
- * A router with two lines shows each entry another address. The peer would wait for a match.
- * @type {(core: Core, pong: Decoded) => void}
- */
-function acceptReflection(core, { message }) {
-  const isAwaited = message.isReflection && message.reflectionId === core.reflectionId
-  if (isAwaited) core.address = message.address
-}
-
-/**
- * A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost.
- * @type {(core: Core, entries: Entry[]) => Promise<void>}
- */
-async function repeatDiscovery(core, entries) {
-  // Any ID stops the peer's own attempts, which multiply while no entry responds.
-  core.reflectionId = PAUSED
-  core.reflectionStage = 0
-  core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
-
-  // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
-  let askedMs = Date.now()
-  const isDead = entry => entry.lastUpdate < askedMs
-  let ticks = 0
-  do {
-    askedMs = Math.min(askedMs, Date.now()) // the clock may be set back meanwhile
-    if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
-      for (const entry of entries) entry.ping(core)
-    }
-    await waitOneTick(core)
-    ticks += 1
-    const hasSucceeded = core.reflectionId !== PAUSED
-    if (hasSucceeded || core.closing) return
-  } while (!canSpare(entries, isDead))
-  skipEntries(entries, isDead)
-  startDiscovery(core)
-}
-
-/**
- * Discovers the NAT of a new network. The program has been ready all along, so `#ready` does not
- * fire. A discovery that the peer has begun itself, as after a sleep, goes on unchanged.
- * @param {Core} core
- */
-function discoverAgain(core) {
-  if (isDiscovering(core)) return
-  const { onReady } = core
-  core.onReady = () => (core.onReady = onReady)
-  startDiscovery(core)
-}
-
-/** @type {(core: Core) => boolean} */
-function isDiscovering(core) {
-  return Boolean(!core.natType || core.reflectionId || core.reflectionStage)
-}
-
-/** @param {Core} core */
-function startDiscovery(core) {
-  // The discovery needs one entry that it has never probed.
-  for (const other of core.peers) other.probed = 0
-  core.reflectionId = null
-  core.lastUpdate = 0
-  core.requestReflection()
-}
-
-/**
- * Returns a check that fires `#error` once if the peer never becomes ready.
- * @type {(core: Core, entries: Entry[]) => () => void}
- */
-function reportFailedStart(core, entries) {
-  let isDone = false
-  let onlineTicks = 0
-  return () => {
-    isDone ||= Boolean(core.isReady)
-    const isExplained = entries.some(entry => entry.verdict.refusal === 'quota')
-    onlineTicks = isOnline() && !isExplained ? onlineTicks + 1 : 0
-    if (isDone || onlineTicks <= UNREACHABLE_TICKS) return
-    isDone = true
-    const faults = new Set(entries.filter(entry => isSilent(core, entry)).map(describeSilence))
-    const found = [...faults].join(', ') || 'NAT discovery does not finish'
-    const text = `the program cannot start (unreachable): ${found}. ${UNREACHABLE_CAUSES}`
-    reportError(core, text, { code: 'unreachable' })
-  }
-}
-
-/** @type {(entry: Entry) => string} */
-function describeSilence({ address, host, port, resolvedAddress }) {
-  const tried = address ?? resolvedAddress
-  if (!tried) return `${host} does not resolve`
-  return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
-}
-
-// --- emits.js ---
+// --- sending/emits.js ---
 // Wraps the methods through which the peer makes, receives and sends events, for the outbox.
 
 const KEEP_EVENT = Symbol('keep') // in the fields of an event
@@ -1796,573 +4665,7 @@ function carryFreshEvents(outbox, core, gossip) {
   }
 }
 
-// --- entry.js ---
-// What we know of each identity of the servers.
-
-const DEFAULT_PORTS = [3511, 3512]
-const UNRESTRICTED = 31 // the NAT type of a server
-const CHALLENGE_BYTES = 6
-const IPV4 = /^\d+\.\d+\.\d+\.\d+$/
-
-/**
- * @param {unknown} nodes as for `connect()`
- * @returns {Entry[]}
- */
-function readEntries(nodes) {
-  const listPorts = address => DEFAULT_PORTS.map(port => ({ address, port }))
-  const listed = [nodes].flat().flatMap(node => (typeof node === 'string' ? listPorts(node) : node))
-  if (listed.length < DISCOVERY_ENTRIES) {
-    throw new TypeError(
-      "connect() needs a server's name, or two entries or more: pass all of `srpnode info --json`"
-    )
-  }
-  const entries = listed.map(node => new Entry(node))
-  const labels = new Set()
-  for (const { address, host, port } of entries) {
-    const label = `${address ?? host}:${port}`
-    const isValid = /^[^\s:/]+$/.test(address ?? host ?? '') && Number.isInteger(port) && port > 0
-    if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
-    else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
-    labels.add(label)
-  }
-  return entries
-}
-
-/** @returns {string} */
-function makeChallenge() {
-  return randomBytes(CHALLENGE_BYTES).toString('hex')
-}
-
-/**
- * One identity of a server, as an item of `core.peers`. Only a pong that echoes our random
- * challenge changes its peer ID or its address. Private fields stay out of the saved state.
- */
-class Entry {
-  #shipped
-  #address
-  #formerAddress
-  #resolvedAddress
-  #challenge = makeChallenge()
-  #verdict = new Verdict()
-
-  /** @param {any} node */
-  constructor(node) {
-    const given = typeof node?.address === 'string' ? node.address : undefined
-    const address = IPV4.test(given) ? given : undefined
-    this.#shipped = { address, peerId: node?.peerId }
-    this.#address = address
-
-    // An entry without `clusters` causes a TypeError.
-    Object.assign(this, { indexed: true }, node, { clusters: {} })
-    this.skipUntilHeard()
-    this.peerId = node?.peerId ?? ''
-    this.port = node?.port
-    /** @type {string | undefined} the server's name in the DNS */
-    this.host = given && !address ? given : node?.host
-    /** @type {string} undefined until a server has responded at the entry's name */
-    this.address = address
-    const natType = node?.natType || UNRESTRICTED
-    const fixed = { port: this.port, natType, proxy: undefined, socket: undefined }
-    for (const [key, value] of Object.entries(fixed)) {
-      Object.defineProperty(this, key, { get: () => value, set() {} })
-    }
-    Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
-    if (!this.peerId) this.#verdict.doubt()
-  }
-
-  get verdict() {
-    return this.#verdict
-  }
-
-  /** @returns {string | undefined} */
-  get shippedAddress() {
-    return this.#shipped.address
-  }
-
-  /** @param {string | undefined} address what the resolver has last answered */
-  set resolvedAddress(address) {
-    this.#resolvedAddress = address
-  }
-
-  get resolvedAddress() {
-    return this.#resolvedAddress
-  }
-
-  /** The other addresses at which the server may be. */
-  get candidates() {
-    const addresses = new Set([this.#shipped.address, this.#resolvedAddress])
-    return [...addresses].filter(address => address && address !== this.#address)
-  }
-
-  /** @param {string} peerId */
-  isAsShipped(peerId) {
-    return peerId === this.#shipped.peerId && this.#address === this.#shipped.address
-  }
-
-  /** @param {Endpoint} endpoint */
-  hasBeenAt({ address, port }) {
-    return port === this.port && [this.#address, this.#formerAddress].includes(address)
-  }
-
-  /** @param {Decoded} pong */
-  isEchoedIn(pong) {
-    const echo = showsQuota(pong) ? String(pong.usr3) : pong.message.reflectionId
-    return echo === this.#challenge
-  }
-
-  /**
-   * A server that has not admitted us responds to a ping by asking for the token. One that has used
-   * up its quota responds only to a ping with a `pingId`.
-   * @param {Core} core
-   * @param {string} [address]
-   */
-  ping(core, address = this.#address) {
-    const message = { reflectionId: this.#challenge, pingId: this.#challenge }
-    if (address) core.ping({ ...this, address }, false, { message })
-  }
-
-  /**
-   * The peer neither probes such an entry nor sends it joins and events, and we count it as silent.
-   * That suits an entry that has never responded, seems dead, or has used up its quota.
-   */
-  skipUntilHeard() {
-    this.lastUpdate = 0
-  }
-
-  /** @param {string} address */
-  moveTo(address) {
-    this.#formerAddress = this.#address
-    this.#address = address
-    this.lastUpdate = Date.now()
-    this.#verdict.reset()
-  }
-
-  /** @param {Decoded} pong */
-  readPong(pong) {
-    const isEchoed = this.isEchoedIn(pong)
-    // A server that is installed again has new IDs. The peer would not use it as a relay.
-    if (isEchoed) this.peerId = pong.message.responderPeerId
-    if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
-    this.#verdict.readPong(pong, isEchoed)
-    if (isEchoed && showsQuota(pong)) this.skipUntilHeard() // it responds to nothing else
-  }
-}
-
-// --- eviction.js ---
-// Keeps a full cache quiet.
-//
-// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
-// same, for ever. We drop the oldest packets instead, and send nothing.
-//
-// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
-// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
-// IDs, we no longer ask the servers for packets of that time (visits.js).
-
-const EVICTED_SHARE = 1 / 8
-const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
-
-class Eviction {
-  #cache
-  #ids
-  #visits
-
-  /**
-   * @param {Core} core
-   * @param {Visits} visits
-   * @param {boolean} hasState
-   */
-  constructor(core, visits, hasState) {
-    this.#visits = visits
-    this.#cache = core.cache
-    // A program that has kept only the `config` of its state expects all events again.
-    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
-    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
-  }
-
-  /** @param {string} id a short one */
-  hasDropped(id) {
-    return this.#ids.has(id)
-  }
-
-  /** Leaves room for one more packet. */
-  makeRoom() {
-    const { data, maxSize } = this.#cache
-    const excess = data.size - maxSize
-    if (excess < 0) return
-    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
-      data.delete(id)
-      this.remember(packet)
-    }
-  }
-
-  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
-  keep(packet) {
-    this.makeRoom()
-    this.#cache.data.set(packet.packetId.toString('hex'), packet)
-  }
-
-  /** @param {Decoded} packet one that leaves the cache, or never enters it */
-  remember(packet) {
-    this.#ids.add(shortenId(packet))
-    if (this.#ids.size <= REMEMBERED_IDS) return
-    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
-    this.#visits.closePast()
-  }
-}
-
-/** @type {(eviction: Eviction) => Wrapper} */
-function evictFirst(eviction) {
-  return (insert, id, packet) => {
-    eviction.makeRoom()
-    return insert(id, packet)
-  }
-}
-
-/** @type {(eviction: Eviction) => Wrapper} */
-function skipEvicted(eviction) {
-  return async (onPublish, packet, ...rest) => {
-    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
-  }
-}
-
-/**
- * After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
- * @type {Wrapper}
- */
-async function skipExpired(mcast, packet, ...rest) {
-  const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
-  return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
-}
-
-/** @type {(eviction: Eviction) => Wrapper} */
-function rememberExpired(eviction) {
-  return (onDelete, packet) => {
-    eviction.remember(packet)
-    onDelete?.(packet) // from the program's options
-  }
-}
-
-// --- fragments.js ---
-// Repairs the handling of large messages, which travel in fragments.
-
-const FRAGMENT_BYTES = 1024
-const META_BYTES = 940 // the rest of the first fragment holds the size and the times
-
-/**
- * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
- * mix the fragments of two messages with one ID, also those of different senders.
- * @type {Wrapper}
- */
-function makeHeadsUnique(split, type, message, fields) {
-  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
-  return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
-}
-
-/**
- * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
- * @type {(meta: any) => object}
- */
-function addNonce(meta) {
-  const content = escapeJson(meta?.toJSON?.() ?? meta)
-  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
-  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
-}
-
-/**
- * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
- * short. That happens also when it passes a packet on.
- * @type {(value: any) => any}
- */
-function escapeJson(value) {
-  const text = JSON.stringify(value) ?? ''
-  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
-}
-
-/** @type {(value: any) => any} */
-function unescapeJson(value) {
-  if (typeof value?.srpJson !== 'string') return value
-  const { srpJson, ...added } = value
-  try {
-    const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
-    return Array.isArray(content) ? content : { ...added, ...content }
-  } catch {
-    return value // anybody can send such a field
-  }
-}
-
-/**
- * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @type {(core: Core) => Wrapper}
- */
-function composeOwnEvents(core) {
-  let parts
-  return async (onPacket, packet, ...rest) => {
-    if (packet.index < 0) return onPacket(packet, ...rest)
-    // compose() changes the head's `meta`, which mcast() is still encoding.
-    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
-    if (packet.index === 0) parts = new Map()
-    parts.set(packet.packetId.toString('hex'), { ...packet, message })
-    const [head] = parts.values()
-    if (packet.index < head.message.indexes) return
-    onPacket(await core.cache.compose(packet, parts), ...rest)
-  }
-}
-
-// --- gossip.js ---
-// Keeps joins, events and heartbeats among the members of each room, while a server serves us.
-//
-// The peer passes each join on, and introduces the joiner to its own partners. One shared member
-// thus merges two rooms, until all users of an application carry the events of all others.
-// Without a server that is the only way to meet, so the peer is then left alone.
-
-const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
-const COMPARISON_MS = 30_000 // a member needs that long to send a full cache
-const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
-const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
-const STRANGER_CLAIM = 1
-// In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
-// In a join, it says that the servers introduce the sender, so that nobody has to pass it on.
-const KEEPS_TO_ROOMS = 2
-
-/**
- * Decides who gets a packet from us. It learns the members of our rooms from joins and
- * introductions. It also notes the rooms that still need gossip, because a server introduces only a
- * sample of their members.
- */
-class Gossip {
-  #core
-  #entries
-  #roomsOf = new Map() // sets by peer ID, in the order of the last news
-  #sampledUntilMs = new Map() // by room
-  #comparedMs = new Map() // by endpoint, because a member may list us before we list it
-  #oldEvents = new WeakSet()
-
-  /**
-   * @param {Core} core
-   * @param {Entry[]} entries
-   */
-  constructor(core, entries) {
-    this.#core = core
-    this.#entries = entries
-  }
-
-  get isLimited() {
-    return this.#entries.some(entry => !isSilent(this.#core, entry) && !entry.verdict.refusal)
-  }
-
-  /** @type {(packet: Decoded, from: Endpoint) => void} */
-  read(packet, from) {
-    /** @type {Partner} */
-    const sender = findAt(this.#core.peers, from)
-    const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
-    const isCompared = steadyMs() < this.#comparedMs.get(endpointOf(from)) + COMPARISON_MS
-    if (packet.type === PUBLISH && isCompared && !isFromServer) this.#oldEvents.add(packet)
-    const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
-    if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
-    const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
-    // A peer responds to a rendezvous with a join, also for a room that is not its own.
-    if (!requesterPeerId || rendezvousRequesterPeerId || packet.usr3[0] === STRANGER_CLAIM) return
-    this.#addMember(requesterPeerId, roomOf(packet))
-
-    // A server passes a join on only if it cannot introduce everybody: the room is too large for
-    // it, or has members on another server.
-    const { rendezvousAddress: address, rendezvousPort: port } = packet.message
-    const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
-    if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
-    const untilMs = steadyMs() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
-    this.#sampledUntilMs.set(roomOf(packet), untilMs)
-  }
-
-  /** @type {(peerId: string, room: string) => void} */
-  #addMember(peerId, room) {
-    const rooms = this.#roomsOf.get(peerId) ?? new Set()
-    setNewest(this.#roomsOf, peerId, rooms.add(room), REMEMBERED_MEMBERS)
-  }
-
-  /**
-   * A comparison brings old events, which look like new ones. A server that has evicted them would
-   * take them again, so we do not pass on what this member sends next.
-   * @param {Endpoint | undefined} other
-   */
-  noteComparison(other) {
-    if (other) setNewest(this.#comparedMs, endpointOf(other), steadyMs(), REMEMBERED_MEMBERS)
-  }
-
-  /** @param {Decoded} packet */
-  isOld(packet) {
-    return this.#oldEvents.has(packet)
-  }
-
-  /** @param {Decoded} join our own */
-  mark(join) {
-    const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
-    if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
-  }
-
-  /** @param {Partner} other */
-  isStranger(other) {
-    return this.isLimited && !other.indexed && !this.#roomsOf.has(other.peerId)
-  }
-
-  /** @type {(other: Partner, packet: Decoded) => boolean} */
-  isMember(other, packet) {
-    return Boolean(this.#roomsOf.get(other.peerId)?.has(roomOf(packet)))
-  }
-
-  /**
-   * Returns those who may get a packet from us, or be introduced to the sender of a join.
-   * @type {(packet: Decoded, others: Partner[]) => Partner[]}
-   */
-  listReceivers(packet, others) {
-    if (this.isOld(packet)) return others.filter(each => !each.indexed && !this.isLimited)
-    if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
-    const isOwn = packet.hops === 0
-    const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
-    const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
-    const isReminder = packet.type === JOIN && packet.hops >= HOPS_MAX
-    const endsHere = isServed || isReminder || !this.#core.encryption.has(roomOf(packet))
-    if (endsHere && !isOwn) return []
-    return others.filter(other => other.indexed || this.isMember(other, packet))
-  }
-}
-
-/** @type {(packet: Decoded) => string} */
-function roomOf(packet) {
-  return Buffer.from(packet.subclusterId).toString('base64')
-}
-
-/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
-function limitReceivers(core, entries, gossip) {
-  return (getPeers, packet, others, ...rest) => {
-    const chosen = new Set(getPeers(packet, gossip.listReceivers(packet, others), ...rest))
-    // The choice is random, so the members of a room might seldom reach the same server.
-    const isOwnJoin = packet.type === JOIN && packet.hops === 0
-    if (isOwnJoin) chosen.add(findLive(core, entries))
-    return [...chosen].filter(Boolean)
-  }
-}
-
-/**
- * A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
- * @type {(core: Core, gossip: Gossip) => Wrapper}
- */
-function skipStrangers(core, gossip) {
-  return async (ping, to, withRetry, fields, socket) => {
-    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
-    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
-  }
-}
-
-// --- hellos.js ---
-// The hello, by which two members with this module agree that they have met in a room.
-//
-// It is a sealed direct message that poses as a fragment without a head, so no application sees it.
-// Its text has these words:
-//
-// sender  the start of the sender's peer ID, so that nobody can replay it under another name
-// id      random, and new whenever the sender begins to list the receiver; empty while it does not
-// echo    the last `id` that the sender has got from the receiver, or empty
-// asks    "1" if the receiver should respond. A response never asks.
-
-const HELLO_LABEL = 'srp/hello' // in `usr1`
-const HELLO_INDEX = 1
-const SENDER_DIGITS = 8
-
-/** @type {(packet: Decoded) => boolean} */
-function isHello({ usr1 }) {
-  return usr1?.length === HELLO_LABEL.length && String(usr1) === HELLO_LABEL
-}
-
-/**
- * Returns the fields for a partner's write().
- * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
- */
-function writeHello(core, signingKey, { id = '', echo = '', asks }) {
-  const text = [core.peerId.slice(0, SENDER_DIGITS), id, echo, Number(asks)].join(' ')
-  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
-}
-
-/** @type {Wrapper} */
-async function disguiseHello(split, ...message) {
-  const packets = await split(...message)
-  if (isHello(packets[0])) packets[0].index = HELLO_INDEX
-  return packets
-}
-
-/** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
-function readHello(core, { message, subclusterId, usr4 }) {
-  try {
-    const opened = core.encryption.open(message, subclusterId.toString('base64'))
-    const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
-    const [sender, id, echo, asks] = text.split(' ')
-    const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
-    return isOwnName ? { id, echo, asks: asks === '1' } : undefined
-  } catch {
-    return undefined
-  }
-}
-
-// --- items.js ---
-// Reads and writes localStorage, which may be missing, forbidden or full.
-
-/** @type {<T>(action: (storage: Storage) => T) => T | undefined} undefined if it fails */
-function useStorage(action) {
-  try {
-    return action(globalThis.localStorage)
-  } catch {
-    return undefined
-  }
-}
-
-/** @type {(key: string, text: string) => boolean} whether it has worked */
-function writeItem(key, text) {
-  const hasWorked = useStorage(storage => {
-    storage.setItem(key, text)
-    return true
-  })
-  return hasWorked ?? false
-}
-
-/** @param {string} key */
-function removeItem(key) {
-  useStorage(storage => storage.removeItem(key))
-}
-
-/** @type {(key: string) => string | undefined} */
-function readItem(key) {
-  return useStorage(storage => storage.getItem(key)) ?? undefined
-}
-
-/** @type {(prefix: string) => string[]} */
-function listKeys(prefix) {
-  const list = storage => Array.from({ length: storage.length }, (_, at) => storage.key(at))
-  return (useStorage(list) ?? []).filter(key => key?.startsWith(prefix))
-}
-
-// --- leftovers.js ---
-// Deletes what the peer would keep for ever.
-
-const LEFTOVER_MS = 120_000 // the peer counts its rates for each minute
-
-/**
- * The peer has a rate for each sender. For each former partner, 0.5.4 has a connection, and rc.8
- * the time of a comparison.
- * @param {Core} core
- */
-function dropLeftovers({ connections, peers, rates, syncs }) {
-  const isOld = ms => Date.now() - ms > LEFTOVER_MS
-  for (const [sender, rate] of rates) {
-    if (isOld(rate.mtime)) rates.delete(sender)
-  }
-  for (const partner of connections?.keys() ?? []) {
-    if (isOld(partner.lastUpdate) && !peers.includes(partner)) connections.delete(partner)
-  }
-  for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
-    if (isOld(comparedMs)) delete syncs[endpoint]
-  }
-}
-
-// --- lists.js ---
+// --- sending/lists.js ---
 // The questions of an outbox to a server, and their responses.
 //
 // A server takes a list of packet IDs (core/cache/outbox_lists.pxd). One of 0.19.0 takes only a
@@ -2409,701 +4712,7 @@ function decodeStates({ message, usr1 }) {
   return new Map([[prefix, buckets.some(Boolean) ? CONFIRMED : LACKING]])
 }
 
-// --- members.js ---
-// Keeps `room.peers` to those who are there, and fires `#join` and `#leave` in turn for each.
-//
-// The peer creates a member object, and fires `#join` again and again. We take the first of these
-// as an arrival (arrival.js). A member leaves all its rooms:
-//
-// * when its hello has a new ID, because it has restarted or has given us up;
-// * when it has been silent, and then responds to no hello while our server responds;
-// * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
-//
-// A server goes on introducing a member for minutes after it has vanished. So a member that has
-// not responded returns only with a sign of life.
-
-const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
-const QUESTION_EVERY_TICKS = 4 // after that silence
-const RESPONSE_TICKS = 35 // some NATs let nothing in until the member's next heartbeat
-const UNASKED_TICKS = 165 // the silence of a member that sends no hellos
-// A server introduces only some members of a large room at each join, so the limits grow with it.
-const ABSENT_TICKS_PER_MEMBER = 5
-const UNASKED_TICKS_PER_MEMBER = 30
-const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
-const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
-const ECHO_HOPS = 16 // of a join that a server writes about a member
-const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
-
-class Members {
-  #peer
-  #core
-  #entries
-  #partners
-  #signingKey
-  /** @type {Map<string, Presence>} by peer ID */
-  #present = new Map()
-  #vanished = new Map() // its keys are peer IDs
-  #repaired = new WeakSet()
-  #joinedMs = 0
-
-  /**
-   * @param {Bus} peer
-   * @param {{core: Core, entries: Entry[], partners: Partners}} parts
-   * @param {Uint8Array} signingKey our public one
-   */
-  constructor(peer, { core, entries, partners }, signingKey) {
-    this.#peer = peer
-    this.#core = core
-    this.#entries = entries
-    this.#partners = partners
-    this.#signingKey = signingKey
-  }
-
-  /** @type {Wrapper} */
-  repairRoom = async (subcluster, options) => {
-    const room = await subcluster(options)
-    if (this.#repaired.has(room)) return room
-    this.#repaired.add(room)
-    this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
-    wrap(room, 'emit', (emit, name, value, more) =>
-      emit(name, value, { ...more, [IS_EVENT]: true })
-    )
-    wrap(room, '_emit', (fire, event, ...values) => {
-      if (event === '#join') this.#list(room, values[0], later => fire(later, ...values))
-      else if (event !== '#leave') fire(event, ...values)
-    })
-    return room
-  }
-
-  /** @type {(room: Bus, member: Bus, fire: (event: string) => void) => void} */
-  #list(room, member, fire) {
-    const { peerId } = member
-    const presence = this.#present.get(peerId) ?? this.#admit(member)
-    if (presence?.arrivals.has(room)) return
-    // A listener that throws must not disturb the other members.
-    const fireSafely = async event => fire(event)
-    const isHeard = () => room.listenerCount('#join') > 0
-    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
-    else room.peers.delete(peerId)
-    if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
-  }
-
-  /** @type {(member: Bus) => Presence | undefined} */
-  #admit({ peerId, _peer: partner }) {
-    if (!partner.write || this.#vanished.has(peerId)) return undefined
-    if (this.#present.size === REMEMBERED_MEMBERS) {
-      warnOnce(`the rooms list only ${REMEMBERED_MEMBERS} members. All others still get events.`)
-      return undefined
-    }
-    const presence = { peerId, id: makeChallenge(), silentTicks: 0, arrivals: new Map() }
-    this.#present.set(peerId, presence)
-    return presence
-  }
-
-  /** @param {Presence} presence */
-  #endArrivals({ peerId, arrivals }) {
-    const ended = [...arrivals.values()]
-    for (const room of arrivals.keys()) room.peers.delete(peerId)
-    arrivals.clear()
-    for (const arrival of ended) arrival.end()
-  }
-
-  /** @param {Presence} presence */
-  #remove(presence) {
-    this.#present.delete(presence.peerId)
-    if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
-    this.#endArrivals(presence)
-  }
-
-  /** @type {(room: Bus, peerId: string, hello: {asks: boolean, relay?: Entry}) => Promise<void>} */
-  async #sayHello(room, peerId, { asks, relay }) {
-    await Promise.resolve() // partners.js and the reader of a hello finish first
-    const { id, itsId: echo } = this.#present.get(peerId) ?? {}
-    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
-    const partner = this.#partners.find(peerId)
-    if (partner && relay)
-      await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
-    else await partner?.write(room.sharedKey, fields)
-  }
-
-  /** @type {Wrapper} */
-  takeHellos = async (onStream, packet, ...rest) => {
-    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
-    if (isForUs && isHello(packet)) return this.#takeHello(packet)
-    await onStream(packet, ...rest)
-    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
-  }
-
-  /** @param {Decoded} packet */
-  #takeHello(packet) {
-    const peerId = packet.usr4.toString('hex')
-    const room = this.#findRoom(packet)
-    const partner = this.#core.getPeer(peerId)
-    const hello = room && partner && readHello(this.#core, packet)
-    if (!hello) return
-    const earlier = this.#present.get(peerId)
-    if (hello.id && earlier?.itsId && hello.id !== earlier.itsId) this.#meetAgain(earlier, room)
-    const wasListed = earlier?.arrivals.has(room)
-    const arrival = this.#listSender(packet, partner)
-    if (!arrival) return
-    const presence = this.#present.get(peerId)
-    if (hello.id) presence.itsId = hello.id
-    if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
-    if (hello.echo === presence.id) arrival.noteEcho()
-  }
-
-  /**
-   * Our own ID stays, or the two would renew each other for ever. The member returns to its other
-   * rooms if it responds there.
-   * @type {(presence: Presence, room: Bus) => void}
-   */
-  #meetAgain(presence, room) {
-    const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
-    this.#endArrivals(presence)
-    for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
-  }
-
-  /**
-   * Often only one of two members has learnt of the other in a room, above all on linked servers.
-   * @type {(packet: Decoded, partner: Partner) => Arrival | undefined}
-   */
-  #listSender(packet, partner) {
-    const room = this.#findRoom(packet)
-    const isListed = room?.peers.get(partner.peerId)?._peer === partner
-    if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
-    const presence = this.#present.get(partner.peerId)
-    if (presence) presence.signingKey = packet.usr2
-    const arrival = presence?.arrivals.get(room)
-    if (arrival) arrival.hasShownItself = true
-    return arrival
-  }
-
-  /** @type {(packet: Decoded) => Bus | undefined} */
-  #findRoom(packet) {
-    return this.#peer.subclusters.get(packet.subclusterId.toString('base64'))
-  }
-
-  /** @type {Wrapper} */
-  deliverMessage = (deliver, packet, partner, ...rest) => {
-    const callHandlers = () => deliver(packet, partner, ...rest)
-    const arrival = this.#listSender(packet, partner)
-    return arrival ? arrival.deliver(callHandlers) : callHandlers()
-  }
-
-  /**
-   * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
-   * @type {Wrapper}
-   */
-  deliverEvent = (deliver, packet, port, address, isOwn) => {
-    const callHandlers = () => deliver(packet, port, address, isOwn)
-    const room = this.#findRoom(packet)
-    const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
-    const sender = !isOwn && [...this.#present.values()].find(isSender)
-    if (!sender) return callHandlers()
-    packet.streamFrom = sender.peerId
-    return sender.arrivals.get(room).deliver(callHandlers)
-  }
-
-  /** @type {Wrapper} */
-  keepGreetings = async (split, ...message) => {
-    const packets = await split(...message)
-    const [first] = packets
-    if (first.type !== STREAM || isHello(first)) return packets
-    const receiver = this.#present.get(first.usr3.toString('hex'))
-    receiver?.arrivals.get(this.#findRoom(first))?.noteSent(packets)
-    return packets
-  }
-
-  /** @type {Wrapper} */
-  noteJoin = (join, ...room) => {
-    this.#joinedMs = steadyMs()
-    return join(...room)
-  }
-
-  /** @type {(packet: Decoded, entry: Entry | undefined) => void} */
-  read(packet, entry) {
-    if (packet.type === INTRO && entry) this.#readIntroduction(packet, entry)
-    const author = findAuthor(packet)
-    this.#vanished.delete(author)
-    const presence = this.#present.get(author)
-    if (!presence) return
-    presence.silentTicks = 0
-    presence.isDirect = packet.type === PING || packet.type === PONG
-  }
-
-  /**
-   * An introduction follows the join of either end, and only the member's join shows that it lives.
-   * A symmetric NAT shows each entry another endpoint.
-   * @type {(packet: Decoded, entry: Entry) => void}
-   */
-  #readIntroduction(packet, entry) {
-    const presence = this.#present.get(packet.message?.requesterPeerId)
-    const arrival = presence?.arrivals.get(this.#findRoom(packet))
-    if (!arrival) return
-    const { address, port } = packet.message
-    const earlier = arrival.introductions.get(entry)
-    arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
-    const gapMs = steadyMs() - earlier?.atMs
-    const mayBeOurs = steadyMs() < this.#joinedMs + OWN_JOIN_MS
-    if (!presence.itsId && earlier && !findAt([earlier], { address, port })) {
-      this.#remove(presence)
-    } else if (!presence.itsId || !mayBeOurs) {
-      presence.silentTicks = 0
-    } else if (gapMs < REPEATED_JOIN_MS) {
-      presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
-    }
-  }
-
-  /** Runs once a tick. Without a server, a member's silence means nothing. */
-  check() {
-    const server = findLive(this.#core, this.#entries)
-    for (const presence of this.#present.values()) {
-      for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
-      presence.silentTicks = server ? presence.silentTicks + 1 : 0
-      this.#checkSilence(presence, server)
-    }
-  }
-
-  /** @type {(presence: Presence, room: Bus) => void} */
-  #checkArrival({ peerId, itsId, arrivals }, room) {
-    const arrival = arrivals.get(room)
-    for (const packet of arrival.tick(Boolean(itsId))) this.#sendAgain(peerId, packet)
-    if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
-    if (!arrival.isMistaken) return
-    arrivals.delete(room)
-    room.peers.delete(peerId)
-  }
-
-  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
-  async #sendAgain(peerId, packet) {
-    const partner = this.#partners.find(peerId)
-    const way = partner?.proxy ?? partner
-    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
-  }
-
-  /** @type {(presence: Presence, server: Entry) => void} */
-  #checkSilence(presence, server) {
-    const { peerId, itsId, silentTicks, arrivals } = presence
-    const [room] = arrivals.keys()
-    const overdueTicks = silentTicks - allowedTicks(presence)
-    const isDue = overdueTicks >= 0 && overdueTicks % QUESTION_EVERY_TICKS === 0
-    if (itsId && room && isDue) this.#sayHello(room, peerId, { asks: true, relay: server })
-    if (overdueTicks < RESPONSE_TICKS) return
-    const isOurFault = Date.now() - server.lastUpdate > RESPONSE_TICKS * TICK_MS
-    if (isOurFault) presence.silentTicks = 0
-    else this.#remove(presence)
-  }
-}
-
-/** @type {(presence: Presence) => number} for how long the member may be silent */
-function allowedTicks({ itsId, isDirect, arrivals }) {
-  const sizes = [...arrivals.keys()].map(room => room.peers.size)
-  const members = isDirect && itsId ? 0 : Math.min(REMEMBERED_MEMBERS, ...sizes)
-  if (itsId) return Math.max(ABSENT_TICKS, members * ABSENT_TICKS_PER_MEMBER)
-  return Math.max(UNASKED_TICKS, members * UNASKED_TICKS_PER_MEMBER)
-}
-
-/**
- * A server also writes connection pongs and joins in a member's name, which prove nothing.
- * @type {(packet: Decoded) => string | undefined} the ID of the peer that has just sent it
- */
-function findAuthor({ type, message, hops, usr4 }) {
-  if (type === STREAM) return usr4.toString('hex')
-  if (type === PONG && !message.isConnection) return message.responderPeerId
-  const isRealJoin = type === JOIN && (hops < ECHO_HOPS || message?.rendezvousPort)
-  return type === PING || isRealJoin ? message?.requesterPeerId : undefined
-}
-
-// --- meta.js ---
-// Encrypts the `meta` of a large message, which the peer sends in the clear.
-//
-// It must fit into the first fragment, as ASCII text in JSON, and base64 would take a quarter of
-// that space. So a stream cipher maps each character to another of the same 94. Each message has
-// its own key stream, from the room's key and the random start of the sealed payload.
-// Like a clear `meta`, the result is not authenticated.
-
-const SMALL_MESSAGE_BYTES = 1024 // such a message has no `meta` on the wire
-const META_CHARACTERS = 956 // the rest of the first fragment holds the size and the time
-const SEED_BYTES = 32
-const ASCII = String.fromCharCode(...Array.from({ length: 96 }, (_, at) => 0x20 + at))
-const PLAIN_ALPHABET = ASCII.replace(/[~\x7f]/g, '') // JSON can escape these two
-const CIPHER_ALPHABET = ASCII.replace(/["\\]/g, '') // and would have to escape these
-
-/** @type {(core: Core, signing: Signing) => Wrapper} */
-function encryptMeta(core, { sendsClear }) {
-  return async (split, kind, sealed, fields) => {
-    const hasMeta = fields.meta && sealed?.length > SMALL_MESSAGE_BYTES
-    const roomKey = hasMeta && findRoomKey(core, fields)
-    if (!roomKey) return split(kind, sealed, fields)
-    const text = writeMeta(fields.meta)
-    if (sendsClear) return split(kind, sealed, fields)
-    const shifts = deriveShifts(roomKey, sealed, text.length)
-    const srp = shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET)
-    return split(kind, sealed, { ...fields, meta: { srp } })
-  }
-}
-
-/** @type {(core: Core) => Wrapper} */
-function decryptMeta(core) {
-  return (deliver, packet, ...rest) => {
-    packet.meta = readEncrypted(core, packet) ?? unescapeJson(packet.meta)
-    return deliver(packet, ...rest)
-  }
-}
-
-/** @type {(meta: unknown) => string} */
-function writeMeta(meta) {
-  const escapeCharacter = each => `\\u00${each.charCodeAt(0).toString(16)}`
-  const text = JSON.stringify(escapeJson(meta)).replace(/[~\x7f]/g, escapeCharacter)
-  if (text.length <= META_CHARACTERS) return text
-  const message =
-    `\`meta\` takes ${text.length} bytes, but only ${META_CHARACTERS} fit. ` +
-    'Put the rest into the payload.'
-  throw Object.assign(new RangeError(message), { code: 'too_large' })
-}
-
-/** @type {(core: Core, packet: Decoded) => unknown} nothing for a clear or a damaged `meta` */
-function readEncrypted(core, packet) {
-  const { srp, ...added } = packet.meta ?? {}
-  if (typeof srp !== 'string') return undefined
-  try {
-    const shifts = deriveShifts(findRoomKey(core, packet), packet.message, srp.length)
-    const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
-    const meta = unescapeJson(
-      JSON.parse(shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET))
-    )
-    return meta.constructor === Object ? { ...added, ...meta } : meta
-  } catch {
-    return undefined
-  }
-}
-
-/** @type {(roomKey: Uint8Array, sealed: Uint8Array, count: number) => number[]} */
-function deriveShifts(roomKey, sealed, count) {
-  const seed = sodium.crypto_generichash(SEED_BYTES, sealed.subarray(0, SEED_BYTES), roomKey)
-  const stream = sodium.randombytes_buf_deterministic(4 * count, seed)
-  const words = new DataView(stream.buffer, stream.byteOffset)
-  return Array.from({ length: count }, (_, at) => words.getUint32(4 * at) % PLAIN_ALPHABET.length)
-}
-
-/** @type {(text: string, shifts: number[], from: string, to: string) => string} */
-function shiftText(text, shifts, from, to) {
-  return shifts.map((shift, at) => to[(from.indexOf(text[at]) + shift) % to.length]).join('')
-}
-
-// --- moves.js ---
-// Keeps a conversation going when the device changes its network, or its NAT picks new ports.
-//
-// 1. A conversation falls silent, so we ping a server. Each pong shows our endpoint.
-// 2. A pong shows a new endpoint, so we send a challenge of this part.
-// 3. The echo shows the same new endpoint. We join again, and reach all partners through the relay.
-// 4. At a new address, we also discover the NAT type again.
-//
-// Only step 3 changes anything, and its pong never leads back to step 2. So a forged pong costs at
-// most a ping a tick, and a NAT with a new port for each datagram causes no move at all.
-
-const QUIET_TICKS = 2 // a sender pings after this long without a sign that it can be reached
-const STEADY_MESSAGES = 3 // in a row, each within STEADY_GAP_TICKS of the one before
-const STEADY_GAP_TICKS = 4
-const LISTENER_PING_TICKS = [2, 5, 8] // after the last of those messages
-const ACTIVE_TICKS = 60 // after a message in either direction
-const NUDGES = 3 // one a tick, because a restarted server first needs the joins of both ends
-
-class Moves {
-  #core
-  #entries
-  #relays
-  #partners
-  #conversation = new Conversation()
-  #endpoints
-  #lastMessages = new WeakMap() // the last direct message of each partner
-  #echoedMs = new Map() // by entry
-
-  /**
-   * @param {Core} core
-   * @param {Entry[]} entries
-   * @param {Relays} relays
-   * @param {Partners} partners
-   */
-  constructor(core, entries, relays, partners) {
-    this.#core = core
-    this.#entries = entries
-    this.#relays = relays
-    this.#partners = partners
-    this.#endpoints = new Endpoints(core, this.#conversation, endpoint => this.#moveTo(endpoint))
-  }
-
-  /** Runs once a tick, and pings a server when a conversation has fallen silent. */
-  check() {
-    this.#endpoints.mayChallenge = true
-    this.#conversation.tick()
-    if (!this.#conversation.needsPing || !isOnline()) return
-    this.#conversation.notePing()
-    findLive(this.#core, this.#entries)?.ping(this.#core)
-  }
-
-  /** @type {Wrapper} */
-  noteSent = (split, type, message, fields) => {
-    if (!isHello(fields)) this.#conversation.noteSent()
-    return split(type, message, fields)
-  }
-
-  /** An event of one of our rooms has arrived. */
-  noteEvent() {
-    this.#conversation.noteReceived()
-  }
-
-  /** @param {Decoded} message a direct one */
-  readMessage(message) {
-    if (isHello(message)) return
-    const sender = this.#core.getPeer(message.usr4.toString('hex'))
-    if (sender) this.#lastMessages.set(sender, message)
-    this.#conversation.noteReceived()
-  }
-
-  /** @type {(entry: Entry, pong: Decoded) => void} */
-  readPong(entry, pong) {
-    this.#endpoints.readPong(entry, pong)
-    if (!entry.isEchoedIn(pong)) return
-    // A server connects a pair through its relay only if it has the joins of both.
-    const hasRestarted = pong.message.uptime < steadyMs() - this.#echoedMs.get(entry)
-    if (hasRestarted) entry.verdict.needsJoin = true
-    this.#echoedMs.set(entry, steadyMs())
-  }
-
-  /** @param {Endpoint} endpoint our new one */
-  #moveTo({ address, port }) {
-    if (address !== this.#core.address) discoverAgain(this.#core)
-    Object.assign(this.#core, { address, port })
-    for (const entry of this.#entries) entry.verdict.needsJoin = true
-    this.#relays.forgetSigns()
-    this.#useRelay()
-  }
-
-  /**
-   * No partner's NAT is open for our new endpoint. A partner turns to the relay when the server
-   * relays a packet of ours, so each one that has been sending gets a nudge.
-   */
-  async #useRelay() {
-    const core = this.#core
-    const relay = findLive(core, this.#entries)
-    if (!relay) return
-    const cutOff = core.peers.filter(other => !other.indexed && !other.proxy?.indexed)
-    for (const partner of cutOff) this.#partners.updatePath(partner, { isBroken: true })
-    const messages = cutOff.map(partner => this.#lastMessages.get(partner)).filter(Boolean)
-    const nudges = await Promise.all(messages.map(encodeNudge))
-    for (let round = 0; round < NUDGES; round++) {
-      await waitOneTick(core)
-      if (core.closing) return
-      for (const data of nudges) core.send(data, relay.port, relay.address)
-    }
-  }
-}
-
-/** Decides when a silence is worth a ping. That is at most once for each message. */
-class Conversation {
-  #hasSent = false // since the last message or ping
-  #quietTicks = 0 // since then
-  #silentTicks = Infinity // since the last received message
-  #idleTicks = Infinity // since the last message in either direction
-  #steadyMessages = 0
-
-  get isActive() {
-    return this.#idleTicks < ACTIVE_TICKS
-  }
-
-  get needsPing() {
-    const isSteady = this.#steadyMessages >= STEADY_MESSAGES
-    const isWaiting = this.#hasSent || (isSteady && LISTENER_PING_TICKS.includes(this.#silentTicks))
-    return isWaiting && this.#quietTicks >= QUIET_TICKS
-  }
-
-  tick() {
-    this.#quietTicks += 1
-    this.#silentTicks += 1
-    this.#idleTicks += 1
-  }
-
-  noteSent() {
-    this.#hasSent = true
-    this.#idleTicks = 0
-  }
-
-  noteReceived() {
-    if (this.#silentTicks > STEADY_GAP_TICKS) this.#steadyMessages = 0
-    if (this.#silentTicks > 0) this.#steadyMessages += 1 // a burst counts once
-    this.#silentTicks = this.#idleTicks = 0
-    this.notePing()
-  }
-
-  notePing() {
-    this.#hasSent = false
-    this.#quietTicks = 0
-  }
-}
-
-/** Our endpoint as each entry sees it. A symmetric NAT shows each entry another one. */
-class Endpoints {
-  mayChallenge = true
-  #core
-  #conversation
-  #onMove
-  #known = new Map() // by entry
-  #suspected
-  #challenge = makeChallenge()
-
-  /**
-   * @param {Core} core
-   * @param {Conversation} conversation
-   * @param {(endpoint: Endpoint) => void} onMove
-   */
-  constructor(core, conversation, onMove) {
-    this.#core = core
-    this.#conversation = conversation
-    this.#onMove = onMove
-  }
-
-  /** @type {(entry: Entry, pong: Decoded) => void} */
-  readPong(entry, pong) {
-    const { address, port, reflectionId } = pong.message
-    const seen = { address, port }
-    if (!address || !this.#core.natType) return
-    if (!this.#known.has(entry) && entry.isEchoedIn(pong)) this.#known.set(entry, seen)
-    const known = this.#known.get(entry)
-    if (!known || isSame(seen, known)) return
-
-    if (reflectionId === this.#challenge) {
-      if (!isSame(seen, this.#suspected)) return
-      this.#known = new Map([[entry, seen]]) // the pings that follow our joins teach the others
-      this.#onMove(seen)
-      return
-    }
-    // Some NATs pick a new port for each heartbeat. An idle program leaves that to the server.
-    const matters = address !== known.address || this.#conversation.isActive
-    if (!matters || !this.mayChallenge) return
-    this.mayChallenge = false
-    this.#suspected = seen
-    this.#core.ping(entry, false, { message: { reflectionId: this.#challenge } })
-  }
-}
-
-/** @type {(one: Endpoint, other: Endpoint) => boolean} */
-function isSame(one, other) {
-  return one.address === other.address && one.port === other.port
-}
-
-/**
- * A nudge is a reply that no application sees: a fragment of a message that has no head.
- * @type {(message: Decoded) => Promise<Uint8Array>}
- */
-function encodeNudge({ clusterId, subclusterId, usr3, usr4 }) {
-  const fields = { clusterId, subclusterId, usr3: usr4, usr4: usr3, index: 1, message: usr3 }
-  return Packet.encode(new Packet({ type: STREAM, ...fields }))
-}
-
-// --- names.js ---
-// Follows the servers that have a name to their current addresses.
-
-const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
-const SEARCH_MAX_MS = 15_000
-const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
-const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
-
-/**
- * An answer of the resolver is only a candidate. An entry moves when its server responds there.
- * @type {(core: Core, entries: Entry[], pong: Decoded, from: Endpoint) => void}
- */
-function moveEntry(core, entries, pong, { address, port }) {
-  const isCandidate = each => each.port === port && each.candidates.includes(address)
-  const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(pong))
-  if (!entry) return
-  // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
-  if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
-  // The peer credits a datagram to the first item with its source, which must not be a member.
-  if (!entry.address) core.peers.unshift(entry)
-  entry.moveTo(address)
-}
-
-/**
- * Each name has a loop of its own, because a lookup can take many seconds.
- * @type {(core: Core, entries: Entry[]) => void}
- */
-function followNames(core, entries) {
-  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
-    runEachTick(core, [searchName(core, entries, name)])
-  }
-}
-
-/**
- * Returns a check that looks for the server with growing pauses, while its entries are lost or
- * have left their shipped address.
- * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
- */
-function searchName(core, entries, name) {
-  const named = entries.filter(entry => entry.host === name)
-  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
-  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
-  let pauseMs = firstPauseMs
-  let sinceMs = steadyMs()
-
-  return async () => {
-    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
-    if (sought.length === 0 || !isOnline()) {
-      pauseMs = firstPauseMs
-      sinceMs = steadyMs()
-      return
-    }
-    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
-    if (steadyMs() < sinceMs + pauseMs) return
-    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
-    for (const entry of sought) {
-      for (const address of entry.candidates) entry.ping(core, address)
-    }
-    pauseMs = Math.max(2 * pauseMs, TICK_MS)
-    sinceMs = steadyMs()
-  }
-}
-
-/**
- * A refusal at an address from the resolver may be the result of a false answer.
- * @type {(core: Core, entry: Entry) => boolean}
- */
-function needsLookup(core, entry) {
-  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
-}
-
-/**
- * The runtime reports all failures alike. The last answer stays a candidate after one.
- * @type {(name: string, named: Entry[]) => Promise<void>}
- */
-async function resolveName(name, named) {
-  const answer = await lookup(name, { family: 4 }).catch(() => null)
-  if (!answer || answer.address === BLOCKED_ANSWER) return
-  for (const entry of named) entry.resolvedAddress = answer.address
-}
-
-// --- outages.js ---
-// Notices an outage, so that the program joins its rooms again as soon as a server responds.
-
-/**
- * Returns a check that puts the verdicts in doubt. The joins that follow also fetch missed events.
- * @type {(core: Core, entries: Entry[]) => () => void}
- */
-function noticeOutages(core, entries) {
-  let wasOnline = isOnline()
-  let wereSilent = false
-  return () => {
-    const hasReturned = isOnline() && !wasOnline
-    const areSilent = Boolean(core.natType) && entries.every(entry => isSilent(core, entry))
-    if (hasReturned || (areSilent && !wereSilent)) for (const each of entries) each.verdict.doubt()
-    // The peer does this after a long silence, but not once our pings have been answered.
-    if (hasReturned) core.requestReflection()
-    wasOnline = isOnline()
-    wereSilent = areSilent
-  }
-}
-
-// --- outbox.js ---
+// --- sending/outbox.js ---
 // Keeps each of the program's events until a server has confirmed it, even if the program closes.
 //
 // The peer sends an event once, to three random others, which can all be dead or out of reach. So
@@ -3474,7 +5083,7 @@ class Outbox {
   }
 }
 
-// --- outgoing.js ---
+// --- sending/outgoing.js ---
 // Wraps the two methods through which the peer sends.
 
 /** @type {(core: Core, prover: Prover) => Wrapper} */
@@ -3510,1166 +5119,7 @@ function noteOwnPackets(gossip, confirmations, catchUp) {
   }
 }
 
-// --- pages.js ---
-// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
-
-const FIRST_CURSOR = '00'.repeat(8)
-const TOKEN_BYTES = 8
-const SERVES_PAGES = 0x80 // among the traits in a pong
-const REQUEST_LABEL = 8 // in `usr1`
-const LISTING_LABEL = 2
-const LISTING =
-  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
-
-/** @type {(pong: Decoded) => boolean} */
-function servesPages(pong) {
-  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
-}
-
-/** @type {(packet: Decoded) => boolean} of a sync packet */
-function isListing({ usr1 }) {
-  return usr1.length === 1 && usr1[0] === LISTING_LABEL
-}
-
-/** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
-function encodeRequest(room, { token, cursor, wanted, cookie, sinceS }) {
-  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
-  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
-  const message = Buffer.from(text, 'hex')
-  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
-}
-
-/** @type {(value: number | bigint, bytes: number) => string} */
-function toHex(value, bytes) {
-  return value.toString(16).padStart(2 * bytes, '0')
-}
-
-/** @type {(packet: Decoded) => Listing | undefined} */
-function decodeListing({ message }) {
-  const fields = LISTING.exec(message?.toString('hex'))?.groups
-  if (!fields) return undefined
-  const { token, cursor, more, sent, tags, times } = fields
-  const ids = (tags.match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
-  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
-  const hasMore = more !== '00'
-  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
-}
-
-// --- partners.js ---
-// Keeps a working path to each member, and accepts its direct messages.
-
-const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
-
-// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the
-// event once more for each.
-const IS_EVENT = Symbol('event')
-
-class Partners {
-  #core
-  /** @type {Entry[]} */
-  #entries
-  #relays
-  #probe
-  #known = new Map() // by peer ID, in the order of their last `#join`
-  #elsewhere = new WeakSet() // their last message has not come on their path
-  #heardMs = new WeakMap() // by item of `core.peers`
-
-  /**
-   * @param {Core} core
-   * @param {Entry[]} entries
-   * @param {Relays} relays
-   * @param {(entry: Entry) => unknown} probe
-   */
-  constructor(core, entries, relays, probe) {
-    this.#core = core
-    this.#entries = entries
-    this.#relays = relays
-    this.#probe = probe
-  }
-
-  /** @param {Partner} partner one that has fired `#join` */
-  add(partner) {
-    if (!partner?.write) return
-    // In 0.5.4, a member object keeps the partner of its first `#join`.
-    const value = (sharedKey, fields) =>
-      fields[IS_EVENT] ? [] : this.#write(this.find(partner.peerId) ?? partner, [sharedKey, fields])
-    if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
-    setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
-  }
-
-  /** @type {(peerId: string) => Partner | undefined} the one of its last `#join` */
-  find(peerId) {
-    return this.#known.get(peerId)
-  }
-
-  /**
-   * This is the only place where we change a member's path. A broken path gives way to the
-   * preferred entry, and so does a bad relay. Any relay gives way if only another one knows both ends.
-   * @type {(partner: Partner, state: {isBroken: boolean}) => void}
-   */
-  updatePath(partner, { isBroken }) {
-    const live = findLive(this.#core, this.#entries)
-    const relay = isBroken && live ? live : this.#findRelay(partner, live)
-    if (!relay) return
-    const chosen = this.#relays.choose(partner.peerId, relay)
-    if (isBroken || !findAt([partner.proxy ?? partner], chosen)) partner.proxy = chosen
-  }
-
-  /**
-   * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
-   * or have moved, or it is a member that has introduced the two and may not reach both.
-   * @type {(partner: Partner, live: Entry | undefined) => Partner | undefined} none on a direct path
-   */
-  #findRelay(partner, live) {
-    const way = partner.proxy ?? partner
-    const entry = findAt(this.#entries, way) ?? this.#entries.find(each => each.hasBeenAt(way))
-    const server = entry ?? this.#relays.findLinked(way)
-    if (!server && way.peerId === partner.peerId) return undefined
-    const isMember = !server && isMemberOfRoom(way)
-    if (live && (isMember || isLost(this.#core, server ?? way))) return live
-    return server ?? way
-  }
-
-  /**
-   * The check precedes each message, because 0.5.4 also sends to partners that it has removed.
-   * @type {(partner: Partner, message: unknown[]) => Promise<Decoded[]>}
-   */
-  #write(partner, message) {
-    // A partner that is only silent may have fallen asleep.
-    const hasMoved = this.#isOverdue(partner.lastUpdate) && this.#elsewhere.has(partner)
-    this.updatePath(partner, { isBroken: hasMoved && !partner.proxy })
-    const entry = findAt(this.#entries, partner.proxy ?? partner)
-    if (entry && Date.now() - entry.lastUpdate > TICK_MS) this.#probe(entry)
-    return Object.getPrototypeOf(partner).write.apply(partner, message)
-  }
-
-  /**
-   * The partner keeps its path, on which it may return after a sleep.
-   * @type {(relay: Entry, partner: Partner, message: unknown[]) => Promise<Decoded[]>}
-   */
-  writeThrough(relay, partner, message) {
-    const detour = { ...partner, proxy: this.#relays.choose(partner.peerId, relay) }
-    return Object.getPrototypeOf(partner).write.apply(detour, message)
-  }
-
-  /** @param {number} heardMs */
-  #isOverdue(heardMs) {
-    return Date.now() - heardMs > DEAD_PATH_HEARTBEATS * this.#core.config.keepalive
-  }
-
-  /**
-   * rc.8 drops our messages to a member that it has removed. Its path has probably died.
-   * @type {Wrapper}
-   */
-  streamToRemoved = async (stream, peerId, sharedKey, fields) => {
-    const copy = { ...fields } // write() encrypts in place, once for each receiver
-    const removed = !this.#core.getPeer(peerId) && this.#known.get(peerId)
-    if (!removed) return stream(peerId, sharedKey, copy)
-    this.updatePath(removed, { isBroken: true })
-    return removed.write(sharedKey, copy)
-  }
-
-  /**
-   * The peer drops the messages of a member that it has removed, often a live one. Anybody can
-   * forge a message, so only a known member is listed again, and only with the path that it had.
-   * @type {(message: Decoded, from: Endpoint) => void}
-   */
-  readMessage(message, from) {
-    const partner = this.#known.get(message.usr4.toString('hex'))
-    if (!partner) return
-    if (!this.#core.getPeer(partner.peerId)) this.#core.peers.push(partner)
-    if (findAt([partner], from)) this.#elsewhere.delete(partner)
-    else this.#elsewhere.add(partner)
-  }
-
-  /** @param {Endpoint} from the source of any packet */
-  noteHeard(from) {
-    const sender = findAt(this.#core.peers, from)
-    if (sender) this.#heardMs.set(sender, Date.now())
-  }
-
-  /**
-   * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
-   * a dead direct path for ever, because it ignores introductions to a listed member.
-   * @param {Decoded} join
-   */
-  async expireDeadPath(join) {
-    const partner = this.#core.getPeer(join.message?.requesterPeerId)
-    const isDirect =
-      partner?.write && findAt(this.#core.peers, partner.proxy ?? partner) === partner
-    if (!isDirect) return
-    await Promise.resolve() // the peer handles the join first
-    const heardMs = this.#heardMs.get(partner)
-    if (this.#isOverdue(heardMs)) partner.lastUpdate = heardMs
-  }
-}
-
-/**
- * A heartbeat removes each expired partner by its index, but each removal shifts the later ones.
- * So the second removal would hit a live partner. At the end of the list, it hits none.
- * @type {(core: Core) => Wrapper}
- */
-function sortExpiredLast(core) {
-  const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
-  return onInterval => {
-    onInterval?.() // from the program's options
-    core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
-  }
-}
-
-// --- pool.js ---
-// Lets the sockets for hole punching receive, and closes those that nobody uses any more.
-
-const SILENT_TICKS = 300 // ticks, because the clock also advances in a sleep, and can jump
-const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
-
-/**
- * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
- * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
- * attempt, and replaces each socket that it keeps for a partner. It never closes one.
- *
- * @param {Core} core
- * @returns {Wrapper} for `_onConnection`
- */
-function listenOnPool(core) {
-  /** @type {Map<UdpSocket, PunchSocket>} */
-  const open = new Map()
-  let pool = core.socketPool
-  const isInPool = socket => pool.includes(socket)
-  Object.defineProperty(core, 'socketPool', {
-    get() {
-      for (const socket of pool ?? []) {
-        if (!open.has(socket)) open.set(socket, new PunchSocket(core, socket, isInPool))
-      }
-      return pool
-    },
-    set(sockets) {
-      pool = sockets
-    }
-  })
-
-  const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
-
-  const closeSilent = () => {
-    const kept = listKept()
-    for (const each of kept) each.silentTicks += 1
-    const silent = kept.filter(each => each.silentTicks > SILENT_TICKS)
-    silent.sort((a, b) => a.silentTicks - b.silentTicks)
-    for (const each of silent.slice(SPARE_SOCKETS)) {
-      open.delete(each.socket)
-      each.close()
-    }
-  }
-  runEachTick(core, [closeSilent]).then(async () => {
-    await waitOneTick(core) // the program's last messages may still be in the send queue
-    open.forEach(each => each.close())
-  })
-
-  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
-  return (accept, ...values) => {
-    const [packet, peerId, port, address, proxy, given] = values
-    const isNew = !proxy && !core.getPeer(peerId)
-    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
-    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
-  }
-}
-
-/**
- * Each bound socket checks every datagram of the page, so each is bound only at its first use.
- * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
- * ignores late replies of earlier targets until a partner keeps it.
- */
-class PunchSocket {
-  silentTicks = 0
-  #target
-  #isClosed = false
-
-  /**
-   * @param {Core} core
-   * @param {UdpSocket} socket
-   * @param {(socket: UdpSocket) => boolean} isInPool
-   */
-  constructor(core, socket, isInPool) {
-    const { send, emit } = socket
-    this.socket = socket
-    socket.legacy = true // rc.8 would open a WebSocket for each
-    socket.send = (data, port, address, ...rest) => {
-      if (core.closing && isInPool(socket)) return
-      // A send would bind a closed socket again.
-      if (this.#isClosed) return core.socket.send(data, port, address, ...rest)
-      if (!this.#target) socket.bind(0)
-      this.#target = { address, port }
-      return send.call(socket, data, port, address, ...rest)
-    }
-    socket.emit = (event, ...values) => {
-      // The peer does not listen for errors here, so a failed punch would throw.
-      if (event === 'error' && socket.listenerCount(event) === 0) return false
-      if (event !== 'message') return emit.call(socket, event, ...values)
-      const isStray = !findAt([this.#target], values[1]) && isInPool(socket)
-      if (isStray || core.closing) return false
-      this.silentTicks = 0
-      return emit.call(socket, event, ...values)
-    }
-  }
-
-  /** @param {Endpoint} sender */
-  hasJustHeard(sender) {
-    return this.silentTicks === 0 && Boolean(this.#target && findAt([this.#target], sender))
-  }
-
-  close() {
-    this.#isClosed = true
-    if (this.#target) this.socket.close(() => {}) // a socket whose bind has failed would throw
-  }
-}
-
-// --- progress.js ---
-// Knows how far we have read one room, and so where each walk resumes.
-//
-// Within a start we have a place at each source: a cursor, before which we have had every packet,
-// and a time for a server that does not know the cursor. Between starts we keep only the room's
-// times (visits.js), because beginning at a time costs no more than some listings.
-//
-// A finished page moves the place and the times on, with three exceptions:
-//
-// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
-//   the cursor, and the next walk reads it all again.
-// * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
-// * A start without a saved state has lost the fragments of an unfinished event. So the next start
-//   begins no later than it would have when we first saw that event.
-
-const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
-const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
-const ABSENCE_MS = 180_000 // without a listing
-const STALLED_MS = 60_000 // an event without a new fragment
-
-class Progress {
-  #visits
-  #times
-  #firstSinceS
-  /** @type {Map<Source, Place>} */
-  #places = new Map()
-  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
-  #timesBefore = new WeakMap()
-  /** @type {WeakSet<Unfinished>} */
-  #judged = new WeakSet()
-  #hasSkipped = false
-  #listedMs = -Infinity
-
-  /**
-   * @param {Visits} visits
-   * @param {string} key of the room
-   */
-  constructor(visits, key) {
-    this.#visits = visits
-    this.#times = visits.open(key)
-    this.#firstSinceS = this.#times.sinceS
-  }
-
-  /** @param {Source} source */
-  hasBegun(source) {
-    return this.#places.has(source)
-  }
-
-  /** @type {(source: Source) => {cursor: string, sinceS: number}} for the next request */
-  resumeAt(source) {
-    const first = { cursor: FIRST_CURSOR, sinceS: this.#firstSinceS, movedMs: steadyMs() }
-    const place = this.#places.get(source) ?? first
-    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
-    this.#places.set(source, place)
-    return { cursor: place.cursor, sinceS: Math.max(place.sinceS, this.#times.floorS - ROUNDING_S) }
-  }
-
-  /**
-   * Returns whether the server has lost packets that we lack.
-   * @type {(listing: Listing, unfinished: Unfinished[]) => boolean}
-   */
-  noticeGap({ completeS, reachS, hasMore }, unfinished) {
-    for (const event of unfinished) {
-      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
-    }
-    if (completeS === 0) return false
-    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
-    this.#listedMs = steadyMs()
-    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
-    return broken.length > 0 || (wasAway && isOutOfReach(this.#times, reachS))
-  }
-
-  /**
-   * Returns true once for an event whose fragments the server may have evicted.
-   * @type {(event: Unfinished, reachS: number) => boolean}
-   */
-  #judgeLost(event, reachS) {
-    if (this.#judged.has(event) || Date.now() - event.grownMs < STALLED_MS) return false
-    const isLost = isOutOfReach(this.#timesBefore.get(event), reachS)
-    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
-    if (isLost || !hasHead(event)) this.#judged.add(event)
-    return isLost
-  }
-
-  noteSkipped() {
-    this.#hasSkipped = true
-  }
-
-  /**
-   * Returns whether the page was the last one, and the source can have no older packet for us.
-   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
-   */
-  finishPage(source, listing, unfinished) {
-    const place = this.#places.get(source)
-    const { cursor, hasMore, completeS, sinceS } = listing
-    Object.assign(place, { cursor, movedMs: steadyMs() })
-    place.isProvisional ||= completeS === 0
-    if (place.isProvisional) {
-      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
-      return false
-    }
-    if (this.#hasSkipped) return !hasMore
-    if (!hasMore) place.sinceS = sinceS
-    const heldS = unfinished.filter(hasHead).map(each => this.#timesBefore.get(each).sinceS)
-    const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
-    this.#visits.advance(this.#times, { ...listing, sinceS: nextS })
-    return !hasMore
-  }
-}
-
-/** @type {(times: Times, reachS: number) => boolean} a first visit has missed nothing */
-function isOutOfReach({ completeS }, reachS) {
-  return completeS !== 0 && completeS < reachS
-}
-
-/** @type {(event: Unfinished) => boolean} */
-function hasHead({ parts }) {
-  return parts.has(0)
-}
-
-// --- proof.js ---
-// Proves the access token to the servers.
-
-const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
-const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
-
-/**
- * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
- * linked server also serves us without being an entry. Only those to a server have the proof.
- * We add no cookie, because the server would then stop working around the faults of this peer.
- */
-class Prover {
-  /** @type {Entry[]} */
-  #entries
-  #relays
-  #credential
-  #lastResponses = new Map() // by entry, without a proof
-
-  /**
-   * @param {Core} core
-   * @param {Entry[]} entries
-   * @param {Relays} relays
-   * @param {TokenSupply} credential
-   */
-  constructor(core, entries, relays, credential) {
-    this.#entries = entries
-    this.#relays = relays
-    this.#credential = credential
-    // A server accepts a further response to its last ping, so a new token need not wait.
-    credential.onChange = () => {
-      if (core.closing) return
-      for (const [entry, data] of this.#lastResponses) core.send(data, entry.port, entry.address)
-      for (const entry of entries) entry.verdict.reset()
-    }
-  }
-
-  /**
-   * Returns the changed datagram, or undefined if it is no such response.
-   * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
-   */
-  prove(data, to) {
-    const pong = data[TYPE_AT] === PONG && Packet.decode(data)
-    if (!pong?.message?.pingId) return undefined
-    pong.usr2 = Buffer.from([HAS_OUTBOX])
-    pong.nextId = Buffer.from([REQUESTS_PAGES])
-    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
-    const entry = findAt(this.#entries, to)
-    if (entry) this.#lastResponses.set(entry, data)
-    const { token } = this.#credential
-    if (!token || !(entry ?? this.#relays.findLinked(to))) return Packet.encode(pong)
-    // Only a shipped entry gets a proof without its endpoint. Any other host, such as one that a
-    // false DNS answer or a join names, must not be able to pass the proof on to the real server.
-    const isShipped = entry?.isAsShipped(pong.message.requesterPeerId)
-    return addProof(pong, token, isShipped ? undefined : to)
-  }
-}
-
-/**
- * @param {Decoded} pong
- * @param {TokenSupply['token']} token
- * @param {Endpoint | undefined} destination where alone the proof is valid
- * @returns {Promise<Uint8Array>}
- */
-async function addProof(pong, { claims, key }, destination) {
-  const { pingId, requesterPeerId, responderPeerId } = pong.message
-  const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
-  const context = [Buffer.from(`srp-access1${pingId}`), ids]
-  if (destination) {
-    const { address, port } = destination
-    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...address.split('.')]
-    pong.usr3 = Buffer.from([...mappedAddress, port >> 8, port & 0xff].map(Number))
-    context.push(pong.usr3)
-  }
-  return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
-}
-
-/**
- * HMAC-SHA-256 of RFC 2104, for a key of at most one block.
- * @type {(key: Uint8Array, parts: Uint8Array[]) => Promise<Uint8Array>}
- */
-async function hmac(key, parts) {
-  const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
-  const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))
-  return hash(pad(0x5c), await hash(pad(0x36), ...parts))
-}
-
-// --- punches.js ---
-// Keeps the datagrams that open our NAT for a member from delaying all others.
-
-const PUNCH_BYTES = 1
-const PUNCH_MS = 10_240 // the member gives up after that long
-
-/**
- * The peer has one send queue, from which a timer takes one datagram at a time. It adds 1024 for
- * each member behind a symmetric NAT. These get a queue of their own, with the same pace.
- * @type {(core: Core) => Wrapper}
- */
-function queuePunchesApart(core) {
-  let waiting = []
-
-  return (send, data, port, address, socket) => {
-    if (data.length !== PUNCH_BYTES) return send(data, port, address, socket)
-    if (waiting.length === 0) core._setTimeout(sendNext, 0)
-    waiting.push({ data, port, address, untilMs: Date.now() + PUNCH_MS })
-  }
-
-  function sendNext() {
-    const isUseful = punch => Date.now() < punch.untilMs && !core.closing
-    if (!isUseful(waiting[0])) waiting = waiting.filter(isUseful)
-    const punch = waiting.shift()
-    if (waiting.length > 0) core._setTimeout(sendNext, 0)
-    // A punch that fails is no error, because the two members then use a relay.
-    if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
-  }
-}
-
-// --- readers.js ---
-// Keeps the visits of a program without a saved state in localStorage.
-//
-// All windows and users share that storage, but each must get the whole week. So each reader has a
-// key of its own, with the user of its token if it has one:
-//
-//   srpVisits PEER_ID USER              {rooms, lastS, owner, signer}: the times of visits.js, the
-//                                       newest of them, this key, and the public signing key
-//   srpVisits window INDEX SIGNER USER  a copy, if the program has drawn its peer ID in this start
-//   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
-//
-// Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
-// ID or key comes back, the program stores it, and the copy must not serve another user.
-
-const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
-const READER_KEY = 'srpVisits '
-const READERS_MAX = 32
-const DRAWN_IDS_MAX = 1024
-
-/** @type {Map<string, boolean>} peer IDs and public signing keys */
-const drawnIds = new Map()
-
-wrap(Encryption, 'createId', async (createId, seed) => {
-  const id = await createId(seed)
-  if (!seed) setNewest(drawnIds, id, true, DRAWN_IDS_MAX)
-  return id
-})
-
-// A further `await` would let subcluster() resolve before the peer has the room's keys.
-wrap(Encryption, 'createKeyPair', (createKeyPair, seed) => {
-  const made = createKeyPair(seed)
-  const note = ({ publicKey }) => setNewest(drawnIds, nameSigner(publicKey), true, DRAWN_IDS_MAX)
-  if (!seed) made.then(note, () => {}) // the caller gets the error
-  return made
-})
-
-/** @type {(publicKey: Uint8Array) => string} */
-function nameSigner(publicKey) {
-  return Buffer.from(publicKey).toString('hex')
-}
-
-/**
- * The first of the reader's `keys` that has a value tells where to continue. `firstKey` had the
- * copy in the start that drew the signing keys.
- * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
- */
-function nameReader(peerId, signingKey, user = '') {
-  const index = globalThis.__args?.index
-  const signer = nameSigner(signingKey)
-  const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
-  const own = makeKey(peerId)
-  if (!drawnIds.has(peerId) || !(index >= 0)) return { signer, keys: [own] }
-  const ofWindow = makeKey(`window ${index}`)
-  if (drawnIds.has(signer)) return { signer, keys: [own, ofWindow] }
-  return { signer, keys: [own, makeKey(`window ${index} ${signer}`)], firstKey: ofWindow }
-}
-
-/**
- * Also deletes the other readers that have not come for a long time, or are too many.
- * @type {(reader: Reader) => Record<string, Times> | undefined}
- */
-function loadReader(reader) {
-  const { keys } = reader
-  claimFirstCopy(reader)
-  const readers = listKeys(READER_KEY).map(parseReader)
-  readers.sort((one, other) => other.lastS - one.lastS)
-  for (const [rank, { key, lastS, owner }] of readers.entries()) {
-    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
-    const isOurCopy = owner === keys[0]
-    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
-  }
-  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
-}
-
-/**
- * Moves the window's copy to the signer that has written it. One of 0.19.0 names no signer.
- * @param {Reader} reader
- */
-function claimFirstCopy({ keys, signer, firstKey }) {
-  const text = firstKey && readItem(firstKey)
-  if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
-  removeItem(firstKey)
-  if (!readItem(keys[1])) writeItem(keys[1], text)
-}
-
-/** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
-function parseReader(key) {
-  try {
-    const { lastS, owner, signer, rooms } = JSON.parse(readItem(key))
-    return { key, lastS: Number(lastS) || 0, owner, signer, rooms }
-  } catch {
-    return { key, lastS: 0 } // a damaged value makes a first visit
-  }
-}
-
-/** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-function storeReader({ keys, signer }, visits) {
-  const text = JSON.stringify({ ...visits, owner: keys[0], signer })
-  // If the storage is full, the next start gets more events again.
-  for (const key of keys) writeItem(key, text)
-}
-
-// --- reassembly.js ---
-// Takes the fragments that we receive away from the peer, and hands it only whole messages.
-//
-// The peer keeps the fragments of an event in its cache. It searches the whole cache for each one,
-// and evicts the head of a very large event before the rest is there. rc.8 also drops an unfinished
-// direct message when another one begins. So both kinds wait in an Assembly instead.
-//
-// The saved state lists the fragments of unfinished events in `data`, after the cached packets.
-
-// Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
-// An event that has no more enters the cache when it is whole.
-const GOSSIPED_FRAGMENTS = 64
-const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
-const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
-
-class LargeEvents {
-  #core
-  #eviction
-  #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
-  /** @type {Set<Promise<void>>} */
-  #deliveries = new Set()
-
-  /**
-   * @param {Core} core
-   * @param {Eviction} eviction
-   */
-  constructor(core, eviction) {
-    this.#core = core
-    this.#eviction = eviction
-    this.#restore()
-  }
-
-  /** Takes the unfinished events out of the cache of a saved state. */
-  #restore() {
-    const { data } = this.#core.cache
-    const fragments = [...data.values()].filter(each => each.index >= 0 && !this.#isPast(each))
-    for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
-    for (const [id] of this.#listEntries()) data.delete(id)
-  }
-
-  /** @param {Decoded} packet whose event may have been delivered or given up */
-  #isPast(packet) {
-    return this.#eviction.hasDropped(nameHead(packet).slice(0, SHORT_ID_DIGITS))
-  }
-
-  /** @returns {[string, Decoded][]} as in the cache */
-  #listEntries() {
-    const packets = this.#assembly.list().flatMap(({ parts }) => [...parts.values()])
-    return packets.map(each => [each.packetId.toString('hex'), each])
-  }
-
-  /** @type {Wrapper} */
-  addToState = getState => {
-    const state = getState()
-    return { ...state, data: [...state.data, ...this.#listEntries()] }
-  }
-
-  /** @param {string} id a short one */
-  has(id) {
-    return this.#assembly.has(id)
-  }
-
-  /** @type {(room: RoomIds) => Unfinished[]} */
-  listUnfinished({ subclusterId }) {
-    return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
-  }
-
-  /** @returns {Promise<unknown>} resolves when the peer has got the events that are whole by now */
-  awaitDeliveries() {
-    return Promise.allSettled(this.#deliveries)
-  }
-
-  /** @type {Wrapper} */
-  takeFragments = async (onPublish, packet, port, address, data) => {
-    const core = this.#core
-    if (!isReadableFragment(core, packet)) return onPublish(packet, port, address, data)
-    const isCached = core.cache.data.has(packet.packetId.toString('hex'))
-    if (isCached || this.has(shortenId(packet))) return
-    // Without its ID, each walk would ask for the packet again.
-    if (this.#isPast(packet) || !this.#assembly.fits(packet)) return this.#eviction.remember(packet)
-
-    liftRateLimit(core, { address, port })
-    const packets = this.#assembly.add(packet)
-    if (packets) this.#retire(packets)
-    this.#passOn(packet, { address, port })
-    if (!packets) return
-    const delivery = this.#deliver(packets, { address, port })
-    this.#deliveries.add(delivery)
-    await delivery.finally(() => this.#deliveries.delete(delivery))
-  }
-
-  /**
-   * A server gives a large event to each member itself, so further copies would only fill the lines.
-   * @type {(packet: Decoded, from: Endpoint) => void}
-   */
-  #passOn(packet, from) {
-    const core = this.#core
-    /** @type {Partner} */
-    const sender = findAt(core.peers, from)
-    const isServed = sender?.indexed && packet.index > GOSSIPED_FRAGMENTS
-    if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
-  }
-
-  /** @param {Decoded[]} packets of a whole event */
-  #retire(packets) {
-    if (packets.at(-1).index <= GOSSIPED_FRAGMENTS) {
-      for (const packet of packets) this.#eviction.keep(packet)
-    } else {
-      // The head's ID stands for the whole event, so it must be forgotten last.
-      for (const packet of [...packets].reverse()) this.#eviction.remember(packet)
-    }
-  }
-
-  /** @type {(packets: Decoded[], from: Endpoint) => Promise<void>} */
-  async #deliver(packets, { port, address }) {
-    this.#core.onPacket(await composeMessage(this.#core, packets), port, address)
-  }
-
-  /** @param {Unfinished} event */
-  #giveUp({ headId, parts }) {
-    for (const packet of parts.values()) this.#eviction.remember(packet)
-    this.#eviction.remember({ packetId: Buffer.from(headId, 'hex') })
-    const text = 'too many large events are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
-  }
-
-  /** Runs once a tick. */
-  check() {
-    this.#assembly.expire()
-  }
-}
-
-class LargeMessages {
-  #core
-  #assembly = new Assembly(MESSAGE_LIFETIME_MS, () => this.#reportLoss())
-
-  /** @param {Core} core */
-  constructor(core) {
-    this.#core = core
-  }
-
-  /** @type {Wrapper} */
-  takeFragments = async (onStream, packet, port, address, data) => {
-    const core = this.#core
-    const isForUs = packet.usr3.toString('hex') === core.peerId
-    if (!isForUs || !isReadableFragment(core, packet)) return onStream(packet, port, address, data)
-    const id = packet.packetId.toString('hex')
-    if (core.gate.has(id) || !this.#assembly.fits(packet)) return
-    core.gate.set(id, 1)
-    liftRateLimit(core, { address, port })
-    const packets = this.#assembly.add(packet)
-    if (packets) await onStream(await composeMessage(core, packets), port, address, data)
-  }
-
-  #reportLoss() {
-    const text = 'too many large direct messages are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
-  }
-
-  /** Runs once a tick. */
-  check() {
-    this.#assembly.expire()
-  }
-}
-
-/** @type {(core: Core, packet: Decoded) => boolean} */
-function isReadableFragment(core, { index, subclusterId }) {
-  return index >= 0 && core.encryption.has(subclusterId.toString('base64'))
-}
-
-/**
- * The peer may take only 512 packets a minute from a sender, depending on that sender's first one.
- * @type {(core: Core, from: Endpoint) => void}
- */
-function liftRateLimit(core, from) {
-  for (const kind of 'RC') core.rates.delete(`${kind}:${endpointOf(from)}`)
-}
-
-// --- relays.js ---
-// Knows which servers can relay to each member. Each identity of a server relays only to its own
-// peers, and a member's program may name other servers than ours.
-
-const LINKED_SERVERS = 16
-const SIGN_HEARTBEATS = 2 // a server takes only every second join
-
-class Relays {
-  #core
-  #entries
-  #linked = new Map() // by endpoint: the servers that are no entries, but whose joins one passes on
-  #signs = new Map() // by peer ID: when each server last introduced it, or relayed its message
-
-  /**
-   * @param {Core} core
-   * @param {Entry[]} entries
-   */
-  constructor(core, entries) {
-    this.#core = core
-    this.#entries = entries
-  }
-
-  /** @type {(packet: Decoded, from: Endpoint) => void} */
-  read(packet, from) {
-    const entry = findAt(this.#entries, from)
-    const linked = this.findLinked(from)
-    if (linked) linked.lastUpdate = Date.now()
-    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
-    const server = entry ?? linked
-    if (server && packet.type === INTRO) this.#addSign(packet.message?.requesterPeerId, server)
-    if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
-  }
-
-  /**
-   * A member without a NAT also names itself as a rendezvous peer, but is no server.
-   * @type {(at: Endpoint) => Partner | undefined}
-   */
-  findLinked(at) {
-    const server = this.#linked.get(endpointOf(at))
-    const listed = server && this.#core.getPeer(server.peerId)
-    return listed && isMemberOfRoom(listed) ? undefined : server
-  }
-
-  /**
-   * Returns the given relay, unless only another server is known to reach the member.
-   * @type {(peerId: string, relay: Partner) => Partner}
-   */
-  choose(peerId, relay) {
-    const known = [...this.#readSigns(peerId).keys()].filter(each => !isLost(this.#core, each))
-    return known.includes(relay) ? relay : (known[0] ?? relay)
-  }
-
-  /** After a move, only the servers that we hear from again know our endpoint. */
-  forgetSigns() {
-    this.#signs.clear()
-  }
-
-  /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
-  #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
-    const isValid = typeof address === 'string' && Number.isInteger(port)
-    if (!isValid || findAt(this.#entries, { address, port })) return
-    const key = endpointOf({ address, port })
-    const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
-    server.peerId = peerId
-    setNewest(this.#linked, key, server, LINKED_SERVERS)
-  }
-
-  /** @type {(peerId: string, server: Partner) => void} */
-  #addSign(peerId, server) {
-    const signs = this.#readSigns(peerId).set(server, steadyMs())
-    setNewest(this.#signs, peerId, signs, REMEMBERED_MEMBERS)
-  }
-
-  /** @type {(peerId: string) => Map<Partner, number>} only the recent ones */
-  #readSigns(peerId) {
-    const sinceMs = steadyMs() - SIGN_HEARTBEATS * this.#core.config.keepalive
-    return new Map([...(this.#signs.get(peerId) ?? [])].filter(([, atMs]) => atMs >= sinceMs))
-  }
-}
-
-// --- retries.js ---
-// Keeps a pair whose punches fail from repeating them every minute.
-
-const PUNCHING = [NAT.STRATEGY_TRAVERSAL_OPEN, NAT.STRATEGY_TRAVERSAL_CONNECT]
-const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
-const FALLBACK_MS = 3000 // by then the peer has taken the relay
-const PAUSE_HEARTBEATS = 60
-
-/**
- * 0.5.4 removes an idle relayed partner, and punches again at the next introduction. The two ends
- * do so at different times, so a NAT that forgets quickly makes each attempt fail. After two
- * failures, a pair gets one attempt in PAUSE_HEARTBEATS, until either end has another address.
- *
- * A NAT may show each entry another address. The end behind it then pauses first, and takes the
- * relay at once. So our punch has also failed if the partner arrives through the relay meanwhile.
- * @type {(core: Core, entries: Entry[]) => Wrapper}
- */
-function pauseFailingPunches(core, entries) {
-  const countFailure = (peerId, key) => {
-    const partner = core.getPeer(peerId)
-    const isDirect = partner && !partner.proxy && !findAt(entries, partner)
-    if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
-  }
-
-  return (introduce, ...values) => {
-    const [packet, port, address, data, progress] = values
-    const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
-    const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
-    const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
-    if (progress || !needsPunch || core.getPeer(peerId)) return introduce(...values)
-    const key = `punch ${core.address} ${itsAddress} ${peerId}`
-    if (core.gate.get(key) > PAUSE_HEARTBEATS) {
-      return introduce(packet, port, address, data, { attempts: FALLBACK_ATTEMPTS })
-    }
-    const wasTrying = isTrying()
-    const attempt = introduce(packet, port, address, data)
-    if (isTrying() && !wasTrying) core._setTimeout(() => countFailure(peerId, key), FALLBACK_MS)
-    return attempt
-  }
-}
-
-// --- rooms.js ---
-// Lets the members of each room meet.
-
-const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
-const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
-
-/**
- * Members of two linked servers may be introduced in only one of their rooms. Then only their own
- * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
- * @type {(core: Core, packet: Decoded, from: Endpoint) => boolean}
- */
-function isOwnJoinOfPartner(core, { type, message }, from) {
-  const partner = type === JOIN && core.getPeer(message?.requesterPeerId)
-  return Boolean(partner && findAt([partner], from) && !message.rendezvousRequesterPeerId)
-}
-
-/**
- * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
- * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
- * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet that we believe
- */
-async function meetInEveryRoom(peer, core, packet) {
-  const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
-  const { type, usr3 } = packet
-  const namesMember =
-    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
-  if (!namesMember) return
-  const members = peer.subclusters.get(packet.subclusterId.toString('base64'))?.peers
-  if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
-  const peerId = packet.message?.requesterPeerId
-  for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
-  const partner = core.getPeer(peerId)
-  const isNew = partner?.write && members.get(peerId)?._peer !== partner
-  if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
-}
-
-/**
- * A room may name another cluster, but its events still carry that of the peer. A server sends them
- * only to those who have joined the room there.
- * @type {(core: Core) => Wrapper}
- */
-function joinInOwnCluster(core) {
-  const own = Buffer.from(core.clusterId ?? '')
-  return (join, sharedKey, room) => {
-    const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
-    if (isElsewhere) join(sharedKey)
-    return join(sharedKey, room)
-  }
-}
-
-// --- saved.js ---
-// What we add to the peer's saved state.
-
-const SHORT_ID_DIGITS = 12
-
-/** @type {(packet: Decoded) => string} */
-function shortenId(packet) {
-  return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
-}
-
-/**
- * The value goes into `config`, because the peer restores no further key of a state.
- * @type {(core: Core, key: string, read: () => unknown) => void}
- */
-function addToSavedState(core, key, read) {
-  Object.defineProperty(core.config, key, { enumerable: true, configurable: true, get: read })
-}
-
-// --- sent.js ---
-// What `sent()` can wait for, and the errors of `sent()` and `emit()`.
-//
-// Whoever sends a message registers the result of its `emit()` here, with the message's outcome.
-
-const MESSAGE_BYTES = 8_000_000 // as in srpnode's own clients
-
-/** The text for each code. Any outcome but `confirmed` is such a code. */
-const SEND_ERRORS = {
-  too_large: 'A message may have at most 8 MB. Shrink it, or split it into several.',
-  outbox_full: 'Too many events wait for a server. Await sent(peer), and emit this one again.',
-  unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
-  expired: "The event's ttl has passed before a server confirmed it. Emit it again if needed.",
-  closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
-}
-
-/** @type {WeakMap<object, () => Promise<string | Error>>} */
-const sendings = new WeakMap()
-
-/**
- * @param {object} subject a peer, or the result of an `emit()`
- * @param {() => Promise<string | Error>} awaitOutcome resolves to `confirmed`, to a code of the
- *   table above, or to the error for `sent()`
- */
-function trackSending(subject, awaitOutcome) {
-  sendings.set(subject, awaitOutcome)
-}
-
-/** @type {(subject: unknown) => Promise<void>} */
-async function awaitSending(subject) {
-  const awaitOutcome = sendings.get(/** @type {object} */ (await subject))
-  if (!awaitOutcome) {
-    throw new TypeError('sent() needs the result of `await connect()`, or that of an emit()')
-  }
-  const outcome = await awaitOutcome()
-  if (outcome instanceof Error) throw outcome
-  if (outcome !== 'confirmed') throw makeSendError(outcome)
-}
-
-/** @type {(code: string, text?: string) => Error} */
-function makeSendError(code, text = SEND_ERRORS[code]) {
-  return Object.assign(new Error(text), { code })
-}
-
-/** @param {number} bytes of a payload, before it is sealed */
-function checkMessageSize(bytes) {
-  if (bytes > MESSAGE_BYTES) throw makeSendError('too_large')
-}
-
-// --- servers.js ---
-// Finds the entries that respond.
-
-const DISCOVERY_ENTRIES = 2
-const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
-const PROBE_TICKS = 3
-const NO_CLUSTER = 'AA==' // what a server's connection ping names
-
-/** @type {(core: Core, other: Partner) => boolean} */
-function isSilent(core, other) {
-  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
-}
-
-/** @type {(core: Core, other: Partner) => boolean} */
-function isLost(core, other) {
-  return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
-}
-
-/**
- * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
- * @type {(other: Partner) => boolean}
- */
-function isMemberOfRoom(other) {
-  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
-}
-
-/**
- * After the clock is set back, a time in the future would hide a silence.
- * @param {Core} core
- */
-function correctFutureTimes(core) {
-  for (const each of [core, ...core.peers]) each.lastUpdate = Math.min(each.lastUpdate, Date.now())
-}
-
-/**
- * All members prefer the same entry, so that it knows both ends of a relayed pair.
- * @type {(core: Core, entries: Entry[]) => Entry | undefined}
- */
-function findLive(core, entries) {
-  return entries.find(entry => !isLost(core, entry))
-}
-
-/**
- * Returns a function that finds out within PROBE_TICKS whether an entry has died. If no other
- * server responds either, the fault is probably ours, and nothing changes.
- * @type {(core: Core, entries: Entry[]) => (entry: Entry) => Promise<void>}
- */
-function makeProbe(core, entries) {
-  const probed = new Set()
-  return async entry => {
-    const isElsewhere = other => other.address !== entry.address && !isLost(core, other)
-    if (probed.has(entry) || !isOnline() || !entries.some(isElsewhere)) return
-    probed.add(entry)
-    const askedMs = Date.now()
-    const isDead = other => other.lastUpdate < askedMs
-    for (let tick = 0; tick < PROBE_TICKS && isDead(entry); tick++) {
-      for (const other of tick === 0 ? [entry] : entries) other.ping(core)
-      await waitOneTick(core)
-    }
-    if (isDead(entry)) skipEntries(entries, isDead)
-    probed.delete(entry)
-  }
-}
-
-/**
- * The peer sends joins and events to a dead entry for two minutes, and probes it for ever.
- * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
- */
-function skipEntries(entries, isDead) {
-  if (!canSpare(entries, isDead)) return
-  for (const entry of entries.filter(isDead)) entry.skipUntilHeard()
-}
-
-/** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
-function canSpare(entries, isDead) {
-  return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
-}
-
-/**
- * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
- * server pings us from a new address, and we would never look that address up.
- * @type {(core: Core, entries: Entry[]) => Wrapper}
- */
-function creditEntriesByAddress(core, entries) {
-  return async (accept, ...values) => {
-    const [, peerId, port, address] = values
-    const named = core.getPeer(peerId)
-    const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
-    if (!isElsewhere) await accept(...values)
-  }
-}
-
-// --- sharing.js ---
+// --- sending/sharing.js ---
 // Gives the members the events that the outbox holds back, while no server responds.
 //
 // A silent server may mean that our own line is down. An event that we sent now could then be the
@@ -4774,176 +5224,7 @@ class Sharing {
   }
 }
 
-// --- signatures.js ---
-// Makes `packet.verified` mean that the holder of the key in `usr2` has sent this payload, under
-// this name, to this room, as an event or as a direct message to this member.
-//
-// The peer signs only the payload, from its 65th byte on, so one signature fits all short events.
-// It also lets anybody test guesses of those bytes. We sign a hash under the room's key instead.
-
-const SIGNATURE_BYTES = 64
-const PUBLIC_KEY_BYTES = 32
-const STATEMENT_LABEL = 'srpnode\0message' // the key also signs other statements
-const MASKED_BIT = 0x80 // in the last byte; Ed25519 never sets it
-
-/** @type {(roomKey: Uint8Array, type: number, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
-function makeStatement(roomKey, type, { clusterId, usr1, usr3, usr4 }, sealed) {
-  const named = type === STREAM ? [clusterId, usr1, usr3, usr4] : [clusterId, usr1]
-  const withLengths = named.flatMap(field => [[field.length], field])
-  const covered = Buffer.concat([[type], ...withLengths, sealed].map(part => Buffer.from(part)))
-  const hash = sodium.crypto_generichash(SIGNATURE_BYTES, covered, roomKey)
-  return Buffer.concat([Buffer.from(STATEMENT_LABEL), Buffer.from(hash)])
-}
-
-/** @type {(core: Core, signing: Signing) => Wrapper} */
-function signMessages(core, { privateKey, sendsClear }) {
-  return (split, kind, sealed, fields) => {
-    if (sendsClear || !fields.sig) return split(kind, sealed, fields)
-    const statement = makeStatement(findRoomKey(core, fields), kind.type, fields, sealed)
-    const sig = Buffer.from(sodium.crypto_sign_detached(statement, privateKey))
-    return split(kind, sealed, { ...fields, sig })
-  }
-}
-
-/**
- * The handlers get a copy, because the cache may hold the packet. The peer then checks whatever
- * signature the copy has, by its own rule.
- * @type {(core: Core, signing: Signing) => Wrapper}
- */
-function verifyMessages(core, { acceptsClear }) {
-  return (deliver, packet, ...rest) => {
-    const copy = Packet.from(packet.copy()) // rc.8 would copy an untyped packet again
-    const roomKey = findRoomKey(core, packet)
-    if (roomKey && isSigned(roomKey, packet)) copy.verified = true
-    const needsPeersCheck = roomKey && acceptsClear && !copy.verified
-    copy.sig = needsPeersCheck ? unmask(roomKey, packet) : Buffer.alloc(0)
-    return deliver(copy, ...rest)
-  }
-}
-
-/** @type {(roomKey: Uint8Array, packet: Decoded) => boolean} */
-function isSigned(roomKey, packet) {
-  const { type, sig, usr2, message } = packet
-  if (sig.length !== SIGNATURE_BYTES || usr2.length !== PUBLIC_KEY_BYTES) return false
-  if (!(message instanceof Uint8Array)) return false // the peer has parsed a stranger's JSON
-  const statement = makeStatement(roomKey, type, packet, message)
-  return sodium.crypto_sign_verify_detached(sig, statement, usr2)
-}
-
-/**
- * The module of 0.19.0 has XORed the peer's signature with a keyed hash of the sealed payload.
- * @type {(roomKey: Uint8Array, packet: Decoded) => Uint8Array}
- */
-function unmask(roomKey, { sig, message }) {
-  const isMasked = sig[SIGNATURE_BYTES - 1] & MASKED_BIT
-  if (!isMasked || !(message instanceof Uint8Array)) return sig
-  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, message, roomKey)
-  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
-  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
-}
-
-/** @type {(keys: {publicKey: Uint8Array, privateKey: Uint8Array}, setting: unknown) => Signing} */
-function readSigning({ publicKey, privateKey }, clearSignatures) {
-  const acceptsClear = Boolean(clearSignatures)
-  const sendsClear = acceptsClear && clearSignatures !== 'accept'
-  return { key: publicKey, privateKey, acceptsClear, sendsClear }
-}
-
-// --- start.js ---
-// Creates the peer, also from stored options or a saved state.
-
-let lastStart = Promise.resolve()
-
-/**
- * Returns the peer, and the `Peer` object behind it as `core` if this call has created one.
- * @param {any} options
- * @param {Entry[]} entries
- * @param {(core: Core) => void} onCore is called before the peer binds its ports
- * @returns {Promise<{peer: Bus, core?: Core}>}
- */
-function startPeer(options, entries, onCore) {
-  // 0.5.4 means to have one peer in a page, but creates two if the calls overlap. rc.8 may have
-  // several, so its next start waits only until this one has read its options.
-  const earlier = lastStart
-  let release
-  lastStart = new Promise(resolve => (release = resolve))
-  const onCreated = (/** @type {Core} */ core) => {
-    if (core.dgram) release()
-    onCore(core)
-  }
-  return earlier.then(() => createPeer(options, entries, onCreated)).finally(release)
-}
-
-/** @type {typeof startPeer} */
-async function createPeer(options, entries, onCore) {
-  // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
-  const config = options.config ?? options
-  config.peers = entries.filter(entry => entry.address)
-  restoreBuffer(options, 'clusterId')
-  restoreBuffer(config, 'clusterId')
-
-  // The core takes its options as properties. rc.8 must run it outside its worker thread.
-  let core
-  options.worker = false
-  config._listen = function () {
-    core = this
-    delete core._listen
-    removeOurKeys(core.config)
-    restoreCache(core)
-    onCore(core)
-    return listen(core)
-  }
-  const peer = await network(options).finally(() => removeOurKeys(config))
-  return { peer, core }
-}
-
-/**
- * The state could not be saved with these keys.
- * @param {any} config
- */
-function removeOurKeys(config) {
-  delete config.peers
-  delete config._listen
-}
-
-/**
- * IndexedDB returns a buffer as a plain Uint8Array, and JSON as an object.
- * @type {(holder: any, key: string) => void}
- */
-function restoreBuffer(holder, key) {
-  const value = holder[key]
-  if (value instanceof Uint8Array || value?.type === 'Buffer') holder[key] = Buffer.from(value)
-}
-
-/** @param {Core} core */
-function restoreCache(core) {
-  for (const [id, packet] of core.cache.data) {
-    for (const key of Object.keys(packet)) restoreBuffer(packet, key)
-    if (id in core.unpublished) packet.hops = 0 // so the outbox takes it for a new event
-  }
-}
-
-/**
- * After a reload, the runtime keeps the ports of the old page bound.
- * @type {(core: Core) => Promise<void>}
- */
-function listen(core) {
-  return new Promise((resolve, reject) => {
-    for (const socket of [core.socket, core.probeSocket]) {
-      const bind = socket.bind.bind(socket)
-      socket.bind = port =>
-        bind(port, error => {
-          if (error && !port) return reject(error)
-          if (!error) return
-          warnOnce('a port that the options name is in use, so the peer takes a free one.')
-          socket.bind(0)
-        })
-    }
-    core._listen().then(resolve, reject)
-  })
-}
-
-// --- storage.js ---
+// --- sending/storage.js ---
 // The outbox's copy on the device, which all windows and users of an application share.
 //
 // An event is stored whole or not at all, and never in place of another. A small one goes to
@@ -5255,7 +5536,7 @@ function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
   }
 }
 
-// --- uploads.js ---
+// --- sending/uploads.js ---
 // Sends a server the packets that the outbox owes it, in order, and as fast as the line allows.
 //
 //   idle      While packets are owed, we ping a server once a tick. That also lets a server that
@@ -5486,242 +5767,7 @@ function listIds(ids) {
   return ids.join(' ')
 }
 
-// --- verdict.js ---
-// Whether one entry admits the program.
-
-const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
-const DENIED = 'denied' // a refusal of the token, for any reason
-const QUOTA_CODE = 8
-const DENIAL_CODES = {
-  3: 'token_invalid',
-  4: 'token_expired',
-  5: 'token_revoked',
-  6: 'subject_full',
-  7: 'node_full'
-}
-// The packet ID of a server's pong has the label, its traits, and a mark with these bits.
-const LABEL = 'srp1'
-const FEATURES_AT = 18
-const LABEL_AT = 20
-const TRAITS_AT = 24
-const MARK_AT = 25
-const MARK_CHECKS_TOKENS = 0x01
-const MARK_ADMITTED = 0x02
-const MARK_CLUSTER_REFUSED = 0x20
-const MARK_APPLICATION_FULL = 0x40
-const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
-const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
-
-/**
- * The states are admitted, in doubt and refused.
- *
- * Anybody can forge a pong, so one without our challenge can only put the verdict in doubt. The
- * entry then gets the challenge once a tick. One echo without a refusal admits us, and REFUSALS
- * echoes with the same refusal refuse us. One echo is enough for the quota, which is told seldom.
- */
-class Verdict {
-  /** A server forgets the rooms of a peer that it has not admitted. */
-  needsJoin = false
-  isInDoubt = false
-  doubtedMs = 0
-  lastPongMs = 0
-  /** @type {number | undefined} the server's bits, such as TAKES_LISTS, from its first pong on */
-  features
-  #shown // the refusal in the last echo
-  #refusals = 0
-  #countedMs = 0
-  #denialCode
-
-  get isAdmitted() {
-    return !this.#shown && !this.isInDoubt
-  }
-
-  get isDenied() {
-    return this.#believed === DENIED
-  }
-
-  /** @returns {string | undefined} its code, or a general one if the server has told none */
-  get refusal() {
-    return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
-  }
-
-  /** The refusal `cluster` may concern only one of several rooms. */
-  get refusesAll() {
-    return Boolean(this.#believed) && this.#believed !== 'cluster'
-  }
-
-  get #believed() {
-    return this.#refusals >= REFUSALS ? this.#shown : undefined
-  }
-
-  doubt() {
-    this.isInDoubt = true
-    this.doubtedMs = steadyMs()
-  }
-
-  /** Earlier refusals say nothing about a new token or a new address. */
-  reset() {
-    this.#refusals = 0
-    this.doubt()
-  }
-
-  /** @type {(pong: Decoded, isEchoed: boolean) => void} */
-  readPong(pong, isEchoed) {
-    this.lastPongMs = steadyMs()
-    const shown = readRefusal(pong)
-    const isNews = shown !== this.#believed
-    if (pong.message.rejected === undefined) this.features = readFeatures(pong)
-    else this.#denialCode = DENIAL_CODES[pong.usr1[0]]
-    if (!isEchoed) {
-      if (isNews) this.doubt()
-      return
-    }
-    // A forged join can cause the mark of a refused join. A real join then clears it.
-    if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
-    if (shown !== this.#shown) this.#refusals = 0
-    this.#countEcho()
-    if (shown === 'quota') this.#refusals = REFUSALS
-    this.#shown = shown
-    this.isInDoubt = Boolean(shown) && !this.#believed
-  }
-
-  /** A stalled line delivers many echoes at once, before we could answer any with our proof. */
-  #countEcho() {
-    if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
-    this.#refusals += 1
-    this.#countedMs = steadyMs()
-  }
-}
-
-/** @type {(pong: Decoded) => boolean} */
-function showsQuota(pong) {
-  return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
-}
-
-/** @type {(pong: Decoded) => {traits: number, mark: number}} */
-function readTrailer({ packetId }) {
-  const hasLabel = packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length) === LABEL
-  return hasLabel
-    ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
-    : { traits: 0, mark: 0 }
-}
-
-/** @type {(pong: Decoded) => number} */
-function readFeatures(pong) {
-  const [high, low] = pong.packetId.subarray(FEATURES_AT)
-  return readTrailer(pong).mark & MARK_FEATURES ? (high << 8) | low : 0
-}
-
-/** @type {(pong: Decoded) => string | undefined} */
-function readRefusal(pong) {
-  if (showsQuota(pong)) return 'quota'
-  const { mark } = readTrailer(pong)
-  if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
-  if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
-  if (mark & MARK_APPLICATION_FULL) return 'application_full'
-}
-
-// --- visits.js ---
-// Remembers how far the program has read each room, so that its next start continues there.
-//
-// All times are seconds of the servers' wall clock. Each room has three:
-//
-//   completeS  We have had all packets that arrived before it.
-//   sinceS     The next start begins there: at the first unread packet, but at least six hours
-//              back. 0 makes a first visit.
-//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
-//
-// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
-
-const ROOMS_MAX = 256
-const TIME_MAX = 2 ** 32 - 1
-
-class Visits {
-  #core
-  #credential
-  #hasState
-  #signingKey
-  /** @type {Reader | undefined} */
-  #reader
-  /** @type {Record<string, Times>} */
-  #rooms = {}
-  #isStoreDue = false
-
-  /**
-   * @param {Core} core
-   * @param {TokenSupply} credential
-   * @param {boolean} hasState
-   * @param {Uint8Array} signingKey our public one
-   */
-  constructor(core, credential, hasState, signingKey) {
-    this.#signingKey = signingKey
-    this.#core = core
-    this.#credential = credential
-    this.#hasState = hasState
-    if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
-    addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
-  }
-
-  /** Until a token function has responded, we do not know whose times apply. */
-  get awaitsUser() {
-    return !this.#hasState && this.#credential.user === undefined && this.#credential.isAwaited
-  }
-
-  /** Loads the times of the current user. Returns whether that is another one than before. */
-  followUser() {
-    const reader = nameReader(this.#core.peerId, this.#signingKey, this.#credential.token?.user)
-    if (this.#hasState || reader.keys[0] === this.#reader?.keys[0]) return false
-    this.#reader = reader
-    this.#rooms = selectRecent(loadReader(reader))
-    // This start has forgotten no IDs.
-    for (const times of Object.values(this.#rooms)) times.floorS = 0
-    return true
-  }
-
-  /** @type {(room: string) => Times} it follows the later changes */
-  open(room) {
-    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
-  }
-
-  /**
-   * Only the last page may turn the times back, which follows a clock that was set back.
-   * @type {(times: Times, listing: Listing) => void} for a page that we have finished
-   */
-  advance(times, { hasMore, completeS, sinceS }) {
-    if (hasMore && completeS < times.completeS) return
-    Object.assign(times, { completeS, sinceS, floorS: Math.min(times.floorS, completeS) })
-    if (this.#hasState || this.#isStoreDue) return
-    this.#isStoreDue = true
-    this.#core._setTimeout(() => this.#store(), TICK_MS) // once for all rooms of a heartbeat
-  }
-
-  #store() {
-    this.#isStoreDue = false
-    const rooms = selectRecent(this.#rooms)
-    const [newest] = Object.values(rooms)
-    if (newest) storeReader(this.#reader, { lastS: newest.completeS, rooms })
-  }
-
-  /** We have forgotten IDs, so we would take earlier packets for new. */
-  closePast() {
-    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
-  }
-}
-
-/**
- * Returns a copy of the rooms that are worth keeping, newest first.
- * @type {(rooms: Record<string, Times> | undefined) => Record<string, Times>}
- */
-function selectRecent(rooms) {
-  const isTime = value => Number.isInteger(value) && value >= 0 && value <= TIME_MAX
-  const isSound = times => [times?.sinceS, times?.completeS, times?.floorS].every(isTime)
-  const read = Object.entries(rooms ?? {}).filter(([, times]) => isSound(times) && times.completeS)
-  read.sort(([, one], [, other]) => other.completeS - one.completeS)
-  const recent = read.filter(([, times]) => times.completeS > read[0][1].completeS - KEPT_S)
-  return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
-}
-
-// --- waiting.js ---
+// --- sending/waiting.js ---
 // An event in the outbox, and its packets.
 
 /** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
@@ -5855,7 +5901,780 @@ function isTooLate({ addedMs, ttlMs }) {
   return ttlMs !== Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
 }
 
-// --- walk.js ---
+// --- catchup/catchup.js ---
+// Fetches the events that the program lacks.
+//
+// An event that a server holds reaches the program, however long that was away. Only the device
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
+// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
+// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
+// event begins walks too. This file has what the walks of all rooms share.
+
+const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
+const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+
+class CatchUp {
+  window = new RequestWindow()
+  #core
+  #eviction
+  #visits
+  #largeEvents
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {Map<string, Walk>} by room */
+  #walks = new Map()
+  /** @type {Set<Waiter>} */
+  #waiters = new Set()
+  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
+  #pageless = new WeakSet()
+  #noticedMs = -Infinity
+
+  /**
+   * @param {Core} core
+   * @param {Eviction} eviction
+   * @param {Visits} visits
+   * @param {LargeEvents} largeEvents
+   */
+  constructor(core, eviction, visits, largeEvents) {
+    this.#core = core
+    this.#eviction = eviction
+    this.#visits = visits
+    this.#largeEvents = largeEvents
+  }
+
+  /** @param {RoomIds} join our own */
+  begin({ clusterId, subclusterId }) {
+    this.#followUser()
+    const key = nameRoom({ clusterId, subclusterId })
+    if (!this.#walks.has(key)) {
+      const room = { clusterId, subclusterId }
+      this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
+    }
+    this.#walks.get(key).begin()
+  }
+
+  /** Each user has times of their own, so a new one begins all walks anew. */
+  #followUser() {
+    if (!this.#visits.followUser()) return
+    const rooms = [...this.#walks.values()].map(each => each.room)
+    this.#walks.clear()
+    for (const room of rooms) this.begin(room)
+  }
+
+  /**
+   * Waits for the end of a walk whose last page we request from now on.
+   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
+   */
+  async awaitEnd(subclusterId) {
+    if (this.#core.closing) return 'closed'
+    const outcome = await new Promise(settle => {
+      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
+      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+    })
+    if (outcome !== 'complete') return outcome
+    await this.#largeEvents.awaitDeliveries()
+    // The peer opens each event in a promise of its own.
+    if (!this.#core.closing) await new Promise(resolve => this.#core._setTimeout(resolve, 0))
+    return outcome
+  }
+
+  /** @type {(room: RoomIds) => Waiter[]} */
+  #listWaiters({ subclusterId }) {
+    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
+  noteEnd(room, askedMs) {
+    // The room's events carry the peer's cluster, also if the program has joined it in another one.
+    if (!Buffer.from(room.clusterId).equals(Buffer.from(this.#core.clusterId ?? ''))) return
+    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
+    this.#release(served, 'complete')
+  }
+
+  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
+  #release(waiters, outcome) {
+    for (const waiter of waiters) {
+      this.#waiters.delete(waiter)
+      waiter.settle(outcome)
+    }
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    this.#release([...this.#waiters], 'closed')
+    return close()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const isGrowing = ({ grownMs }) =>
+      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
+    const isAwaited = room => this.#listWaiters(room).length > 0
+    this.#resumeWalks(({ room }) => isAwaited(room) || this.listUnfinished(room).some(isGrowing))
+
+    const servers = this.#core.peers.filter(each => each.indexed)
+    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
+    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
+  }
+
+  /** @param {(walk: Walk) => boolean} isDue */
+  #resumeWalks(isDue) {
+    if (!this.#core.natType) return // the peer would drop the responses
+    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
+  }
+
+  /** @type {(pong: Decoded, from: Endpoint) => void} */
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) {
+      this.#sources.delete(server)
+      this.#pageless.add(server)
+      return
+    }
+    this.#pageless.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, { server })
+    Object.assign(this.#sources.get(server), { cookie: pong.clock, skewS: readSkewS(pong) })
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    if (this.#visits.awaitsUser) return
+    this.#followUser()
+    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
+    if (!walk) return
+    liftRateLimit(this.#core, from) // we have asked for these packets
+    walk.readListing(listing)
+  }
+
+  /** @returns {Source[]} those that respond, and admit us */
+  listSources() {
+    const live = this.#core.peers.filter(each => this.#sources.has(each))
+    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
+  }
+
+  countWalks() {
+    return [...this.#walks.values()].filter(each => each.isUnderWay).length
+  }
+
+  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
+  listUnknown(ids) {
+    const isElsewhere = id => this.#eviction.hasDropped(id) || this.#largeEvents.has(id)
+    const unknown = new Set(ids.filter(id => !isElsewhere(id)))
+    for (const id of this.#core.cache.data.keys()) {
+      if (unknown.size === 0) break
+      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
+    }
+    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
+  }
+
+  /** @param {RoomIds} room */
+  listUnfinished(room) {
+    return this.#largeEvents.listUnfinished(room)
+  }
+
+  reportGap() {
+    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
+    this.#noticedMs = steadyMs()
+    const text = 'the server does not reach back far enough, so events may be missing.'
+    reportError(this.#core, text, { code: 'events_missed' })
+  }
+}
+
+/** @type {(room: RoomIds) => string} */
+function nameRoom({ clusterId, subclusterId }) {
+  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
+  return `${shorten(clusterId)} ${shorten(subclusterId)}`
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function takeListings(catchUp) {
+  return async (onSync, packet, port, address) => {
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    if (listing) catchUp.readListing(listing, { address, port })
+  }
+}
+
+// --- catchup/comparisons.js ---
+// Limits a comparison of caches with a member to the rooms that the two have in common.
+//
+// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+
+const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
+
+/**
+ * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
+ * command whose ttl has passed.
+ * @type {(core: Core) => Wrapper}
+ */
+function withholdRetained(core) {
+  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
+  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
+  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
+  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
+  return (isCurrent, packet) => restrict(isCurrent)(packet)
+}
+
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+function offerCommonRooms(core, entries, gossip) {
+  return async (sync, to, sinceMs) => {
+    const other = typeof to === 'string' ? core.getPeer(to) : to
+    gossip.noteComparison(other)
+    const isRequested = sinceMs === undefined // by the program, or by us
+    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
+    // For a relayed partner, the peer would compare its cache with the server, again and again.
+    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
+    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
+  }
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} */
+function compareCommonRooms(core, gossip) {
+  return async (onSync, packet, port, address) => {
+    const other = findAt(core.peers, { address, port })
+    gossip.noteComparison({ address, port })
+    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
+    if (gossip.isStranger(other)) return
+    const restricted = restrictTo(other, core, gossip)
+    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
+  }
+}
+
+/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
+function isLimitedFor(other, gossip) {
+  return Boolean(other) && !other.indexed && gossip.isLimited
+}
+
+/**
+ * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
+ * Several comparisons may run at once, so the core keeps its own.
+ * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
+ */
+function restrictTo(other, core, gossip) {
+  // The partner gets our large events from a server, at its own pace.
+  const isShared = packet => gossip.isMember(other, packet) && packet.index <= GOSSIPED_FRAGMENTS
+  const restrict = isCurrent => packet => isCurrent(packet) && isShared(packet)
+  const predicate = core.dgram
+    ? ms => restrict(core.cachePredicate(ms))
+    : restrict(core.cachePredicate)
+  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
+}
+
+// --- catchup/eviction.js ---
+// Keeps a full cache quiet.
+//
+// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
+// same, for ever. We drop the oldest packets instead, and send nothing.
+//
+// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
+// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
+// IDs, we no longer ask the servers for packets of that time (visits.js).
+
+const EVICTED_SHARE = 1 / 8
+const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
+
+class Eviction {
+  #cache
+  #ids
+  #visits
+
+  /**
+   * @param {Core} core
+   * @param {Visits} visits
+   * @param {boolean} hasState
+   */
+  constructor(core, visits, hasState) {
+    this.#visits = visits
+    this.#cache = core.cache
+    // A program that has kept only the `config` of its state expects all events again.
+    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
+    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
+  }
+
+  /** @param {string} id a short one */
+  hasDropped(id) {
+    return this.#ids.has(id)
+  }
+
+  /** Leaves room for one more packet. */
+  makeRoom() {
+    const { data, maxSize } = this.#cache
+    const excess = data.size - maxSize
+    if (excess < 0) return
+    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
+      data.delete(id)
+      this.remember(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
+  keep(packet) {
+    this.makeRoom()
+    this.#cache.data.set(packet.packetId.toString('hex'), packet)
+  }
+
+  /** @param {Decoded} packet one that leaves the cache, or never enters it */
+  remember(packet) {
+    this.#ids.add(shortenId(packet))
+    if (this.#ids.size <= REMEMBERED_IDS) return
+    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
+    this.#visits.closePast()
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function evictFirst(eviction) {
+  return (insert, id, packet) => {
+    eviction.makeRoom()
+    return insert(id, packet)
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function skipEvicted(eviction) {
+  return async (onPublish, packet, ...rest) => {
+    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
+  }
+}
+
+/**
+ * After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
+ * @type {Wrapper}
+ */
+async function skipExpired(mcast, packet, ...rest) {
+  const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
+  return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function rememberExpired(eviction) {
+  return (onDelete, packet) => {
+    eviction.remember(packet)
+    onDelete?.(packet) // from the program's options
+  }
+}
+
+// --- catchup/pages.js ---
+// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+
+const FIRST_CURSOR = '00'.repeat(8)
+const TOKEN_BYTES = 8
+const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
+const SERVES_PAGES = 0x80 // among the traits in a pong
+const REQUEST_LABEL = 8 // in `usr1`
+const LISTING_LABEL = 2
+const HAS_STATE = 1 // the flags of a request
+const FIRST_VISIT = 2
+const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
+const LISTING =
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
+
+/** @type {(pong: Decoded) => boolean} */
+function servesPages(pong) {
+  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
+function readSkewS({ packetId }) {
+  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
+}
+
+/** @type {(packet: Decoded) => boolean} of a sync packet */
+function isListing({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === LISTING_LABEL
+}
+
+/** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
+function encodeRequest(room, request) {
+  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit } = request
+  const flags = (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0)
+  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
+  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
+  const message = Buffer.from(text + toHex(flags, 1), 'hex')
+  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(packet: Decoded) => Listing | undefined} */
+function decodeListing({ message }) {
+  const fields = LISTING.exec(message?.toString('hex'))?.groups
+  if (!fields) return undefined
+  const { token, cursor, more, sent, tags, times } = fields
+  const ids = (tags.match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
+  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
+  const hasMore = more !== '00'
+  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+}
+
+// --- catchup/progress.js ---
+// Knows how far we have read one room, and so where each walk resumes.
+//
+// Within a start we have a place at each source: a cursor, before which we have had every packet,
+// and a time for a server that does not know the cursor. Between starts we keep only the room's
+// times (visits.js), because beginning at a time costs no more than some listings.
+//
+// A finished page moves the place and the times on, with four exceptions:
+//
+// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
+//   the cursor, and the next walk reads it all again.
+// * A server may say that each start reads everything, because the application has just got a
+//   `cache_retention`. If we have begun later, we begin again.
+// * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
+// * A start without a saved state has lost the fragments of an unfinished event. So the next start
+//   begins no later than it would have when we first saw that event.
+
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
+const ABSENCE_MS = 180_000 // without a listing
+const STALLED_MS = 60_000 // an event without a new fragment
+
+class Progress {
+  #visits
+  #times
+  /** @type {Partial<Times>} where a new place begins */
+  #start
+  #skewS = 0 // of the source that we are reading
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
+  #timesBefore = new WeakMap()
+  /** @type {WeakSet<Unfinished>} */
+  #judged = new WeakSet()
+  #hasSkipped = false
+  #listedMs = -Infinity
+
+  /**
+   * @param {Visits} visits
+   * @param {string} key of the room
+   */
+  constructor(visits, key) {
+    this.#visits = visits
+    this.#times = visits.open(key)
+    this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
+  }
+
+  /** @param {Source} source */
+  hasBegun(source) {
+    return this.#places.has(source)
+  }
+
+  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} for the next request */
+  resumeAt(source) {
+    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
+    const place = this.#places.get(source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(source, place)
+    this.#skewS = source.skewS
+    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
+    return {
+      cursor: place.cursor,
+      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
+      hasState: this.#visits.hasState,
+      isFirstVisit: this.#times.completeS === 0
+    }
+  }
+
+  /**
+   * Returns whether the server has lost packets that we lack.
+   * @type {(listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  noticeGap({ completeS, reachS, hasMore }, unfinished) {
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
+    if (completeS === 0) return false
+    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
+    this.#listedMs = steadyMs()
+    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
+    return broken.length > 0 || (wasAway && this.#isOutOfReach(this.#times, reachS))
+  }
+
+  /**
+   * Returns true once for an event whose fragments the server may have evicted.
+   * @type {(event: Unfinished, reachS: number) => boolean}
+   */
+  #judgeLost(event, reachS) {
+    if (this.#judged.has(event) || Date.now() - event.grownMs < STALLED_MS) return false
+    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
+    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
+    if (isLost || !hasHead(event)) this.#judged.add(event)
+    return isLost
+  }
+
+  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
+  #isOutOfReach(times, reachS) {
+    if (times.completeS === 0) return reachS === INCOMPLETE_S
+    return readTimeS(times, 'completeS', this.#skewS) < reachS
+  }
+
+  noteSkipped() {
+    this.#hasSkipped = true
+  }
+
+  /**
+   * Returns whether the page was the last one, and the source can have no older packet for us.
+   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  finishPage(source, listing, unfinished) {
+    const place = this.#places.get(source)
+    const { cursor, hasMore, completeS, sinceS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+      return false
+    }
+    if (sinceS === 0 && place.sinceS !== 0) {
+      this.#start = { sinceS }
+      Object.assign(place, { cursor: FIRST_CURSOR, sinceS })
+      return false
+    }
+    if (this.#hasSkipped) return !hasMore
+    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
+    const heldS = unfinished
+      .filter(hasHead)
+      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
+    const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
+    this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
+    return !hasMore
+  }
+}
+
+/** @type {(event: Unfinished) => boolean} */
+function hasHead({ parts }) {
+  return parts.has(0)
+}
+
+// --- catchup/readers.js ---
+// Keeps the visits of a program without a saved state in localStorage.
+//
+// All windows and users share that storage, but each must get the whole week. So each reader has a
+// key of its own, with the user of its token if it has one:
+//
+//   srpVisits PEER_ID USER              {rooms, lastS, owner, signer}: the times of visits.js, the
+//                                       newest of them, this key, and the public signing key
+//   srpVisits window INDEX SIGNER USER  a copy, if the program has drawn its peer ID in this start
+//   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
+//
+// Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
+// ID or key comes back, the program stores it, and the copy must not serve another user.
+
+const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
+const READER_KEY = 'srpVisits '
+const READERS_MAX = 32
+const DRAWN_IDS_MAX = 1024
+
+/** @type {Map<string, boolean>} peer IDs and public signing keys */
+const drawnIds = new Map()
+
+wrap(Encryption, 'createId', async (createId, seed) => {
+  const id = await createId(seed)
+  if (!seed) setNewest(drawnIds, id, true, DRAWN_IDS_MAX)
+  return id
+})
+
+// A further `await` would let subcluster() resolve before the peer has the room's keys.
+wrap(Encryption, 'createKeyPair', (createKeyPair, seed) => {
+  const made = createKeyPair(seed)
+  const note = ({ publicKey }) => setNewest(drawnIds, nameSigner(publicKey), true, DRAWN_IDS_MAX)
+  if (!seed) made.then(note, () => {}) // the caller gets the error
+  return made
+})
+
+/** @type {(publicKey: Uint8Array) => string} */
+function nameSigner(publicKey) {
+  return Buffer.from(publicKey).toString('hex')
+}
+
+/**
+ * The first of the reader's `keys` that has a value tells where to continue. `firstKey` had the
+ * copy in the start that drew the signing keys.
+ * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
+ */
+function nameReader(peerId, signingKey, user = '') {
+  const index = globalThis.__args?.index
+  const signer = nameSigner(signingKey)
+  const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
+  const own = makeKey(peerId)
+  if (!drawnIds.has(peerId) || !(index >= 0)) return { signer, keys: [own] }
+  const ofWindow = makeKey(`window ${index}`)
+  if (drawnIds.has(signer)) return { signer, keys: [own, ofWindow] }
+  return { signer, keys: [own, makeKey(`window ${index} ${signer}`)], firstKey: ofWindow }
+}
+
+/**
+ * Also deletes the other readers that have not come for a long time, or are too many.
+ * @type {(reader: Reader) => Record<string, Times> | undefined}
+ */
+function loadReader(reader) {
+  const { keys } = reader
+  claimFirstCopy(reader)
+  const readers = listKeys(READER_KEY).map(parseReader)
+  readers.sort((one, other) => other.lastS - one.lastS)
+  for (const [rank, { key, lastS, owner }] of readers.entries()) {
+    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
+    const isOurCopy = owner === keys[0]
+    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
+  }
+  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+}
+
+/**
+ * Moves the window's copy to the signer that has written it. One of 0.19.0 names no signer.
+ * @param {Reader} reader
+ */
+function claimFirstCopy({ keys, signer, firstKey }) {
+  const text = firstKey && readItem(firstKey)
+  if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
+  removeItem(firstKey)
+  if (!readItem(keys[1])) writeItem(keys[1], text)
+}
+
+/** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
+function parseReader(key) {
+  try {
+    const { lastS, owner, signer, rooms } = JSON.parse(readItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, signer, rooms }
+  } catch {
+    return { key, lastS: 0 } // a damaged value makes a first visit
+  }
+}
+
+/** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
+function storeReader({ keys, signer }, visits) {
+  const text = JSON.stringify({ ...visits, owner: keys[0], signer })
+  // If the storage is full, the next start gets more events again.
+  for (const key of keys) writeItem(key, text)
+}
+
+// --- catchup/visits.js ---
+// Remembers how far the program has read each room, so that its next start continues there.
+//
+// All times are seconds of the servers' wall clock. Each room has three:
+//
+//   completeS  We have had all packets that arrived before it.
+//   sinceS     The next start begins there: at the first unread packet, but at least six hours
+//              back. 0 gets all that the server has.
+//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
+//
+// A server's clock may have been ahead, or another server's may be behind. The next request would
+// then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
+// back by as much as this has fallen. If the device's clock was set instead, we only read more.
+//
+// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
+
+const ROOMS_MAX = 256
+const TIME_MAX = 2 ** 32 - 1
+const SKEW_SLACK_S = 60 // a smaller change may be a delay, and the six hours cover it
+
+class Visits {
+  #core
+  #credential
+  #hasState
+  #signingKey
+  /** @type {Reader | undefined} */
+  #reader
+  /** @type {Record<string, Times>} */
+  #rooms = {}
+  #isStoreDue = false
+
+  /**
+   * @param {Core} core
+   * @param {TokenSupply} credential
+   * @param {boolean} hasState
+   * @param {Uint8Array} signingKey our public one
+   */
+  constructor(core, credential, hasState, signingKey) {
+    this.#signingKey = signingKey
+    this.#core = core
+    this.#credential = credential
+    this.#hasState = hasState
+    if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
+    addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
+  }
+
+  get hasState() {
+    return this.#hasState
+  }
+
+  /** Until a token function has responded, we do not know whose times apply. */
+  get awaitsUser() {
+    return !this.#hasState && this.#credential.user === undefined && this.#credential.isAwaited
+  }
+
+  /** Loads the times of the current user. Returns whether that is another one than before. */
+  followUser() {
+    const reader = nameReader(this.#core.peerId, this.#signingKey, this.#credential.token?.user)
+    if (this.#hasState || reader.keys[0] === this.#reader?.keys[0]) return false
+    this.#reader = reader
+    this.#rooms = selectRecent(loadReader(reader))
+    // This start has forgotten no IDs.
+    for (const times of Object.values(this.#rooms)) times.floorS = 0
+    return true
+  }
+
+  /** @type {(room: string) => Times} it follows the later changes */
+  open(room) {
+    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
+  }
+
+  /**
+   * Only the last page may turn the times back, which follows a clock that was set back.
+   * @type {(times: Times, listing: Listing, skewS: number) => void} for a finished page
+   */
+  advance(times, { hasMore, completeS, sinceS }, skewS) {
+    if (hasMore && completeS < readTimeS(times, 'completeS', skewS)) return
+    const floorS = Math.min(readTimeS(times, 'floorS', skewS), completeS)
+    Object.assign(times, { completeS, sinceS, floorS, skewS })
+    if (this.#hasState || this.#isStoreDue) return
+    this.#isStoreDue = true
+    this.#core._setTimeout(() => this.#store(), TICK_MS) // once for all rooms of a heartbeat
+  }
+
+  #store() {
+    this.#isStoreDue = false
+    const rooms = selectRecent(this.#rooms)
+    const [newest] = Object.values(rooms)
+    if (newest) storeReader(this.#reader, { lastS: newest.completeS, rooms })
+  }
+
+  /** We have forgotten IDs, so we would take earlier packets for new. */
+  closePast() {
+    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
+  }
+}
+
+/**
+ * Returns one of the times for a server whose clock now has this skew.
+ * @type {(times: Partial<Times>, name: keyof Times, skewS: number) => number}
+ */
+function readTimeS(times, name, skewS) {
+  const setBackS = Math.round((times.skewS ?? skewS) - skewS)
+  const isMoved = times[name] !== 0 && setBackS > SKEW_SLACK_S
+  return isMoved ? Math.max(times[name] - setBackS, 1) : times[name]
+}
+
+/**
+ * Returns a copy of the rooms that are worth keeping, newest first.
+ * @type {(rooms: Record<string, Times> | undefined) => Record<string, Times>}
+ */
+function selectRecent(rooms) {
+  const isTime = value => Number.isInteger(value) && value >= 0 && value <= TIME_MAX
+  const isSound = times => [times?.sinceS, times?.completeS, times?.floorS].every(isTime)
+  const read = Object.entries(rooms ?? {}).filter(([, times]) => isSound(times) && times.completeS)
+  read.sort(([, one], [, other]) => other.completeS - one.completeS)
+  const recent = read.filter(([, times]) => times.completeS > read[0][1].completeS - KEPT_S)
+  return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
+}
+
+// --- catchup/walk.js ---
 // Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
 //
 // 1. We request the page, and the server lists the IDs of its packets.
@@ -6023,7 +6842,7 @@ function noteRoundTrip(source, sampleMs) {
   source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
 }
 
-// --- window.js ---
+// --- catchup/window.js ---
 // Decides how many packets the walks may request at once.
 //
 // A server sends them in one burst, and then the listing. A slow line with a short queue drops the
@@ -6052,4 +6871,413 @@ class RequestWindow {
     if (passed === 0) return // the request itself was lost
     this.#packets = Math.max(Math.min(passed * walks, this.#packets) - 1, WINDOW_MIN)
   }
+}
+
+// --- leftovers.js ---
+// Deletes what the peer would keep for ever.
+
+const LEFTOVER_MS = 120_000 // the peer counts its rates for each minute
+
+/**
+ * The peer has a rate for each sender. For each former partner, 0.5.4 has a connection, and rc.8
+ * the time of a comparison.
+ * @param {Core} core
+ */
+function dropLeftovers({ connections, peers, rates, syncs }) {
+  const isOld = ms => Date.now() - ms > LEFTOVER_MS
+  for (const [sender, rate] of rates) {
+    if (isOld(rate.mtime)) rates.delete(sender)
+  }
+  for (const partner of connections?.keys() ?? []) {
+    if (isOld(partner.lastUpdate) && !peers.includes(partner)) connections.delete(partner)
+  }
+  for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
+    if (isOld(comparedMs)) delete syncs[endpoint]
+  }
+}
+
+// --- start.js ---
+// Creates the peer, also from stored options or a saved state.
+
+let lastStart = Promise.resolve()
+
+/**
+ * Returns the peer, and the `Peer` object behind it as `core` if this call has created one.
+ * @param {any} options
+ * @param {Entry[]} entries
+ * @param {(core: Core) => void} onCore is called before the peer binds its ports
+ * @returns {Promise<{peer: Bus, core?: Core}>}
+ */
+function startPeer(options, entries, onCore) {
+  // 0.5.4 means to have one peer in a page, but creates two if the calls overlap. rc.8 may have
+  // several, so its next start waits only until this one has read its options.
+  const earlier = lastStart
+  let release
+  lastStart = new Promise(resolve => (release = resolve))
+  const onCreated = (/** @type {Core} */ core) => {
+    if (core.dgram) release()
+    onCore(core)
+  }
+  return earlier.then(() => createPeer(options, entries, onCreated)).finally(release)
+}
+
+/** @type {typeof startPeer} */
+async function createPeer(options, entries, onCore) {
+  // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
+  const config = options.config ?? options
+  config.peers = entries.filter(entry => entry.address)
+  restoreBuffer(options, 'clusterId')
+  restoreBuffer(config, 'clusterId')
+
+  // The core takes its options as properties. rc.8 must run it outside its worker thread.
+  let core
+  options.worker = false
+  config._listen = function () {
+    core = this
+    delete core._listen
+    removeOurKeys(core.config)
+    restoreCache(core)
+    onCore(core)
+    return listen(core)
+  }
+  const peer = await network(options).finally(() => removeOurKeys(config))
+  return { peer, core }
+}
+
+/**
+ * The state could not be saved with these keys.
+ * @param {any} config
+ */
+function removeOurKeys(config) {
+  delete config.peers
+  delete config._listen
+}
+
+/**
+ * IndexedDB returns a buffer as a plain Uint8Array, and JSON as an object.
+ * @type {(holder: any, key: string) => void}
+ */
+function restoreBuffer(holder, key) {
+  const value = holder[key]
+  if (value instanceof Uint8Array || value?.type === 'Buffer') holder[key] = Buffer.from(value)
+}
+
+/** @param {Core} core */
+function restoreCache(core) {
+  for (const [id, packet] of core.cache.data) {
+    for (const key of Object.keys(packet)) restoreBuffer(packet, key)
+    if (id in core.unpublished) packet.hops = 0 // so the outbox takes it for a new event
+  }
+}
+
+/**
+ * After a reload, the runtime keeps the ports of the old page bound.
+ * @type {(core: Core) => Promise<void>}
+ */
+function listen(core) {
+  return new Promise((resolve, reject) => {
+    for (const socket of [core.socket, core.probeSocket]) {
+      const bind = socket.bind.bind(socket)
+      socket.bind = port =>
+        bind(port, error => {
+          if (error && !port) return reject(error)
+          if (!error) return
+          warnOnce('a port that the options name is in use, so the peer takes a free one.')
+          socket.bind(0)
+        })
+    }
+    core._listen().then(resolve, reject)
+  })
+}
+
+// --- wiring.js ---
+// Creates the parts of the module, and connects them to Socket's peer.
+//
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Four functions below meet the peer:
+// wrapMethods() and wrapMessages() replace its methods, readPacket() sees each packet first, and
+// startChecks() starts the periodic checks, except that of pool.js. We change these parts of it:
+//
+// what we change         in              the fault behind it
+// ---------------------  --------------  ----------------------------------------------------------
+// At the start:
+// peers                  start.js        The peer contacts Socket's public servers.
+// _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
+//   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
+// clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
+// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
+//   createKeyPair                        the program.
+// getMetrics             wiring.js       rc.8 has this method only with its worker.
+// the limit of listeners wiring.js,      Ours, or one for each room, cause a warning about a leak.
+//                        members.js
+//
+// In wrapMethods() and wrapMessages():
+// send                   punches.js      All messages wait behind 1024 datagrams for each punch.
+//                        emits.js        One user's event would leave under the next one's token,
+//                                        and a late one with its whole ttl.
+//                        outgoing.js     The peer cannot prove a token, and often chooses a socket
+//                                        that the receiver does not know.
+// mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
+//                        outgoing.js     Events go to random peers and servers, which may be dead.
+//                        emits.js        A photo floods the line. A new event overtakes old ones.
+// publish                emits.js        Nothing limits an event, or tells what has become of it.
+// emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
+// getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
+//                                        joins and events.
+// join                   rooms.js        Events of a room in another cluster come only by gossip.
+//                        members.js      A server introduces a member long after it has vanished.
+// stream                 partners.js     rc.8 cannot send to a member that it has removed.
+// _message2packets       emits.js        An event that no server has got ends with the program.
+//                        moves.js        Only the next heartbeat shows a new endpoint.
+//                        fragments.js    Large messages of one size and millisecond share an ID.
+//                        signatures.js   A signature covers only a part of the payload, and
+//                                        confirms guesses of that part.
+//                        meta.js         A large message's `meta` travels in the clear.
+//                        hellos.js       Nothing tells that a member has met us, or has restarted.
+//                        members.js      A greeting may come before the member can receive it.
+//                        direct.js       Nothing repeats a lost direct message.
+// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
+//   _onStream            members.js      member's events, and the messages that precede `#join`.
+// query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
+// subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
+//   emit, _emit, peers                   event once more for each member.
+// a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
+//   _onStream, close                     a slow line.
+// a member's on          arrival.js      The listener is added too late for the first message.
+// _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
+//   getState
+// cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
+//   _onPublish
+// _onPublish             emits.js        A partner's event from an outage never reaches a server.
+// close                  outbox.js,      sent() and caughtUp() would wait for ever.
+//                        catchup.js
+// onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
+// cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
+// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
+// _onSync               confirmations.js The peer never learns whether a server has its event.
+// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
+// _onIntro               retries.js      An idle pair repeats a failing punch every minute.
+// _onIntro,              ways.js         A pair that has taken the relay never punches again.
+//   _onConnection
+// _onConnection          pool.js         A partner that returns to a punch socket gets another one.
+//                        servers.js      A server's ping from a new address keeps its old one.
+// onInterval             partners.js     If two partners expire at once, a live one is removed.
+// requestReflection      discovery.js    A NAT discovery hangs amid other traffic, and it asks
+//                                        relayed members.
+//
+// While it runs:
+// an entry's address,    entry.js        Any packet with the entry's ID changes them, and its
+//   port, natType,                       sender would get our proofs.
+//   proxy and socket
+// an entry's peerId      entry.js        The peer does not use a server that has new keys.
+// an entry's lastUpdate  servers.js      The peer sends to a dead server for two minutes.
+// each lastUpdate        servers.js      After the clock is set back, nobody seems to be silent.
+// peers                  names.js        The peer cannot look up a server's name.
+// reflectionId, probed,  discovery.js    A NAT discovery hangs if a server dies, a pong is lost or
+//   reflectionStage,                     the NAT has several addresses. It does not run again on
+//   address, onReady                     a new network.
+// address, port          moves.js        The peer's joins keep its old endpoint.
+// socketPool and its     pool.js         The runtime does not read from these sockets. The peer
+//   sockets                              never closes them, and ignores their errors.
+// gate                   retries.js      The peer does not remember a failed punch.
+//                        members.js      It forgets a greeting before the last copy arrives.
+// unpublished            outbox.js       The peer would send an event whose ttl has passed.
+// peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
+//   write and proxy                      peer drops the messages of a member that it has removed.
+// a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
+// rates, connections,    leftovers.js    These tables only grow.
+//   syncs
+
+const FURTHER_LISTENERS = 16 // of one event
+
+const catchUps = new WeakMap() // by room
+
+/**
+ * @param {Bus} peer
+ * @param {Core} core
+ * @param {Entry[]} entries
+ * @param {TokenSupply} credential
+ * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
+ * @returns {Parts}
+ */
+function attachParts(peer, core, entries, credential, { signing, hasState }) {
+  core.getMetrics ??= async () => core.metrics
+  const probe = makeProbe(core, entries)
+  const visits = new Visits(core, credential, hasState, signing.key)
+  const eviction = new Eviction(core, visits, hasState)
+  const outbox = new Outbox(core, credential, eviction)
+  trackSending(peer, () => outbox.awaitConfirmations())
+  const sharing = new Sharing(core, entries, outbox)
+  const uploads = new Uploads(core, entries, { outbox, sharing })
+  const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
+  const largeEvents = new LargeEvents(core, eviction)
+  const catchUp = new CatchUp(core, eviction, visits, largeEvents)
+  const relays = new Relays(core, entries)
+  const prover = new Prover(core, entries, relays, credential)
+  const gossip = new Gossip(core, entries)
+  const partners = new Partners(core, entries, relays, probe)
+  const moves = new Moves(core, entries, relays, partners)
+  const direct = new DirectMessages({ core, entries, relays, partners })
+  const parts = {
+    core,
+    entries,
+    credential,
+    outbox,
+    uploads,
+    confirmations,
+    eviction,
+    largeEvents,
+    largeMessages: new LargeMessages(core),
+    catchUp,
+    relays,
+    prover,
+    gossip,
+    partners,
+    direct,
+    members: new Members(peer, { core, entries, partners, direct }, signing.key),
+    moves
+  }
+
+  wrapMethods(parts)
+  wrapMessages(peer, parts, signing)
+  peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
+  peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
+  peer.on('#join', (_packet, partner) => partners.add(partner))
+  startChecks(parts)
+  return parts
+}
+
+/**
+ * A call passes through the wrappers from left to right, and then reaches the peer's own method.
+ * @param {Parts} parts
+ */
+function wrapMethods(parts) {
+  const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
+    parts
+  const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
+  wrap(
+    core,
+    'send',
+    queuePunchesApart(core),
+    releaseEvents(core, entries, outbox),
+    proveAndRoute(core, prover)
+  )
+  wrap(
+    core,
+    'mcast',
+    skipExpired,
+    noteOwnPackets(gossip, confirmations, catchUp),
+    skipHeldEvents(outbox)
+  )
+  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
+  wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
+  wrap(core, 'ping', skipStrangers(core, gossip))
+  wrap(core, 'stream', partners.streamToRemoved)
+  wrap(core, 'getState', parts.largeEvents.addToState)
+  wrap(core.cache, 'insert', evictFirst(eviction))
+  const filters = [skipEvicted(eviction), carryFreshEvents(outbox, core, gossip)]
+  wrap(core, '_onPublish', ...filters, parts.largeEvents.takeFragments)
+  wrap(core, 'onDelete', rememberExpired(eviction))
+  wrap(core, 'cachePredicate', withholdRetained(core))
+  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
+  wrap(core, '_onSync', ...readers, compareCommonRooms(core, gossip))
+  wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
+  const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
+  wrap(core, '_onConnection', parts.direct.notePunched, ...acceptors)
+  wrap(core, 'onInterval', sortExpiredLast(core))
+  wrap(core, 'requestReflection', correctDiscovery(core, entries))
+  wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits)
+}
+
+/**
+ * The same for the methods between a room's calls and its packets.
+ * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
+ */
+function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, moves }, signing) {
+  const encoders = [
+    encryptMeta(core, signing),
+    makeHeadsUnique,
+    disguiseHello,
+    signMessages(core, signing)
+  ]
+  const decoders = [verifyMessages(core, signing), decryptMeta(core)]
+  wrap(peer, 'emit', keepTtl)
+  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
+  wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
+  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent, members.keepGreetings]
+  wrap(core, '_message2packets', ...observers, ...encoders)
+  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
+  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'query', (query, question) => query(escapeJson(question)))
+  wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function noteRooms(catchUp) {
+  return async (subcluster, options) => {
+    const room = await subcluster(options)
+    catchUps.set(room, catchUp)
+    return room
+  }
+}
+
+/**
+ * Runs for each received packet, before the peer handles it.
+ * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
+ */
+function readPacket(peer, parts, packet, from) {
+  const { core, entries, relays, gossip, partners, moves } = parts
+  const { type } = packet
+  gossip.read(packet, from)
+  relays.read(packet, from)
+  // One pong may move an entry, then admit us there, and then release the outbox, in this order.
+  if (type === PONG && !findAt(entries, from)) moveEntry(core, entries, packet, from)
+  const entry = findAt(entries, from)
+  if (type === PONG) {
+    // A relay sends connection pongs in the names of our partners.
+    if (entry && !packet.message.isConnection) {
+      entry.readPong(packet)
+      moves.readPong(entry, packet)
+    }
+    if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
+    parts.catchUp.readPong(packet, from)
+    acceptReflection(core, packet)
+  } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
+    partners.readMessage(packet, from)
+    moves.readMessage(packet)
+  } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
+    moves.noteEvent()
+  } else if (type === JOIN) {
+    partners.expireDeadPath(packet)
+  }
+  partners.noteHeard(from)
+  parts.members.read(packet, entry)
+  if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
+}
+
+/** @param {Parts} parts */
+function startChecks(parts) {
+  const { core, entries, credential, outbox, confirmations, members, moves } = parts
+  followNames(core, entries)
+  runEachTick(core, [
+    () => correctFutureTimes(core),
+    () => dropLeftovers(core),
+    noticeOutages(core, entries),
+    () => outbox.check(),
+    () => confirmations.check(),
+    () => parts.uploads.check(),
+    () => members.check(),
+    () => parts.direct.check(),
+    () => moves.check(),
+    () => parts.largeEvents.check(),
+    () => parts.largeMessages.check(),
+    () => parts.catchUp.check(),
+    rejoinWhenAdmitted(core, entries),
+    askAboutQuota(core, entries),
+    reportRefusals(core, entries, credential),
+    reportFailedStart(core, entries)
+  ])
+  superviseDiscovery(core, entries)
 }

@@ -42,7 +42,7 @@ $(STAMPS)/windows-wheelhouse: $(STAMPS)/windows-wheel
 
 $(STAMPS)/wine: tests/platforms.mk | $(STAMPS)/windows-python
 	$(call install,wine wine64)
-	$(call conda,build/windows/nodejs,--platform=win-64 nodejs=26)
+	$(call conda,build/windows/nodejs,--platform=win-64 nodejs=22)
 	@touch $@
 
 # Their makers publish both on npm.

@@ -110,11 +110,10 @@ def _find_lock(directory: Path) -> Path | None:
 def _install(directory: Path, *options: str) -> None:
     if "PYTEST_XDIST_WORKER" in os.environ:  # these may have no way out of the machine
         raise RuntimeError(f"{directory} lacks npm packages: run `make reference web`")
-    if _find_lock(directory):
-        npm_run(directory, "ci", *QUIET, *options)
-    else:
-        shutil.rmtree(directory / "node_modules", ignore_errors=True)
-        npm_run(directory, "install", "--no-package-lock", *QUIET, *options)
+    shutil.rmtree(directory / "node_modules", ignore_errors=True)
+    # `npm ci` refuses a lock file that lacks the optional packages of other platforms.
+    locking = "--no-save" if _find_lock(directory) else "--no-package-lock"
+    npm_run(directory, "install", locking, *QUIET, *options)
 
 
 @contextlib.contextmanager

@@ -103,10 +103,32 @@ import { compareCommonRooms, offerCommonRooms, withholdRetained } from './catchu
 import { Confirmations, takeConfirmations } from './sending/confirmations.js'
 import { keepTtl, keepTtlInRoom } from './sending/deadlines.js'
 import { DirectMessages } from './direct/direct.js'
-import { acceptReflection, correctDiscovery, reportFailedStart, superviseDiscovery } from './servers/discovery.js'
-import { admitEvents, carryFreshEvents, keepOwnEvents, releaseEvents, skipHeldEvents } from './sending/emits.js'
-import { Eviction, evictFirst, rememberExpired, skipEvicted, skipExpired } from './catchup/eviction.js'
-import { composeOwnEvents, escapeJson, makeHeadsUnique, unescapeJson } from './messages/fragments.js'
+import {
+  acceptReflection,
+  correctDiscovery,
+  reportFailedStart,
+  superviseDiscovery
+} from './servers/discovery.js'
+import {
+  admitEvents,
+  carryFreshEvents,
+  keepOwnEvents,
+  releaseEvents,
+  skipHeldEvents
+} from './sending/emits.js'
+import {
+  Eviction,
+  evictFirst,
+  rememberExpired,
+  skipEvicted,
+  skipExpired
+} from './catchup/eviction.js'
+import {
+  composeOwnEvents,
+  escapeJson,
+  makeHeadsUnique,
+  unescapeJson
+} from './messages/fragments.js'
 import { Gossip, limitReceivers, skipStrangers } from './members/gossip.js'
 import { disguiseHello } from './members/hellos.js'
 import { dropLeftovers } from './leftovers.js'

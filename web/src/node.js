@@ -4,10 +4,8 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { createHash } from 'node:crypto'
 import { uptime } from 'node:os'
 import { resolve } from 'node:path'
-import { MessageChannel } from 'node:worker_threads'
 import { Closers } from './base/closers.js'
 import { useAsyncContext } from './base/context.js'
-import { freeThrough } from './base/free.js'
 import { useSha256 } from './base/hash.js'
 import { BoundedMap } from './base/limits.js'
 import { milliseconds } from './base/parse.js'
@@ -31,8 +29,6 @@ const CRASH_MS = 1000 // after close(), for the rest of a `finally` that precede
 
 useNativeExchange()
 useSha256(() => createHash('sha256'))
-// Another runtime might keep what a closed port is given.
-if (!process.versions.bun && !process.versions.deno) freeThrough(new MessageChannel().port1)
 useAsyncContext(new AsyncLocalStorage())
 if (!process.versions.deno) useUptime(uptime) // Deno would ask for a permission
 

@@ -131,10 +131,12 @@ function readParent({ packetId, clock }) {
  * @property {boolean} isProxied  it is reached through another peer
  */
 
+/** @typedef {{'#direct': boolean, '#path': PathKind, '#undelivered': Undelivered}} PeerEvents */
+
 /**
  * Another peer of a subcluster. `on` hears what it streams to us, and #direct: whether a page can
  * be reached without a server now.
- * @extends {Emitter<{'#direct': boolean, '#path': PathKind, '#undelivered': Undelivered}>}
+ * @extends {Emitter<PeerEvents>}
  */
 export class Peer extends Emitter {
   capabilities = 0
