@@ -205,7 +205,7 @@ for (const socketPeers of [false, true]) {
     }
     await lab.pass(1000)
 
-    const unverified = { signed: true, verified: false }
+    const unverified = { signed: false, verified: false }
     assert.deepEqual(heard, socketPeers ? [unverified, unverified] : [])
     assert.equal(warnings.filter(text => /socketPeers: true/.test(text)).length, +!socketPeers)
   })
