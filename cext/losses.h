@@ -25,12 +25,19 @@ typedef struct srp_loss {
     uint32_t deadline_s; /* the last of their deadlines */
 } srp_loss;
 
-/* The owner starts the three times, which are seconds of the monotonic clock. */
+/* A wall clock that has turned out to be ahead. */
+typedef struct srp_misdating {
+    uint32_t found_s;
+    uint32_t overaged_s; /* a start may have added so much to the age of each packet */
+} srp_misdating;
+
+/* The owner starts the times, which are seconds of the monotonic clock. */
 typedef struct srp_losses {
     srp_loss *place;
     uint32_t anywhere_s;        /* the newest arrival among lost packets of unknown rooms */
     uint32_t noted_from_s;      /* the places know nothing of earlier losses */
     uint32_t unnoted_evicted_s; /* the newest arrival among the packets evicted before that */
+    srp_misdating misdating;
 } srp_losses;
 
 static inline void srp_raise_time(uint32_t *time_s, uint32_t to_s)

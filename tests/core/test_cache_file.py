@@ -422,7 +422,7 @@ def test_an_unfinished_last_write_is_no_loss_and_the_file_goes_on(aged, rest):
 @pytest.mark.parametrize("end", [Disk.stop, Disk.crash])
 def test_a_lost_end_that_was_synced_is_a_loss(aged, end):
     aged.publish(usr2=b"confirmed")
-    aged.wait(cache_file.SEAL_S)
+    aged.wait(5)
     end(aged.disk)
     aged.path.write_bytes(aged.path.read_bytes().partition(b"confirmed")[0])
 
@@ -567,6 +567,48 @@ def test_a_reboot_after_days_with_a_full_disk_keeps_the_packets_and_the_reach(ag
 
     assert aged.held() == ids
     assert aged.reach_s() >= 4 * DAY_S
+
+
+def downgrade(server):
+    """Stops the server, and leaves its file as 0.19.0 would: without a seal."""
+    server.disk.stop()
+    data = server.path.read_bytes()
+    start = chunk_file.START
+    server.path.write_bytes(data[:start] + data[start + chunk_file.SEAL_BYTES :])
+
+
+def test_an_upgrade_on_a_full_disk_confirms_from_memory_and_tells_only_of_a_real_loss(aged, space):
+    ids = aged.held()
+    downgrade(aged)
+    space.total = 0
+    assert aged.crash() == ""
+    aged.wait(HOUR_S)
+    assert aged.reboot() == ""
+
+    assert aged.ask(*aged.publish()) == "has"
+
+    for _ in range(2):
+        assert "some may be lost" in aged.crash()
+        aged.wait(5)
+    assert aged.held() == ids
+
+
+@pytest.mark.parametrize("spare_bytes", [50_000, 300_000], ids=["appends", "one copy"])
+def test_an_upgrade_without_room_for_a_second_copy_saves_new_packets(space, spare_bytes):
+    server = Server()
+    ids = server.publish(200)
+    downgrade(server)
+    space.total = 0
+    server.crash()
+    ids += server.publish()
+
+    space.total = cache_file.RESERVE_BYTES + server.path.stat().st_size + spare_bytes
+    server.wait(cache_file.REWRITE_RETRY_S)
+    ids += server.publish()
+
+    assert not server.disk.file.explain_unsaved()
+    assert server.crash() == ""
+    assert server.held() == ids
 
 
 def fail(*_):

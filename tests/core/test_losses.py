@@ -185,6 +185,88 @@ def test_the_correction_of_the_clock_ends_only_the_ttls_that_have_passed(mishap,
     assert Walker(server.host).walk() == tags(lasting)
 
 
+@pytest.mark.parametrize("mishap", MISHAPS)
+def test_a_boot_in_1970_causes_no_notice_once_the_clock_is_corrected(mishap):
+    server = Server()
+    server.publish()
+    server.publish(400, NOISY)
+    server.wait(HOUR)
+    visit_s = server.now_s
+    for _ in range(3):
+        server.wait(3 * DAY)
+    server.publish()
+    behind_s = server.now_s - 30
+    server.restart(down_s=-behind_s)
+    server.wait(20)
+
+    server.set_clock(behind_s + 60)
+    mishap(server)
+
+    assert not any(server.has_notice(at, room) for at in (None, visit_s) for room in (SUB, NOISY))
+    assert server.host.node.gauges()["cache_reach_s"] == 7 * DAY
+
+
+def test_a_boot_in_1970_does_not_renew_an_old_loss():
+    server = Server()
+    server.host.node.run_command(node.NOTE_LOSS, bytearray())
+    for _ in range(3):
+        server.wait(3 * DAY)
+    behind_s = server.now_s - 30
+    server.restart(down_s=-behind_s)
+
+    server.set_clock(behind_s)
+
+    assert not server.has_notice(None)
+
+
+@pytest.mark.parametrize("end", [Disk.stop, Disk.crash])
+def test_boots_in_1970_without_a_correction_cost_no_packet(end):
+    server = Server()
+    ids = server.publish()
+    right_s = server.now_s
+    for _ in range(2):
+        server.restart(end, down_s=30 - server.now_s)
+        server.wait(DAY)
+        ids += server.publish()
+
+    server.restart(end, down_s=right_s + 3 * DAY - server.now_s)
+
+    assert Walker(server.host).walk() == tags(ids)
+
+
+def test_after_a_week_the_file_follows_a_clock_that_has_stayed_behind():
+    server = Server()
+    server.restart(down_s=-100 * DAY)
+    for _ in range(3):
+        server.wait(3 * DAY)
+    server.publish(ttl=600_000)
+
+    server.restart(down_s=HOUR)
+
+    assert Walker(server.host).walk() == []
+
+
+@pytest.mark.parametrize("mishap", MISHAPS)
+@pytest.mark.parametrize("is_off", [False, True], ids=["running", "off"])
+def test_after_a_clock_that_was_ahead_a_first_visit_is_told_only_of_real_losses(mishap, is_off):
+    server = Server()
+    server.publish(room=NOISY)
+    server.wait(5 * DAY)
+    visit_s = server.now_s
+    server.publish()
+    server.restart(down_s=3 * DAY)  # in truth at once, so one week ends two days early
+    server.wait(60)
+
+    if is_off:
+        server.restart(down_s=-3 * DAY)
+    else:
+        server.set_clock(-3 * DAY)
+    mishap(server)
+
+    assert [server.has_notice(None, room) for room in (NOISY, SUB, EMPTY)] == [True, False, False]
+    assert server.has_notice(visit_s)
+
+
 def test_no_step_of_the_clock_costs_a_restored_packet_without_a_ttl():
     server = Server()
     ids = server.publish()

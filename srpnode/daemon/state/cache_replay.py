@@ -13,14 +13,11 @@ from srpnode.daemon.state.chunk_file import Chunk, ChunkFile, Clocks
 from srpnode.errors import OperatorError
 
 AGE_MAX_S = 365 * 86_400  # longer than any retention, and safe in the core's 32 bits
-# A clock that was ahead has dated the packets too early, so returning programs skip them.
-CLOCK_BACK_MAX_S = node.OVERLAP_S  # they read so much again, which covers a smaller error
 
 
 class Replayed(NamedTuple):
     packets: int  # that the cache now holds
     has_purges: bool  # so the file still has purged packets
-    is_clock_behind: bool  # by more than CLOCK_BACK_MAX_S
     last_wall_s: int  # of the last write
 
 
@@ -37,7 +34,7 @@ def replay(file: ChunkFile, ask: Ask, now: Clocks) -> Replayed:
     if not has_end or file.damaged_bytes or file.is_incomplete:
         ask(node.NOTE_GAP, b"")
     packets = ask(node.IMPORT_CACHE, b"")[0]
-    return Replayed(packets, has_purges, last.wall_s - now.wall_s > CLOCK_BACK_MAX_S, last.wall_s)
+    return Replayed(packets, has_purges, last.wall_s)
 
 
 def forget(ask: Ask, question: bytes) -> int:
