@@ -286,15 +286,29 @@ def test_the_first_link_of_a_friend_does_not_become_the_own_list(stage, front, u
     user.tab.shows("beer")
 
 
+def count_lists(tab):
+    return tab.page.request("property", selector="#lists", name="childElementCount")
+
+
 def test_a_new_list_becomes_the_own_one_and_the_previous_one_stays(stage, front, user, secret):
     write(stage.site, secret, "milk")
     user.tab.set_own_list(front, secret)
     user.tab.install(secret)
+    before = count_lists(user.tab)
+    front.set_line("down")
 
-    user.tab.page.request("click", selector="#new")
+    user.tab.page.request("activate", selector="#new", times=2)
 
+    assert "loading" not in sees(user.tab.page, "You can edit the list now")
+    assert count_lists(user.tab) == before + 1
+    front.set_line("up")
     sees(user.tab.page, "The list is empty")
+    user.tab.add("tea")
     user.tab.add("שלום!")
+    user.tab.page.request("activate", selector='[aria-label="Remove tea"]')
+    poll(
+        lambda: "שלום!" in (user.tab.page.request("focused")["text"] or ""), "the next row's focus"
+    )
     assert user.tab.page.request("runsLeftward", selector="#items", text="שלום!")
     user.tab.open()
     user.tab.shows("שלום!")

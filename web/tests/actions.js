@@ -73,6 +73,18 @@ export function makeActions(findPage) {
     click({ selector }) {
       find(selector).click()
     },
+    /** Clicks as a keyboard does, with the focus on the control. */
+    activate({ selector, times = 1 }) {
+      const control = find(selector)
+      control.focus()
+      for (let i = 0; i < times; i++) control.click()
+    },
+    /** The text of the visible element that has the focus, or null if it has dropped to the page. */
+    focused() {
+      const { activeElement, body } = findPage()
+      const isKept = activeElement !== body && activeElement.checkVisibility()
+      return { text: isKept ? activeElement.innerText : null }
+    },
     /** Clicks a button in a line of a list. Returns whether it is there. */
     press({ line, button }) {
       const lines = [...findPage().querySelectorAll('li')].filter(li => li.innerText.includes(line))
@@ -92,6 +104,17 @@ export function makeActions(findPage) {
       findPage().defaultView.showSaveFilePicker = async () => picked
     },
     readPicked: async () => (await picked.getFile()).text(),
+    /** Writes a real file. With a selector, also chooses it there. */
+    async writeFile({ file, text, selector }) {
+      const folder = await navigator.storage.getDirectory()
+      const handle = await folder.getFileHandle(file, { create: true })
+      await new Blob([text]).stream().pipeTo(await handle.createWritable())
+      if (!selector) return
+      const files = new DataTransfer()
+      files.items.add(await handle.getFile())
+      find(selector).files = files.files
+      find(selector).dispatchEvent(new Event('change'))
+    },
     /** Chooses a file, as with the browser's dialogue. */
     choose({ selector, file, size, base64 }) {
       const files = new DataTransfer()

@@ -1,6 +1,7 @@
 /** Lists signed applications, installs them for offline use, and runs them. */
 
 import { Encryption, checkUpdate, network, openCatalog } from '../../dist/srpnode.js'
+import { keepFocus } from '../focus.js'
 import { start } from './frame.js'
 import { loadAll, loadVisitor, openStore, remove, save } from './store.js'
 
@@ -109,6 +110,7 @@ function render() {
   $('empty').hidden = $('list').children.length > 0
 }
 
+keepFocus()
 $('back').onclick = () => show()
 $('name').value = loadVisitor().name
 $('name').onchange = () => {

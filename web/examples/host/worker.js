@@ -5,6 +5,7 @@ const FILES = [
   'host.js',
   'frame.js',
   'store.js',
+  '../focus.js',
   '../style.css',
   '../peers.json',
   '../../dist/srpnode.js',

@@ -2,6 +2,7 @@
 
 import { createSecret } from '../../dist/srpnode.js'
 import { offerCopy } from '../copy.js'
+import { keepFocus } from '../focus.js'
 import { keepAboveKeyboard } from '../keyboard.js'
 import { openList } from './list.js'
 
@@ -11,6 +12,8 @@ const OTHER_LISTS = `other lists of ${SERVER}`
 const OTHER_LISTS_MAX = 50
 const SECRET_LENGTH_MIN = 16
 const RETENTION = `retention of ${SERVER}`
+const DOUBLE_CLICK_MS = 2000
+const NOT_LOADED = 'Changes by others appear when the server responds. You can edit the list now.'
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
 
@@ -45,6 +48,9 @@ function rememberList(secret) {
 
 /** The user's previous list becomes one of the others. */
 function startList() {
+  // The second click may reach the page that the first one has opened.
+  if (Math.abs(Date.now() - sessionStorage.listStartedMs) < DOUBLE_CLICK_MS) return
+  sessionStorage.listStartedMs = Date.now()
   const previous = localStorage[OWN_LIST]
   localStorage[OWN_LIST] = createSecret()
   rememberList(previous)
@@ -158,10 +164,13 @@ keepFiles().catch(error => showProblem({ message: `Cannot open offline: ${error.
 
 room.onStatus(({ ok, code, message }) => {
   hasBeenOnline ||= ok
-  $('state').classList.toggle('alarm', !ok && code !== 'connecting')
+  const isCutOff = !ok && code !== 'connecting'
+  $('loading').textContent = isCutOff ? NOT_LOADED : 'loading …'
+  $('state').classList.toggle('alarm', isCutOff)
   $('state').textContent = code === 'offline' ? 'offline: your edits will be sent later' : message
 })
 $('add').onsubmit = addItem
 if ($('add').isEarly) $('add').requestSubmit() // the user pressed Enter before the list was open
 offerCopy($('invite'), () => location.href)
 keepAboveKeyboard($('scroller'))
+keepFocus()

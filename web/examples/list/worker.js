@@ -13,6 +13,7 @@ const FILES = [
   'manifest.json',
   'icon.svg',
   '../copy.js',
+  '../focus.js',
   '../keyboard.js',
   '../style.css',
   '../../dist/srpnode.js'
