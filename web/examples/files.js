@@ -1,6 +1,7 @@
 /** Files from page to page, and to examples/file_transfer.py in a terminal. */
 
 import { Encryption } from '../dist/srpnode.js'
+import { keepFocus } from './focus.js'
 import { enter, showNotice, visitor } from './room.js'
 
 const list = document.getElementById('files')
@@ -8,6 +9,8 @@ const drop = document.getElementById('drop')
 const { room, nameOf } = await enter('srpnode files')
 const ours = new Map() // {offer, file, row}, by idOf()
 const theirs = new Map() // rows with their `senders`, by idOf()
+const served = new Set() // hashes, because files with equal contents share one server
+const received = new Map() // the URL of each file that has arrived, by its hash
 
 const idOf = ({ sha256, name }) => `${sha256} ${name}`
 
@@ -48,27 +51,38 @@ async function withProgress({ text }, size, readable, consume) {
 
 // --- giving ---
 
-/** Files with equal contents share one server. */
 async function serve(sha256, { readable, writable, peer }) {
   const copies = [...ours.values()].filter(({ offer }) => offer.sha256 === sha256)
+  if (!copies.length) return writable.abort()
   const { file, row } = copies.at(-1)
-  let news = `the transfer to ${nameOf(peer)} was interrupted`
+  let isTaken = false
   try {
     await withProgress(row, file.size, file.stream(), bytes => bytes.pipeTo(writable))
-    if ((await new Response(readable).text()) === 'ok') news = `${nameOf(peer)} has the file`
+    isTaken = (await new Response(readable).text()) === 'ok'
   } finally {
+    const name = nameOf(peer)
+    const news = isTaken ? `${name} has the file` : `the transfer to ${name} was interrupted`
     for (const copy of copies) copy.row.detail.append(` · ${news}`)
+    if (!isTaken) await Promise.all(copies.map(withdrawIfChanged))
   }
+}
+
+/** Some browsers refuse to read a file that has changed, and others read its new contents. */
+async function withdrawIfChanged({ offer, file, row }) {
+  const sha256 = await hashOf(file).catch(() => null)
+  if (sha256 === offer.sha256 || !ours.delete(idOf(offer))) return
+  row.detail.className = 'faint alarm'
+  row.detail.textContent = 'No longer offered: the file was changed or removed. Choose it again.'
+  await room.stream('withdrawn', offer)
 }
 
 async function give(file) {
   const sha256 = await hashOf(file)
   const offer = { name: file.name, from: visitor.name, size: file.size, sha256 }
-  if (ours.has(idOf(offer))) return
-  const isServed = [...ours.values()].some(each => each.offer.sha256 === sha256)
-  if (!isServed) room.startServer(sha256, stream => serve(sha256, stream))
-  const row = addLine(file.name, file.size)
-  row.detail.append(' · offered to everybody here')
+  if (!served.has(sha256)) room.startServer(sha256, stream => serve(sha256, stream))
+  served.add(sha256)
+  const row = ours.get(idOf(offer))?.row ?? addLine(file.name, file.size)
+  if (!ours.has(idOf(offer))) row.detail.append(' · offered to everybody here')
   ours.set(idOf(offer), { offer, file, row })
   await room.stream('offer', offer)
 }
@@ -84,45 +98,65 @@ room.on('offer', message => {
   if (!theirs.has(idOf(offer))) theirs.set(idOf(offer), addOffer(offer))
   const row = theirs.get(idOf(offer))
   row.senders.set(peer, offer.from ?? nameOf(peer))
-  showSenders(row)
+  showOffer(row)
 })
 
-room.on('#leave', peer => {
-  for (const row of theirs.values()) {
-    const name = row.senders.get(peer)
-    if (row.senders.delete(peer)) showSenders(row, name)
-  }
+room.on('withdrawn', message => {
+  const row = theirs.get(idOf(message.json()))
+  if (!message.verified || !row) return
+  dropSender(row, room.peers.get(message.peerId), 'has changed or removed the file')
+  row.problem.hidden = !row.senders.size // it advises another try
 })
+
+room.on('#leave', peer => theirs.forEach(row => dropSender(row, peer, 'left')))
+
+function dropSender(row, peer, reason) {
+  if (!row.senders.has(peer)) return
+  row.ending = `${row.senders.get(peer)} ${reason}`
+  row.senders.delete(peer)
+  showOffer(row)
+}
 
 function addOffer(offer) {
-  const button = document.createElement('button')
-  const [from, problem] = ['span', 'p'].map(tag => document.createElement(tag))
-  const row = { ...addLine(offer.name, offer.size, button), button, from, senders: new Map() }
+  const [button, link, from, problem] = ['button', 'a', 'span', 'p'].map(tag =>
+    document.createElement(tag)
+  )
+  const line = addLine(offer.name, offer.size, button)
+  const row = { ...line, offer, button, link, from, problem, senders: new Map(), isBusy: false }
   row.detail.append(from)
   row.text.append(problem)
   problem.className = 'faint alarm'
+  Object.assign(link, { textContent: 'Save', className: 'button quiet', download: offer.name })
   button.textContent = 'Get'
   button.ariaLabel = `Get ${offer.name}`
   button.onclick = async () => {
-    button.remove()
-    for (const [peer, name] of row.senders) {
-      problem.textContent = ''
-      try {
-        return await take(peer, offer, row)
-      } catch (error) {
-        problem.textContent = `The transfer from ${name} failed: ${error.message}`
-      }
-    }
-    row.line.append(button)
+    row.isBusy = true
+    showOffer(row)
+    await takeFromAnybody(row)
+    row.isBusy = false
+    theirs.forEach(showOffer)
   }
   return row
 }
 
-function showSenders({ senders, from, button }, left) {
-  from.textContent = senders.size
-    ? ` · from ${[...senders.values()].join(', ')}`
-    : ` · ${left} left`
-  button.hidden = !senders.size
+/** A file that has arrived can be saved under each name that was offered with its contents. */
+function showOffer({ offer, senders, ending, isBusy, from, button, link }) {
+  from.textContent = senders.size ? ` · from ${[...senders.values()].join(', ')}` : ` · ${ending}`
+  button.hidden = isBusy || !senders.size
+  if (!received.has(offer.sha256)) return
+  link.href = received.get(offer.sha256)
+  button.replaceWith(link)
+}
+
+async function takeFromAnybody(row) {
+  for (const [peer, name] of row.senders) {
+    Object.assign(row.problem, { textContent: '', hidden: false })
+    try {
+      return await take(peer, row.offer, row)
+    } catch (error) {
+      row.problem.textContent = `The transfer from ${name} failed: ${error.message}`
+    }
+  }
 }
 
 async function download(peer, offer, row) {
@@ -141,12 +175,9 @@ async function take(peer, offer, row) {
   // A terminal ends after this answer. The file is ours even if the sender has left already.
   new Blob([isRight ? 'ok' : '']).stream().pipeTo(writable).catch(console.warn)
   if (!isRight) throw new Error('the file that arrived is not the one that was offered.')
-  const link = document.createElement('a')
-  link.href = URL.createObjectURL(whole)
-  link.download = offer.name
-  link.textContent = 'Save'
-  row.detail.append(' · ', link)
-  link.click()
+  received.set(offer.sha256, URL.createObjectURL(whole))
+  showOffer(row)
+  row.link.click()
 }
 
 // --- choosing ---
@@ -157,6 +188,7 @@ function choose(file, isFolder) {
   else give(file).catch(error => refuse(error.message))
 }
 
+keepFocus()
 drop.querySelector('input').focus()
 drop.querySelector('input').onchange = ({ target }) => {
   for (const file of target.files) choose(file)
