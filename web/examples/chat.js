@@ -9,7 +9,7 @@ const CLUSTER = 'srpnode chat'
 const PAGE_MESSAGES = 50
 const NEAR_PX = 100
 const RETRY_MS = 5000
-const WHISPER = /^\/(\S+)\s+(.*)/s
+const WHISPER = /^\/([^\s/]+)\s/ // a path such as /usr/bin is no name
 
 const talk = document.getElementById('talk')
 const scroller = talk.closest('main')
@@ -125,27 +125,38 @@ async function publish({ id, name, text }) {
   await track(findShown(value).line, 'said', JSON.stringify(value))
 }
 
-async function whisper(to, text) {
-  const peer = [...announced].findLast(each => nameOf(each) === to)
-  if (!peer) throw new Error(`nobody here is called ${to}`)
+/** The member whose name follows the line's first slash. “Ann Lee” comes before “Ann”. */
+function findRecipient(text) {
+  const named = [...announced].filter(peer => text.startsWith(`/${nameOf(peer)} `))
+  return named.sort((one, other) => nameOf(one).length - nameOf(other).length).at(-1)
+}
+
+async function whisper(line) {
+  const peer = findRecipient(line)
+  if (!peer) {
+    const remedy = 'To send it to everybody, put it in quotes.'
+    throw new Error(`nobody here is called ${line.match(WHISPER)[1]}. ${remedy}`)
+  }
+  const to = nameOf(peer)
+  const text = line.slice(`/${to} `.length).trim()
   await peer.emit('whisper', text)
   await track(show('mine', visitor.name, `${text} (to ${to} alone)`), 'whisper', text)
 }
 
 async function send(line) {
-  const [, to, whispered] = line.text.match(WHISPER) ?? []
   unsent.keep(line)
   try {
-    await (to ? whisper(to, whispered) : publish(line))
+    await (line.isWhisper ? whisper(line.text) : publish(line))
   } catch (error) {
     show('news', '', `“${line.text}” was not sent: ${error.message}`)
+    say.line.value ||= line.text // the user may be typing the next line
   }
   unsent.forget(line.id)
 }
 
 /** A whisper is not repeated, because somebody else may have its recipient's name by now. */
 function resume(line) {
-  if (!WHISPER.test(line.text)) return send(line)
+  if (!line.isWhisper && !WHISPER.test(line.text)) return send(line)
   show('news', '', `“${line.text}” may not have arrived: its page was closed`)
   unsent.forget(line.id)
 }
@@ -157,5 +168,6 @@ say.onsubmit = () => {
   say.reset()
   if (!text) return
   scroller.scrollTop = scroller.scrollHeight
-  send({ ...createLine(text), name: visitor.name })
+  const isWhisper = WHISPER.test(text) || Boolean(findRecipient(text))
+  send({ ...createLine(text), name: visitor.name, isWhisper })
 }
