@@ -491,8 +491,9 @@ def test_the_messenger_reaches_an_offline_person_and_removes_it(
     press(bob, "invites you", "Accept")
     sees(bob, "good <b>morning")
     assert not bob.request("has", selector="#talk img")
-    press(bob, "lake.png", "Show")
-    wait_for(bob, "#talk img", "naturalWidth")
+    sees(bob, "lake.png")
+    bob.request("activate", selector="#talk button")
+    wait_for(bob, "#talk img:focus", "naturalWidth")
     bob.request("type", selector="#say input", text="thank you")
     sees(alice, "thank you")
     assert [page.request("audit")["found"] for page in pages] == [[], []]

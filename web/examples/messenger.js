@@ -5,14 +5,16 @@
 
 import { Encryption, network } from 'srpnode'
 import { offerCopy } from './copy.js'
-import { FROM_LOG, toHex } from './group.js'
+import { keepFocus } from './focus.js'
+import { FROM_LOG, Group, toHex } from './group.js'
 import { keepAboveKeyboard } from './keyboard.js'
 import { Conversation, idOf } from './messenger/conversation.js'
-import { $, ask, attempt, button, showProblem, watchUser } from './messenger/dom.js'
+import { $, ask, attempt, button, explainDelay, showProblem, watchUser } from './messenger/dom.js'
 import { sendInvitation, showInvitations } from './messenger/invitations.js'
 import * as people from './messenger/people.js'
 import { uploadPhoto } from './messenger/photos.js'
 import { describeOutage, findPeers, showError, showNotice } from './room.js'
+import { Unsent } from './unsent.js'
 
 const { item, me, myName, nameOf, signingKeys } = people
 const PROMPT_MS = 3000
@@ -31,8 +33,12 @@ const listKey = await Encryption.createSharedKey(`list ${people.seed}`)
 const conversations = new Map()
 /** @type {Map<string, string>} by idOf(), the person for whom we started a conversation */
 const invited = new Map()
+/** @type {Map<string, Promise<void>>} by idOf(), groups that get their first members */
+const founding = new Map()
 /** @type {Promise<unknown>} */
 let starting = Promise.resolve()
+/** "Write to" until its invitation is sent. The `id` is the key for a new conversation. */
+const unsentLinks = new Unsent(item('links'))
 
 // --- conversations ---
 
@@ -64,7 +70,10 @@ function follow(address) {
   }
   const id = idOf(address)
   if (address.person) invited.set(id, address.person)
-  if (!conversations.has(id)) conversations.set(id, Conversation.join(net, address).then(watch))
+  // Another tab may list a group that we are founding too, and a room has only one reader.
+  const join = () => Conversation.join(net, address).then(watch)
+  if (!conversations.has(id))
+    conversations.set(id, Promise.allSettled([founding.get(id)]).then(join))
   return conversations.get(id)
 }
 
@@ -106,26 +115,54 @@ async function findConversation(person) {
   return all.find(({ group, others }) => group.isMember && others.join() === person)
 }
 
-async function findOrStart({ person, name }) {
-  people.learnName(person, name)
-  let conversation = await findConversation(person)
-  if (!conversation) {
-    const address = { admin: me, key: toHex(await Encryption.createSharedKey()), person }
-    conversation = await follow(address)
-    await conversation.group.invite(person)
-    await list.emit('added', address)
+const createGroupKey = async () => toHex(await Encryption.createSharedKey())
+
+async function found(address, members) {
+  const group = await Group.join(net, address)
+  try {
+    await group.catchUp() // another tab may have begun
+    for (const member of members) if (!group.members.includes(member)) await group.invite(member)
+  } finally {
+    group.leave()
   }
+}
+
+/** It gets a row only after the server has stored it, so that no line goes into a lost group. */
+async function startConversation(address, members) {
+  const id = idOf(address)
+  if (!conversations.has(id)) founding.set(id, found(address, members))
+  await founding.get(id)?.finally(() => founding.delete(id))
+  await list.emit('added', address)
+  await list.flush(Infinity)
+  const conversation = await follow(address)
+  await conversation.group.catchUp()
   return conversation
 }
 
-async function writeTo(link) {
+async function findOrStart({ id, person }) {
+  const existing = await findConversation(person)
+  return existing ?? startConversation({ admin: me, key: id, person }, [person])
+}
+
+/** @param {(preparing: Promise<Conversation>) => unknown} [open] */
+async function invite(link, open) {
   // In turns, so that a second click finds the conversation of the first.
   const preparing = starting.catch(() => {}).then(() => findOrStart(link))
   starting = preparing
-  await openWhenReady(preparing)
-  const { group } = await preparing
-  // Also for an old conversation, because the person may have declined or left it.
-  if (group.address.admin === me) await sendInvitation(group, link.person)
+  const delay = `The invitation to ${nameOf(link.person)} is not sent yet: it waits for the server.`
+  await explainDelay(delay, async () => {
+    await open?.(preparing)
+    const { group } = await preparing
+    // Also for an old conversation, because the person may have declined or left it.
+    if (group.address.admin === me) await sendInvitation(group, link.person)
+  }).finally(() => unsentLinks.forget(link.id))
+}
+
+async function writeTo({ person, name }) {
+  people.learnName(person, name)
+  const link = { id: await createGroupKey(), person, text: name, typedMs: Date.now() }
+  unsentLinks.keep(link)
+  await invite(link, openWhenReady)
 }
 
 /** The page was opened with a person's link. */
@@ -137,23 +174,46 @@ async function offerLink() {
   if (await ask(question, 'Write')) await attempt(() => writeTo(link))
 }
 
-async function addMember({ group }, { person, name }) {
-  if (!group.members.includes(person)) {
-    const question = `${nameOf(person, name)} will be able to read everything that was written here.`
-    if (!(await ask(question, 'Add'))) return
-    people.learnName(person, name)
-    await group.invite(person)
-    const text = `added ${nameOf(person, name)}` // for pages that do not know `added`
-    await group.say({ name: myName(), text, added: person, addedName: name })
+/** Twins are two groups, and only the other person can add a member to the second one. */
+async function addMember({ group, twins, others, title }, { person, name }) {
+  const newcomer = nameOf(person, name)
+  const delay = `Adding ${newcomer} waits for the server: keep this page open.`
+  if (group.members.includes(person)) {
+    const ours = twins.find(each => each.group.address.admin === me)
+    return ours && explainDelay(delay, () => sendInvitation(ours.group, person))
   }
+  const isApart = twins.length > 1
+  const question = isApart
+    ? `This starts a new conversation with ${title} and ${newcomer}, without the earlier messages.`
+    : `${newcomer} will be able to read everything that was written here.`
+  if (!(await ask(question, 'Add'))) return
+  people.learnName(person, name)
+  const work = () => (isApart ? startGroup([...others, person]) : admit(group, { person, name }))
+  await explainDelay(delay, work)
+}
+
+async function admit(group, { person, name }) {
+  await group.invite(person)
+  const text = `added ${nameOf(person, name)}` // for pages that do not know `added`
+  await group.say({ name: myName(), text, added: person, addedName: name })
   await sendInvitation(group, person)
+}
+
+async function startGroup(members) {
+  const preparing = startConversation({ admin: me, key: await createGroupKey() }, members)
+  await openWhenReady(preparing)
+  const { group } = await preparing
+  for (const member of members) await sendInvitation(group, member)
 }
 
 async function leave({ twins }) {
   const question =
     'You will no longer see this conversation or its new messages. The others are not told.'
   if (!(await ask(question, 'Leave'))) return
-  for (const { group } of twins) await list.emit('hidden', idOf(group.address))
+  await explainDelay('Leaving waits for the server: keep this page open.', async () => {
+    for (const { group } of twins) await list.emit('hidden', idOf(group.address))
+    await list.flush(Infinity)
+  })
 }
 
 // --- controls ---
@@ -183,6 +243,8 @@ onhashchange()
 onpopstate = async ({ state }) => Conversation.show(await conversations.get(state?.conversation))
 onstorage = change => conversations.forEach(async joining => (await joining).noteStored(change))
 keepAboveKeyboard($('scroller'))
+keepFocus()
+for (const link of unsentLinks.list()) attempt(() => invite(link))
 
 $('start').onsubmit = () => attempt(() => writeTo(takeLink($('start'))))
 $('add').onsubmit = () => attempt(() => addMember(Conversation.current, takeLink($('add'))))

@@ -2,7 +2,7 @@
 
 import { Group, toHex } from '../group.js'
 import { Unsent, createLine } from '../unsent.js'
-import { $, arrange, attempt, button, element } from './dom.js'
+import { $, arrange, attempt, button, element, explainDelay } from './dom.js'
 import { isKey, item, learnName, me, myName, nameOf } from './people.js'
 import { createFrame } from './photos.js'
 
@@ -130,7 +130,8 @@ export class Conversation {
   }
 
   get title() {
-    return this.others.map(member => nameOf(member)).join(', ') || 'Only you'
+    const names = this.others.map(member => nameOf(member)).join(', ')
+    return names || (this.group.number ? 'Only you' : 'loading …')
   }
 
   /** The other person, in a conversation that has always had two members. */
@@ -310,7 +311,8 @@ export class Conversation {
     const describe = member => {
       const name = element('span', {}, nameOf(member))
       name.append(element('p', { className: 'faint' }, `key ${member.slice(0, 8)}`))
-      const remove = button('Remove', () => group.remove(member), 'link')
+      const delay = `Removing ${nameOf(member)} waits for the server: keep this page open.`
+      const remove = button('Remove', () => explainDelay(delay, () => group.remove(member)), 'link')
       return element('li', {}, name, isAdmin ? remove : '')
     }
     const rows = this.others.map(describe)
@@ -318,7 +320,7 @@ export class Conversation {
       $('members').replaceChildren(...rows)
     }
     const isRemoved = !group.isMember && group.notices.synced && group.number > 0
-    $('add').hidden = !isAdmin
+    $('add').hidden = !isAdmin && this.twins.length === 1
     $('say').hidden = isRemoved
     $('removed').hidden = !isRemoved
   }

@@ -2,6 +2,8 @@
 
 import { showError, showNotice } from '../room.js'
 
+const PATIENCE_MS = 1000
+
 export const $ = id => document.getElementById(id)
 
 export function element(tag, properties, ...children) {
@@ -23,6 +25,41 @@ const clearNotices = () => $('notices').replaceChildren()
 export function showProblem({ message }) {
   clearNotices()
   showNotice(`${message} `, button('Dismiss', clearNotices, 'link'))
+}
+
+/**
+ * Shows a notice while the work takes long, as it does in an outage.
+ * @param {string} text
+ * @param {() => Promise<unknown>} work
+ */
+export async function explainDelay(text, work) {
+  let notice
+  const timer = setTimeout(() => (notice = showNotice(text)), PATIENCE_MS)
+  try {
+    await work()
+  } finally {
+    clearTimeout(timer)
+    notice?.remove()
+  }
+}
+
+/**
+ * Returns a picture, or a text in its place. The author's media type is replaced: an SVG could run
+ * scripts if it is opened by itself.
+ * @param {BlobPart} contents
+ */
+export async function toImage(contents) {
+  const src = URL.createObjectURL(new Blob([contents], { type: 'image/jpeg' }))
+  const image = element('img', { src, alt: 'The photo' })
+  await new Promise(resolve => Object.assign(image, { onload: resolve, onerror: resolve }))
+  URL.revokeObjectURL(src)
+  return image.naturalWidth ? image : element('i', {}, 'This browser cannot show the photo.')
+}
+
+/** @param {File} file */
+export async function checkPhoto(file) {
+  if ((await toImage(file)) instanceof HTMLImageElement) return
+  throw new Error(`“${file.name}” is not an image that this browser can show: choose another file.`)
 }
 
 let inputs = 0
@@ -54,7 +91,11 @@ export async function attempt(action) {
 
 /** @param {Node} [clicked]  Its menu stays open. */
 function closeMenus(clicked = null) {
-  for (const menu of document.querySelectorAll('.menu')) menu.open &&= menu.contains(clicked)
+  for (const menu of document.querySelectorAll('.menu[open]')) {
+    if (menu.contains(clicked)) continue
+    if (menu.contains(document.activeElement)) menu.querySelector('summary').focus()
+    menu.open = false
+  }
 }
 addEventListener('pointerdown', ({ target }) => closeMenus(target))
 addEventListener('keydown', ({ key }) => key === 'Escape' && closeMenus())

@@ -2,7 +2,7 @@
 
 import { Encryption } from 'srpnode'
 import { fromHex, toHex } from '../group.js'
-import { button, element, watchUser } from './dom.js'
+import { button, checkPhoto, element, toImage, watchUser } from './dom.js'
 import { me } from './people.js'
 
 const PHOTO_BYTES_MAX = 8_000_000 // one event
@@ -17,6 +17,7 @@ export async function uploadPhoto(net, file) {
   if (file.size > PHOTO_BYTES_MAX) {
     throw new Error('This photo has more than 8 MB: choose a smaller one.')
   }
+  await checkPhoto(file)
   const key = toHex(await Encryption.createSharedKey())
   const share = await joinPhoto(net, key, net.publicKey)
   try {
@@ -34,23 +35,17 @@ export function createFrame(net, key, author) {
     const hasMovedOn = watchUser()
     const share = await joinPhoto(net, key, author, erases ? { latest: 0 } : {})
     const { room } = share
-    let image
-    share.on('photo', bytes => {
-      const src = URL.createObjectURL(new Blob([bytes]))
-      image = element('img', { src, alt: 'The photo' })
-      image.onload = () => {
-        URL.revokeObjectURL(src)
-        if (!hasMovedOn()) frame.scrollIntoView({ block: 'nearest' })
-      }
-    })
+    let photo
+    share.on('photo', bytes => (photo = bytes))
     try {
       if (!room.synced) await room.once('#synced')
       if (erases) await room.erase()
     } finally {
       share.leave()
     }
-    if (image && !erases) frame.replaceChildren(image, erase)
+    if (photo && !erases) frame.replaceChildren(await toImage(photo), erase)
     else frame.replaceChildren(element('i', {}, 'This photo was erased.'))
+    if (!hasMovedOn()) frame.scrollIntoView({ block: 'nearest' })
   }
 
   const show = button('Show', () => visit(false))
