@@ -5,8 +5,19 @@
 
 import { join } from '../dist/srpnode.js'
 import { offerCopy } from './copy.js'
+import { keepFocus } from './focus.js'
 import { keepAboveKeyboard } from './keyboard.js'
-import { $, arrange, attempt, button, element, watchUser } from './messenger/dom.js'
+import {
+  $,
+  arrange,
+  attempt,
+  button,
+  checkPhoto,
+  element,
+  showProblem,
+  toImage,
+  watchUser
+} from './messenger/dom.js'
 import { chooseRoom, halt, visitor } from './room.js'
 import { Unsent, createLine as createUnsent } from './unsent.js'
 
@@ -30,6 +41,7 @@ const nameOf = data => textOf(data?.name).slice(0, NAME_LETTERS) || 'Guest'
 $('second').search = isSecond ? '' : 'second'
 offerCopy($('invite'), () => new URL(location.pathname + location.hash, location.href).href)
 keepAboveKeyboard($('scroller'))
+keepFocus()
 
 room.onStatus(({ ok, code, message }) => {
   $('state').classList.toggle('alarm', !ok && code !== 'connecting')
@@ -38,22 +50,34 @@ room.onStatus(({ ok, code, message }) => {
 
 // --- the title ---
 
-// Unlike queue(), setValue() does not outlast the page, so the page keeps a new title itself.
+// Unlike queue(), updateValue() does not outlast the page, so the page keeps a new title itself.
 const unsentTitles = new Unsent(`title ${room.fingerprint}`)
 let savedTitle
 let newTitle // until the server has it
 let renaming = Promise.resolve()
 
+/** A title is `{text, typedMs}`, or only a text. */
+const timeOf = title => (Number.isSafeInteger(title?.typedMs) ? title.typedMs : 0)
+
 function showTitle() {
-  const text = textOf(newTitle?.text ?? savedTitle)
+  const text = textOf(newTitle?.text ?? savedTitle?.text ?? savedTitle)
   document.title = text.trim().slice(0, TITLE_LETTERS) || 'Team chat'
   $('title').textContent = document.title
   $('unsaved').hidden = !newTitle
 }
 
+/** The title that was typed last wins, and not the one that arrives last. */
+async function storeIfNewer({ text, typedMs }) {
+  const choose = stored => (timeOf(stored) < typedMs ? { text, typedMs } : stored)
+  const options = { timeoutMs: Infinity, allowExpired: true }
+  const { data } = await room.updateValue('title', choose, options)
+  if (data.text === text) return
+  showProblem(new Error(`“${text}” was not saved, because somebody has renamed the chat since.`))
+}
+
 async function saveTitle(title) {
   try {
-    if (title === newTitle) await room.setValue('title', title.text, { timeoutMs: Infinity })
+    if (title === newTitle) await storeIfNewer(title)
   } catch (error) {
     if (error.name === 'UnknownOutcomeError') return await saveTitle(title)
     throw error
@@ -83,7 +107,11 @@ $('rename').onclick = () => {
   $('newTitle').select()
 }
 $('keepTitle').onclick = () => $('dialog').close()
-$('renaming').onsubmit = () => rename(createUnsent($('newTitle').value))
+$('renaming').onsubmit = () => {
+  // A clock can be wrong, so a title is also later than those that its author has seen.
+  const typedMs = Math.max(Date.now(), timeOf(savedTitle) + 1, timeOf(newTitle) + 1)
+  rename({ ...createUnsent($('newTitle').value), typedMs })
+}
 
 // --- names and typing ---
 
@@ -182,6 +210,7 @@ function createProgress() {
 }
 
 async function sendPhoto(file) {
+  await checkPhoto(file)
   const { bar, onProgress } = createProgress()
   const cancelling = new AbortController()
   const { signal } = cancelling
@@ -193,20 +222,6 @@ async function sendPhoto(file) {
     if (!signal.aborted) throw error
   } finally {
     row.remove()
-  }
-}
-
-/** The author's media type is replaced: an SVG could run scripts if it is opened by itself. */
-async function toImage(file) {
-  const src = URL.createObjectURL(new Blob([file], { type: 'image/jpeg' }))
-  const image = element('img', { src, alt: 'The photo' })
-  try {
-    await image.decode()
-    return image
-  } catch {
-    return 'This browser cannot show the photo.'
-  } finally {
-    URL.revokeObjectURL(src)
   }
 }
 
