@@ -34,7 +34,9 @@ def internet(laboratory):
 
 @pytest.fixture(scope="module")
 def browsers(internet):
-    return [internet.page(kind, "/tests/visitor.html") for kind in ("chromium", PARTNER)]
+    first = internet.page("chromium", "/tests/visitor.html", is_local=True)  # it may write files
+    internet.local_webs[first.name].entries = internet.web.entries
+    return [first, internet.page(PARTNER, "/tests/visitor.html")]
 
 
 @pytest.fixture
@@ -81,15 +83,23 @@ def has_two_conversations(page):
     return page.request("has", selector="#chats li:not([hidden]) ~ li:not([hidden])")
 
 
+def keeps_focus(page, text):
+    poll(lambda: text in (page.request("focused")["text"] or ""), f"the focus on {text!r}")
+
+
+def create_link(name):
+    """The link of a person who never comes."""
+    return f"#name={name}#{Encryption.create_key_pair().public_key.hex()}"
+
+
 def test_a_late_conversation_does_not_take_over_a_line(internet, pages, key):
     page = pages[0]
-    cleo, dora = (Encryption.create_key_pair().public_key.hex() for _ in range(2))
     open_messenger(page, key, "alice")
-    page.request("type", selector="#start input", text=f"#name=cleo#{cleo}")
+    page.request("type", selector="#start input", text=create_link("cleo"))
     shows(page, "#title", "cleo")
 
     with outage(internet):
-        page.request("type", selector="#start input", text=f"#name=dora#{dora}")
+        page.request("type", selector="#start input", text=create_link("dora"))
         page.request("fill", selector="#say input", text="only for")
     sees(page, "The conversation with dora is ready")
     page.request("fill", selector="#say input", text=" cleo")
@@ -99,6 +109,40 @@ def test_a_late_conversation_does_not_take_over_a_line(internet, pages, key):
     assert read(page, "#title") == "cleo"
     page.request("click", selector="#notices button")
     assert (read(page, "#title"), read(page, "#talk")) == ("dora", "")
+
+
+def test_an_invitation_from_an_outage_outlasts_its_tab(internet, pages, key):
+    alice, bob = pages
+    open_messenger(alice, key, "alice")
+    link = open_messenger(bob, key, "bob")
+
+    with outage(internet):
+        alice.request("type", selector="#start input", text=link)
+        sees(alice, "The invitation to bob is not sent yet")
+        assert not alice.request("has", selector="#chats li")
+        sees(alice, "offline")
+        alice.request("type", selector="#start input", text=create_link("cleo"))
+        sees(alice, "The invitation to cleo is not sent yet")
+        alice.request("discard")
+        visit(alice, f"/examples/messenger.html?person={key}", "alice")
+        sees(alice, "The invitation to bob is not sent yet")
+        poll(lambda: "to bob is not sent" in alice.request("readSecondTab"), "a second tab")
+
+    press(bob, "invites you", "Accept")
+    shows(bob, "#title", "alice")
+    bob.request("type", selector="#say input", text="good morning")
+    shows(alice, "#chats", "good morning")
+    shows(alice, "#chats", "cleo")
+    poll(lambda: "good morning" in alice.request("readSecondTab"), "the line in both tabs")
+    poll(lambda: "not sent" not in alice.request("text"), "both invitations")
+    assert read(alice, "#chats", "childElementCount") == 2
+
+    bob.request("choose", selector="#photo", file="notes.jpg", size=100)
+    sees(bob, "“notes.jpg” is not an image")
+    bob.request("activate", selector="#details summary")
+    bob.request("activate", selector="#leave")
+    bob.request("activate", selector="#agree")
+    keeps_focus(bob, "Whoever has your link")
 
 
 def test_people_who_invite_each_other_have_one_conversation(internet, pages, key):
@@ -120,21 +164,43 @@ def test_people_who_invite_each_other_have_one_conversation(internet, pages, key
     open_messenger(alice, key, "alice")
     poll(lambda: HEBREW in read(alice, "#chats") and not has_two_conversations(alice), "one row")
     alice.request("click", selector="#chats li:not([hidden]) button")
+
+    bob.request("activate", selector="#details summary")
+    bob.request("fill", selector="#add input", text=create_link("cleo"))
+    bob.request("activate", selector="#add button")
+    sees(bob, "a new conversation with alice and cleo, without the earlier messages")
+    bob.request("activate", selector="#agree")
+    keeps_focus(bob, "Members")
+    sees(bob, "alice, cleo")
+    press(alice, "invites you", "Accept")
+    shows(alice, "#title", "bob, ")
+    assert read(alice, "#talk") == ""
+    press(alice, HEBREW, read(alice, "#chats li:not([hidden]) [aria-current=false]"))
+    shows(alice, "#talk", "good morning")
+    shows(alice, "#talk", HEBREW)
+
     alice.request("click", selector="#leave")
     alice.request("click", selector="#agree")
-    poll(lambda: not alice.request("has", selector="#chats li"), "no conversation")
+    poll(lambda: read(alice, "#chats", "childElementCount") == 1, "only the new conversation")
 
 
-def test_an_answer_reaches_a_person_who_had_declined(pages, key):
+def decline_and_write_back(pages, key):
+    """Bob declines Alice's invitation, and then writes to her himself. Returns her link."""
     alice, bob = pages
     links = [open_messenger(alice, key, "alice"), open_messenger(bob, key, "bob")]
     alice.request("type", selector="#start input", text=links[1])
     press(bob, "invites you", "Decline")
-
     bob.request("type", selector="#start input", text=links[0])
     shows(bob, "#title", "alice")
     bob.request("type", selector="#say input", text="lunch?")
     shows(alice, "#talk", "lunch?")
+    return links[0]
+
+
+def test_an_answer_reaches_a_person_who_had_declined(pages, key):
+    alice, bob = pages
+    decline_and_write_back(pages, key)
+
     alice.request("type", selector="#say input", text="gladly")
 
     shows(bob, "#talk", "gladly")
@@ -142,18 +208,12 @@ def test_an_answer_reaches_a_person_who_had_declined(pages, key):
 
 def test_only_one_group_of_an_invited_person_is_accepted_unasked(pages, key):
     alice, bob = pages
-    links = [open_messenger(alice, key, "alice"), open_messenger(bob, key, "bob")]
-    alice.request("type", selector="#start input", text=links[1])
-    press(bob, "invites you", "Decline")
-    bob.request("type", selector="#start input", text=links[0])
-    shows(bob, "#title", "alice")
-    bob.request("type", selector="#say input", text="lunch?")
-    shows(alice, "#talk", "lunch?")
+    link = decline_and_write_back(pages, key)
     bob.request("click", selector="#leave")
     bob.request("click", selector="#agree")
     poll(lambda: not bob.request("has", selector="#chats li"), "no conversation")
 
-    bob.request("type", selector="#start input", text=links[0])
+    bob.request("type", selector="#start input", text=link)
 
     press(alice, "invites you", "Decline")
 
@@ -203,6 +263,22 @@ def test_a_title_from_an_outage_outlasts_its_tab(internet, pages, key):
     poll(lambda: "not saved yet" not in alice.request("text"), "the confirmation")
     shows(alice, "#title", "Lake trip")
 
+    with outage(internet):
+        alice.request("click", selector="#rename")
+        alice.request("type", selector="#newTitle", text="Older")
+        sees(alice, "not saved yet")
+        alice.request("discard")
+    bob.request("click", selector="#rename")
+    bob.request("type", selector="#newTitle", text="Newer")
+    poll(lambda: "not saved yet" not in sees(bob, "Newer"), "the confirmation")
+    visit(alice, link, "alice")
+    sees(alice, "“Older” was not saved")
+    for page in pages:
+        shows(page, "#title", "Newer")
+
+    bob.request("choose", selector="#photo", file="notes.jpg", size=100)
+    sees(bob, "“notes.jpg” is not an image")
+
 
 def test_a_name_from_an_outage_reaches_the_others(internet, pages, key):
     alice, bob = pages
@@ -214,6 +290,22 @@ def test_a_name_from_an_outage_reaches_the_others(internet, pages, key):
         alice.request("change", selector="#name", text="alicia")
 
     shows(bob, "#people", "alicia")
+
+
+def test_the_chat_tells_a_path_from_a_whisper(pages, key):
+    alice, bob = pages
+    visit(alice, f"/examples/chat.html#{key}", "alice")
+    visit(bob, f"/examples/chat.html#{key}", "Bob Lee")
+    sees(alice, "Bob Lee is here")
+
+    for text in ("/Bob Lee psst", "/bobby a secret"):
+        alice.request("type", selector="#say input", text=text)
+    sees(alice, "nobody here is called bobby")
+    assert read(alice, "#say input", "value") == "/bobby a secret"
+    alice.request("type", selector="#say input", text="/usr/bin is where it lives")
+
+    sees(bob, "to you alone")
+    assert "secret" not in sees(bob, "/usr/bin is where it lives")
 
 
 @pytest.mark.parametrize(
@@ -260,10 +352,32 @@ def test_equal_files_are_all_offered_and_a_folder_is_explained(pages, key):
 
     sees(alice, "“holiday” is not offered: it is a folder")
     for name in ("one.txt", HEBREW):
-        press(bob, name, "Get")
-    poll(lambda: bob.request("text").count("Save") == 2, "both files")
+        sees(bob, name)
+    bob.request("activate", selector='[aria-label="Get one.txt"]')
+    poll(lambda: alice.request("text").count("bob has the file") == 2, "both confirmations")
     assert [read(page, "#files", "childElementCount") for page in pages] == [2, 2]
+    leave(alice)
+
+    assert sees(bob, "alice left").count("Save") == 2
+    assert bob.request("has", selector=f'a[download="{HEBREW}"][href^="blob:"]')
     assert bob.request("runsLeftward", selector="#files", text=HEBREW)
+    keeps_focus(bob, "one.txt")
+
+
+def test_a_changed_file_is_withdrawn_and_both_sides_are_told(pages, key):
+    alice, bob = pages
+    open_file_drop(pages, key)
+    alice.request("writeFile", file="plan.txt", text="first", selector="#drop input")
+    sees(bob, "from alice")
+    alice.request("writeFile", file="plan.txt", text="second")
+
+    press(bob, "plan.txt", "Get")
+
+    sees(alice, "the file was changed or removed. Choose it again")
+    assert "Try again" not in sees(bob, "alice has changed or removed the file")
+    alice.request("writeFile", file="plan.txt", text="second", selector="#drop input")
+    press(bob, "from alice", "Get")
+    sees(bob, "Save")
 
 
 def test_a_file_outlasts_its_first_sender(internet, pages, key, tmp_path):
@@ -299,13 +413,14 @@ def test_an_interrupted_transfer_says_so(pages, key):
 
 
 def test_the_command_of_the_empty_host_page_publishes_the_chat(internet, pages, tmp_path):
-    visit(pages[0], "/examples/host/")
-    sees(pages[0], "No applications yet")
+    page = pages[1]  # the command names its web server, which the author must reach
+    visit(page, "/examples/host/")
+    sees(page, "No applications yet")
     home = internet.world.site("author", NatKind.PORT_RESTRICTED).hosts[0].namespace
     (tmp_path / "web").symlink_to(web_dir())
     path = f"{Path(node()).parent}:{os.environ['PATH']}"
 
-    command = home.enter(["env", f"PATH={path}", "sh", "-c", read(pages[0], "#command")])
+    command = home.enter(["env", f"PATH={path}", "sh", "-c", read(page, "#command")])
     subprocess.run(command, cwd=tmp_path, check=True, timeout=DEADLINE_S)
 
-    shows(pages[0], "#list", "Chat")
+    shows(page, "#list", "Chat")
