@@ -1,6 +1,7 @@
 """The pages of the HTTP service, with only loopback and under a path of a reverse proxy."""
 
 import contextlib
+import signal
 import socket
 from types import SimpleNamespace
 
@@ -32,16 +33,24 @@ history = "30d"
 
 
 @pytest.fixture
-def visitors(laboratory, config, browsers):
+def site(laboratory, config):
+    with Site(config) as running_site:
+        yield running_site
+
+
+@pytest.fixture
+def visitors(site, browsers):
     """The node's URL, and a page in each browser. The proxy gives page and service one origin."""
 
     def under_a_path(snippet):
         moved = snippet.replace("location /srp/", "location /node/srp/")
         moved = moved.replace(f":{site.port};", f":{site.port}/srp/;")
-        return f"{moved} location / {{ proxy_pass {driver.origin}; }}"
+        # Under /gone, the server disappears as soon as the page has loaded.
+        gone = moved.replace("location /node/", "location /gone/")
+        gone += " location ~ ^/gone/srp/(peers|tunnel|dist) { return 444; }"
+        return f"{moved} {gone} location / {{ proxy_pass {driver.origin}; }}"
 
     with contextlib.ExitStack() as stack:
-        site = stack.enter_context(Site(config))
         driver = stack.enter_context(WebServer(HERE, "127.0.39.1", list, port=0))
         front = stack.enter_context(running("nginx", site.port, edit=under_a_path))
         trusted = {front.url.removeprefix("https://"): front.certificate}
@@ -112,3 +121,38 @@ def test_the_server_of_the_tutorial_raises_no_alarm(visitors, history):
     see(alice, history)
     poll(lambda: "checking" not in alice.request("text"), "all checks")
     assert alice.request("property", selector="#checks .alarm", name="innerText") == ""
+
+
+def run_checks(page, url):
+    """The text of each row, by its title."""
+    page.request("discard")
+    page.request("visit", url=f"{url}/srp/", **{"as": ""})
+    see(page, "History")
+
+    def read(selector):
+        return page.request("property", selector=selector, name="innerText")
+
+    poll(lambda: "checking" not in read("#checks"), "all checks")
+    rows = [read(f"#checks li:nth-child({number})") for number in (1, 2, 3, 4)]
+    return {row.split()[0]: row for row in rows}
+
+
+@pytest.mark.parametrize(("config", "browsers"), [(HELLO, ["chromium"])], ids=["chromium"])
+def test_the_check_names_the_part_that_has_stopped(site, visitors):
+    url, (alice,) = visitors
+
+    rows = run_checks(alice, url.replace("/node", "/gone"))
+    assert [title for title, row in rows.items() if "cannot reach" not in row] == []
+
+    site.gateway.process.send_signal(signal.SIGSTOP)
+    try:
+        rows = run_checks(alice, url)
+    finally:
+        site.gateway.process.send_signal(signal.SIGCONT)
+    assert "the gateway is not running" in rows["WebSocket"]
+    assert "not checked without a connection" in rows["History"]
+
+    site.gateway.end()
+    rows = run_checks(alice, url)
+    assert "the gateway is not running" in rows["WebSocket"]
+    assert "the gateway is not running" in rows["Node"]

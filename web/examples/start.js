@@ -13,6 +13,7 @@ const NO_HISTORY =
   'off for `hello`, which the team chat, the shopping list and the programs for Node.js and ' +
   'Python need. To try them, set `history` in an `[[application]]` with that `name`.'
 const NEEDS_TOKEN = 'the server requires an access token, which this page and its examples lack'
+const CHECK_SERVER = 'check `srpnode status` on the server'
 
 /** The server works, but its configuration limits the examples. */
 class Limitation extends Error {}
@@ -28,7 +29,7 @@ function showText(element, text) {
 }
 
 /**
- * Shows the result of one step, or why it failed.
+ * Shows the result of one step, or why it failed. Returns false if it failed.
  * @param {string} title
  * @param {() => Promise<string>} step
  */
@@ -43,14 +44,23 @@ async function check(title, step) {
     showText(detail, await step())
     mark.textContent = 'OK'
     mark.className = 'good'
+    return true
   } catch (error) {
     const hasFailed = !(error instanceof Limitation)
     showText(detail, error.message)
     detail.classList.toggle('alarm', hasFailed)
     mark.textContent = hasFailed ? 'failed' : 'limited'
     mark.className = hasFailed ? 'faint alarm' : 'faint'
+    return !hasFailed
   }
 }
+
+/** Browsers do not tell a page why a request failed. */
+function throwUnreachable() {
+  throw new Error(`cannot reach ${SERVER}: check your network, and ${CHECK_SERVER}`)
+}
+
+const loadLibrary = () => import('../dist/srpnode.js').catch(throwUnreachable)
 
 /**
  * Fetches JSON, or throws the server's explanation.
@@ -58,10 +68,11 @@ async function check(title, step) {
  */
 async function get(route) {
   const signal = AbortSignal.timeout(TIMEOUT_MS)
-  const response = await fetch(route, { cache: 'no-store', signal })
+  const response = await fetch(route, { cache: 'no-store', signal }).catch(throwUnreachable)
   const body = await response.json().catch(() => null)
   if (response.ok && body) return body
-  const remedy = 'check that the reverse proxy forwards /srp/'
+  const remedy =
+    response.status >= 500 ? CHECK_SERVER : 'check that the reverse proxy forwards /srp/'
   throw new Error(body?.message ?? `${response.url} returned status ${response.status}: ${remedy}`)
 }
 
@@ -83,18 +94,19 @@ async function checkWebSocket() {
     setTimeout(resolve, TIMEOUT_MS, false)
   })
   socket.close()
-  if (isOpen) return 'available for networks that block WebRTC'
-  // Browsers hide the response to a failed handshake.
+  // The handshake also succeeds if the gateway hangs, and browsers hide why one has failed. So ask
+  // the server, which has noticed a missing gateway by the time that the node's check gives up.
+  await connected
   const { tunnel } = await get('peers')
+  if (!tunnel) throw new Error(`the gateway is not running: ${CHECK_SERVER}`)
+  if (isOpen) return 'available for networks that block WebRTC'
   throw new Error(
-    tunnel
-      ? 'a proxy blocks it: a reverse proxy must pass on the headers Upgrade and Connection'
-      : 'the gateway is not running: check `srpnode status` on the server'
+    'a proxy blocks it: a reverse proxy must pass on the headers Upgrade and Connection'
   )
 }
 
 async function checkNode() {
-  const { Encryption, network } = await import('../dist/srpnode.js')
+  const { Encryption, network } = await loadLibrary()
   const clusterId = await Encryption.createClusterId('hello')
   const net = await network({ clusterId, peers: SERVER })
   try {
@@ -123,7 +135,8 @@ function offerLowerLayer() {
 
 /** @param {string} cluster */
 async function hasHistory(cluster) {
-  const { Encryption, network } = await import('../dist/srpnode.js')
+  if (!(await connected)) throw new Limitation('not checked without a connection to the node')
+  const { Encryption, network } = await loadLibrary()
   const clusterId = await Encryption.createClusterId(cluster)
   const net = await network({ clusterId, peers: SERVER, direct: false })
   try {
