@@ -51,4 +51,5 @@ def test_a_pong_announces_that_the_node_takes_lists():
     host, peer = Host(), Peer("198.51.100.9")
     (pong,) = only(host.send(peer, peer.ping()), codec.PONG)
     packet_id = pong.frame["packet_id"]
-    assert packet_id[25] & 128 and packet_id[19] & 1
+    assert packet_id[25] & 128
+    assert packet_id[19] & 1
