@@ -6390,10 +6390,19 @@ class Progress {
       if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
     }
     if (completeS === 0) return false
-    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS
+    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS || this.#wasHeldBack(completeS)
     this.#listedMs = steadyMs()
     const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
     return broken.length > 0 || (wasAway && this.#isOutOfReach(this.#times, reachS))
+  }
+
+  /**
+   * While a server's link is cut, our time stands still, and the other side's events pass us by.
+   * @type {(completeS: number) => boolean}
+   */
+  #wasHeldBack(completeS) {
+    const { completeS: lastS, skewS = this.#skewS } = this.#times
+    return lastS !== 0 && completeS - this.#skewS - (lastS - skewS) > ABSENCE_MS / 1000
   }
 
   /**

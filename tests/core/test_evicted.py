@@ -15,6 +15,7 @@ from tests.support.wire import summaries
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
 RESUPPLIES = VECTORS["resupplies"]
 SERVES_ROOMS = 4
+LISTS_NEWS = 128
 SMALL_BYTES = 200_000  # 250 packets and 780 IDs
 EVERY_S = 4
 
@@ -82,9 +83,18 @@ def test_only_a_full_node_tells_its_fullness_and_only_to_our_peers(packets, trai
     assert {item.frame["usr2"].hex() for item in sent} == {fullness}
 
 
-def aged_servers(large_bytes=4 * SMALL_BYTES):
+def without_news(_source, _to, data):
+    """Makes a pong that of 0.19.0, so that the servers compare summaries."""
+    if data[4] != codec.PONG:
+        return data
+    at = data.index(b"srp1") - 1
+    return data[:at] + bytes([data[at] & ~LISTS_NEWS]) + data[at + 1 :]
+
+
+def aged_servers(large_bytes=4 * SMALL_BYTES, alter=None):
     """The small server has forgotten packets that the large one holds."""
     net = Network()
+    net.alter = alter or net.alter
     small = net.add_server(cache_max_bytes=SMALL_BYTES)
     large = net.add_server(cache_max_bytes=large_bytes)
     ids = []
@@ -100,8 +110,9 @@ def count_old_arrivals(net, server, ids, seconds):
     return server.count("cache_inserted") - 2 * len(ids) - before
 
 
-def test_a_large_server_sends_a_small_one_no_packet_twice():
-    net, small, _, ids = aged_servers()
+@pytest.mark.parametrize("alter", [None, without_news])
+def test_a_large_server_sends_a_small_one_no_packet_twice(alter):
+    net, small, _, ids = aged_servers(alter=alter)
 
     assert count_old_arrivals(net, small, ids, 600) <= 2  # a repair may be late
     assert small.missing(ids[-220:-100]) == [0, 0]
@@ -113,15 +124,15 @@ def count_link_bytes(net, seconds):
     return net.link_bytes
 
 
-@pytest.mark.parametrize("ratio", [2, 8])
-def test_unequal_servers_exchange_as_many_bytes_as_equal_ones(ratio):
-    equal, unequal = (aged_servers(each * SMALL_BYTES)[0] for each in (1, ratio))
+@pytest.mark.parametrize(("ratio", "alter"), [(8, None), (2, without_news), (8, without_news)])
+def test_unequal_servers_exchange_as_many_bytes_as_equal_ones(ratio, alter):
+    equal, unequal = (aged_servers(each * SMALL_BYTES, alter)[0] for each in (1, ratio))
 
     assert count_link_bytes(unequal, 1800) < 1.25 * count_link_bytes(equal, 1800)
 
 
 def test_a_socket_peer_is_asked_about_a_packet_that_the_servers_no_longer_compare():
-    net, _, large, ids = aged_servers(8 * SMALL_BYTES)
+    net, _, large, ids = aged_servers(8 * SMALL_BYTES, without_news)
     member = net.client(1)
     member.peer.pong = partial(member.peer.pong, cacheSize=1)
 
@@ -236,6 +247,7 @@ def summary_of(identity):
 def test_servers_that_evict_in_different_orders_forget_the_same_ids():
     """Each charges the rooms that the other has relayed to one account, so each evicts others."""
     net = Network(loss=0)
+    net.alter = without_news
     servers = [net.add_server(cache_max_bytes=SMALL_BYTES, ports=[3511]) for _ in range(2)]
     net.link_all()
     net.run(30)

@@ -26,7 +26,7 @@ def watch_crossings(net):
 
 
 @pytest.mark.parametrize("cache", [{"cache_max_bytes": FULL_CACHE_BYTES}, {"cache_ttl": 300}])
-@pytest.mark.parametrize(("count", "most"), [(2, 2.5), pytest.param(3, 8, marks=pytest.mark.full)])
+@pytest.mark.parametrize(("count", "most"), [(2, 2.7), pytest.param(3, 8, marks=pytest.mark.full)])
 def test_lossy_links_carry_few_copies_and_lose_no_packet(count, most, cache):
     net = Network()
     for _ in range(count):

@@ -6,6 +6,8 @@ larger one in every bucket, so comparisons would never end, and would bring old 
 So the server with fewer IDs chooses a moment after the newest that it has forgotten, and its
 summaries omit all that has arrived before. Each summary tells that moment, and the other servers
 adopt it. The moment moves in steps, because each step makes all of them hash their caches again.
+
+Only a link to 0.19.0 needs this. Later servers read each other's news instead (servers/news.pxd).
 """
 from libc.stdint cimport int32_t, uint8_t, uint32_t
 

@@ -15,7 +15,7 @@ cdef inline uint32_t offered_s() noexcept nogil:
 cdef inline uint32_t started_s(const State *s) noexcept nogil:
     return <uint32_t>(s.me.started_us // state.SECOND_US)
 
-cdef inline bint is_refilling(const State *s) noexcept nogil:
+cdef inline bint has_started_empty(const State *s) noexcept nogil:
     """Whether peers may have current packets from before our start, and nobody else brings them."""
     return not s.publish.has_restored and s.publish.evicted_age_s == 0 \
         and s.now.s - started_s(s) < min(s.publish.ttl_s, offered_s())
@@ -39,5 +39,5 @@ cdef inline void note_refused_upload(State *s) noexcept nogil:
 
 cdef inline bint is_returned(const State *s, const Packet *packet) noexcept nogil:
     """Whether a peer sends back a copy from our cache, which may have expired here since."""
-    return packet.frame.hops >= srp.HOPS_MAX and not is_refilling(s) \
+    return packet.frame.hops >= srp.HOPS_MAX and not has_started_empty(s) \
         and summary.is_served_by_room(s, packet.sender)

@@ -80,6 +80,24 @@ def endpoints_of(peers: Iterable[Peer]) -> list[Endpoint]:
     return [(peer.address, port) for peer in peers for port in _ports(peer)]
 
 
+def has_unfound_server(remotes: Collection[Remote]) -> bool:
+    """Whether a server has no link, because none of its identities has responded since our start.
+
+    A server may listen on only one of the default ports, or only over IPv4.
+    """
+    found = [at for at in remotes if at.peer_id or at.state in ("self", "excess")]
+    hosts = {at.host for at in found}
+    addresses = {at.address for at in found if at.address}
+    return any(
+        at.address not in addresses and (at.host not in hosts or _is_ipv4(at.address))
+        for at in remotes
+    )
+
+
+def _is_ipv4(address: str) -> bool:
+    return bool(address) and ":" not in address
+
+
 def _ports(peer: Peer) -> tuple[int, ...]:
     return (peer.port,) if peer.port else parse.DEFAULT_PORTS
 

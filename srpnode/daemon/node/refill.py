@@ -85,6 +85,10 @@ def _outcomes(remote: RemoteStatus, tables: Tables) -> set[Outcome]:
     return {link.outcome for link in links if link.uses_listings}
 
 
+def _has_skipped(remote: RemoteStatus, tables: Tables) -> bool:
+    return any(link.skipped for link in _links_to([remote], tables))
+
+
 def _links_to(remotes: Sequence[RemoteStatus], tables: Tables) -> list[Link]:
     ids = {at["peerId"] for at in remotes}
     return [table[peer_id] for table in tables for peer_id in ids & table.keys()]
@@ -97,7 +101,7 @@ class Refill:
         self._log = log
         self._tables: Tables = ()
         self._last = judge((), (), was_filled=False)
-        self._lossy: set[str] = set()  # awaited servers whose skipped packets are reported
+        self._lossy: set[str] = set()  # the servers whose skipped packets are reported
 
     def observe(self, remotes: Sequence[RemoteStatus], tables: Tables) -> None:
         """Logs what has changed since the last call."""
@@ -111,9 +115,10 @@ class Refill:
                 "packets may be missing; the refill continues, so keep that server running"
             )
             self._log.write(journal.HEALTH, text, level=Level.WARNING)
-        self._lossy &= now.awaited
-        for address in now.awaited - self._lossy:
-            self._report_skipped(address, [at for at in remotes if at["address"] == address])
+        lossy = {at["address"] for at in remotes if _has_skipped(at, tables)}
+        for address in lossy - self._lossy:
+            self._report_skipped(address)
+        self._lossy = lossy | (self._lossy & now.awaited)
         self._last = now
 
     def describe(self, remotes: Sequence[RemoteStatus]) -> RefillStatus | None:
@@ -135,14 +140,12 @@ class Refill:
         totals = (sum(table[at].packets for at in ids & table.keys()) for table in self._tables)
         return max(totals, default=0)
 
-    def _report_skipped(self, address: str, remotes: Sequence[RemoteStatus]) -> None:
-        if any(link.skipped for link in _links_to(remotes, self._tables)):
-            text = (
-                f"the link loses every copy of some packets from the cache of {address}, so the "
-                "refill cannot end; check the MTU, and keep that server running"
-            )
-            self._log.write(journal.HEALTH, text, level=Level.WARNING)
-            self._lossy.add(address)
+    def _report_skipped(self, address: str) -> None:
+        text = (
+            f"the link loses every copy of some packets from the cache of {address}, so this "
+            "server lacks them; check the MTU, and keep that server running"
+        )
+        self._log.write(journal.HEALTH, text, level=Level.WARNING)
 
     def _report_end(self, address: str, remotes: Sequence[RemoteStatus]) -> None:
         links = [link for link in _links_to(remotes, self._tables) if link.has_responded]

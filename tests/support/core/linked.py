@@ -38,7 +38,7 @@ class Identity:
         self.net, self.address, self.booted_us = server.net, server.address, server.booted_us
         self.endpoint = server.address, port
         self.due_us = None
-        self.node, self.stepper = make_core(
+        self.node, self.stepper = server.make_core(
             peer_id=id_at(self.endpoint),
             seed=self.net.random.randbytes(32),
             address=number(server.address),
@@ -94,6 +94,7 @@ class Server:
         self.net, self.address = net, address
         self.applications, self.settings = applications, settings
         self.endpoints = [(address, port) for port in settings.pop("ports", PORTS)]
+        self.make_core = settings.pop("make_core", make_core)
         self.remotes = []
         self.boot()
 

@@ -1,0 +1,66 @@
+"""Tells a linked server which rooms have lost packets that it has never read.
+
+A source may evict a packet while the link is cut, or while we are down. Our readers then lack it
+too, and must get the notice (cache/reach.pxd). So a refill, and a reading after a cut, end with the
+source's table of losses. We adopt the losses of the time in which its packets did not reach us.
+"""
+from libc.stdint cimport int32_t, uint8_t, uint32_t
+
+from srpnode.core cimport srp, state
+from srpnode.core.servers cimport lag, links
+from srpnode.core.state cimport Fetch, State
+
+cdef enum:
+    RECORDS_MAX = 60            # of a listing
+
+# A srp.Loss with ages in place of times, in network byte order. A future deadline's age wraps.
+ctypedef struct Record:
+    uint8_t place[4]
+    uint8_t lasting_s[4]
+    uint8_t brief_s[4]
+    uint8_t deadline_s[4]
+
+cdef inline uint32_t before_now_s(const State *s, uint32_t seconds) noexcept nogil:
+    """Turns a time of the table into an age, and the other way round."""
+    return srp.LOSS_EPOCH_S + s.now.s - seconds
+
+# --- the source ---
+
+cdef inline uint32_t write_records(const State *s, uint32_t *place, Record *out) noexcept nogil:
+    """Advances `place`, and returns the number of records."""
+    cdef const srp.Loss *loss
+    cdef uint32_t count = 0
+    while place[0] < srp.LOSS_PLACES and count < RECORDS_MAX:
+        loss = &s.cache.losses.place[place[0]]
+        if loss.lasting_s != 0 or loss.brief_s != 0:
+            srp.put32(out[count].place, place[0])
+            srp.put32(out[count].lasting_s, before_now_s(s, loss.lasting_s))
+            srp.put32(out[count].brief_s, before_now_s(s, loss.brief_s))
+            srp.put32(out[count].deadline_s, before_now_s(s, loss.deadline_s))
+            count += 1
+        place[0] += 1
+    return count
+
+# --- the fetcher ---
+
+cdef inline bint are_wanted(const Fetch *f) noexcept nogil:
+    return f.link.stage != links.FETCHED \
+        or f.began_us - f.link.read_us > lag.USUAL_S * state.SECOND_US
+
+cdef inline uint32_t find_parting_s(const State *s) noexcept nogil:
+    """Since when we may lack the source's packets, as a time of the table."""
+    cdef const state.Link *link = s.refill.fetch.link
+    if link.stage != links.FETCHED:
+        return s.refill.imported_s
+    return before_now_s(s, <uint32_t>((s.now.us - link.read_us) // state.SECOND_US))
+
+cdef inline void adopt(State *s, const Record *theirs) noexcept nogil:
+    cdef srp.Loss *ours = &s.cache.losses.place[srp.get32(theirs.place) % srp.LOSS_PLACES]
+    cdef uint32_t parting_s = find_parting_s(s)
+    cdef uint32_t lasting_s = before_now_s(s, srp.get32(theirs.lasting_s))
+    cdef uint32_t brief_s = before_now_s(s, srp.get32(theirs.brief_s))
+    if <int32_t>(lasting_s - parting_s) > 0:
+        srp.raise_time(&ours.lasting_s, lasting_s)
+    if <int32_t>(brief_s - parting_s) > 0:
+        srp.raise_time(&ours.brief_s, brief_s)
+        srp.raise_time(&ours.deadline_s, before_now_s(s, srp.get32(theirs.deadline_s)))
