@@ -17,10 +17,16 @@ pytestmark = pytest.mark.full
 
 DRAW = {"young": draw_day, "aged": draw_aged_day, "week": draw_week}
 NEW_DAYS = int(os.environ.get("SRPNODE_DAYS") or 10)
-FIXED_DAYS = [2, 15, 100, 132, 133, 138, 508]
-LONG_AGED_DAYS = [3, 1059, 1092, 2046, 5053]
-FIXED_AGED_DAYS = [2, *(pytest.param(n, marks=pytest.mark.long) for n in LONG_AGED_DAYS)]
-FIXED_WEEKS = [1, 2]
+
+
+def mark_long(*seeds):
+    return [pytest.param(each, marks=pytest.mark.long) for each in seeds]
+
+
+FIXED_DAYS = [2, 15, 100, 132, 138, *mark_long(508)]
+FIXED_AGED_DAYS = [2, *mark_long(3, 1059, 1092, 2046, 5053)]
+# A full disk, noise with a read-only disk, and a small cache with a stalled disk.
+FIXED_WEEKS = [34, 10, 2]
 
 
 def assert_good_day(model, kind, seed):

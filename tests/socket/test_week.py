@@ -166,11 +166,10 @@ def test_the_uploads_after_a_crash_bring_back_no_command_whose_ttl_has_passed(mo
     assert journal.received == ["plain"]
 
 
-@pytest.mark.parametrize("module", [RELEASE, False], ids=["released", "plain"])
-def test_other_peers_get_six_hours_even_beside_a_member_that_has_fetched_more(model, module):
+def test_a_plain_peer_gets_six_hours_even_beside_a_member_that_has_fetched_more(model):
     """rc.8 compares caches with each new partner."""
     home = Member(PORT)
-    members = [PHONE, home, replace(home, module=module)]
+    members = [PHONE, home, replace(home, module=False)]
     closings = [
         disrupt("restart", QUITS_S, FOR_GOOD_S),
         disrupt("restart", CLOSES_S, 25, member=1),

@@ -52,6 +52,8 @@ class Stay:
 
     from_ms: float
     until_ms: float
+    # By identity: the first and the last look of each time in which it held the whole event.
+    spans_ms: dict[int, list[list[float]]] = field(default_factory=dict)
 
 
 @dataclass

@@ -1,16 +1,19 @@
 """A node of the model that restarts as a real one does, and tells what became of each event."""
 
 import re
+from collections import Counter
 from typing import Any
 
 from srpnode.core import codec
 from srpnode.core.node import GREET, pack_endpoint
 from srpnode.daemon.node.cache_keeper import STEP_S
+from srpnode.daemon.state import cache_records
 from tests.support.core.disk import Disk, export
 from tests.support.lab.model.outcome import Stay
 from tests.support.lab.model.runner import Cores
 
 TEXT = re.compile(rb"[0-9a-f]{8} \d+")  # of member.mjs; the model's ciphers hide nothing
+FRAGMENTS = re.compile(rb'"indexes":(\d+)')  # in the head of a large event
 TYPE_DIGITS = slice(8, 10)  # of a datagram in hex
 OLD_MS = 180_000  # the node refuses a copy for so long, whatever its cache knows
 IDLE_SAVE_MS = 60_000  # a disk that no publish has reached steps less often, to save CPU time
@@ -21,6 +24,25 @@ SAVED_MS = 90_000  # a restart greets the peers that were heard within this time
 def read_type(text: str) -> int:
     """Returns the packet type of a datagram in hex, or 0 if it is too short to have one."""
     return int(text[TYPE_DIGITS] or "0", 16)
+
+
+def list_whole_events(chunks: list[bytes]) -> set[str]:
+    """Returns the text of each event of which an export has all packets."""
+    texts, sizes, counts = {}, {}, Counter()
+    for chunk in chunks:
+        for expires_s, datagram in cache_records.unpack(chunk):
+            if not expires_s:
+                continue  # only an ID
+            packet = codec.decode(datagram)
+            event = packet["previous_id" if packet["index"] > 0 else "packet_id"]
+            counts[event] += 1
+            if packet["index"] < 0:
+                sizes[event] = 1
+            elif packet["index"] == 0:
+                sizes[event] = 1 + int(FRAGMENTS.search(datagram)[1])
+            if packet["index"] <= 1 and (found := TEXT.search(datagram)):
+                texts[event] = found[0].decode()
+    return {text for event, text in texts.items() if counts[event] == sizes.get(event)}
 
 
 class Watched(Cores):
@@ -36,6 +58,7 @@ class Watched(Cores):
         self._heard_ms: dict[tuple[int, str, int], float] = {}  # by identity and endpoint
         self._addresses: set[str] = set()  # of the servers
         self._next_look_ms = 0.0
+        self._seen: dict[int, tuple[list[bytes], set[str]]] = {}  # by identity, at the last look
         self._disks: list[Disk] = []
         self._next_save_ms: dict[int, float] = {}  # by identity
         self._time = 0, 0  # of the wall clock in milliseconds, and the uptime in microseconds
@@ -49,17 +72,21 @@ class Watched(Cores):
             self._restore_caches()
         else:
             self._cached_ms.clear()
+        self._next_look_ms = 0
         for (identity, *endpoint), heard_ms in self._heard_ms.items():
             if mono_us / 1000 - heard_ms < SAVED_MS:
                 self._steppers[identity].command(GREET, bytearray(pack_endpoint(*endpoint)))
 
     def _end_process(self, mono_us: int) -> None:
-        for identity, disk in enumerate(self._disks):
+        for identity in range(len(self._disks)):
             self._save_if_due(identity, mono_us / 1000)
-            if self.crashes:
-                disk.crash()
-            else:
-                disk.stop()
+            self._close_disk(identity)
+
+    def _close_disk(self, identity: int) -> None:
+        if self.crashes:
+            self._disks[identity].crash()
+        else:
+            self._disks[identity].stop()
 
     def _restore_caches(self) -> None:
         cache_bytes = self._settings.get("cache_max_bytes", 16_000_000)
@@ -70,7 +97,10 @@ class Watched(Cores):
     def _save_if_due(self, identity: int, now_ms: float) -> None:
         if self._disks and now_ms >= self._next_save_ms.get(identity, 0):
             self._next_save_ms[identity] = now_ms + IDLE_SAVE_MS
-            self._disks[identity].step()
+            self._step_disk(identity)
+
+    def _step_disk(self, identity: int) -> None:
+        self._disks[identity].step()
 
     def step(self, identity: int, mono_us: int, wall_ms: int, datagram: list[Any]) -> object:
         now_ms = mono_us / 1000
@@ -110,8 +140,15 @@ class Watched(Cores):
 
     def _look(self, now_ms: float) -> None:
         self._next_look_ms = now_ms + self.look_every_ms
-        for core in self.nodes:
-            for records in export(core):
-                for text in TEXT.findall(records):
-                    if stay := self.stays.get(text.decode()):
-                        stay.until_ms = now_ms
+        for identity, core in enumerate(self.nodes):
+            chunks = list(export(core))
+            last_chunks, last_texts = self._seen.get(identity, ([], set()))
+            texts = last_texts if chunks == last_chunks else list_whole_events(chunks)
+            self._seen[identity] = chunks, texts
+            for text in texts & self.stays.keys():
+                stay = self.stays[text]
+                stay.until_ms = now_ms
+                spans = stay.spans_ms.setdefault(identity, [])
+                if not spans or text not in last_texts:
+                    spans.append([now_ms, now_ms])
+                spans[-1][1] = now_ms
