@@ -21,6 +21,8 @@ SMALL_SERVER = {"cache_max_bytes": 16_384}  # it remembers 64 IDs
 FILLERS = 80
 HOUR_S = 3600
 FILL_SERVER = f"{SENDER}at(5, () => emitMany('filler', {FILLERS}))\n"
+# A new server ends no first visit, and one that ends after the fillers gets a notice of their loss.
+EARLY_VISIT = {"uptime_s": 60, "is_idle": True}
 REOPENING = [replace(PHONE, start=FROM_SAVED_STATE), PHONE]
 
 
@@ -114,7 +116,7 @@ def test_an_event_arrives_although_its_first_copies_are_lost(model, lost_s):
       room.emit('said', 'unlucky')
     }})"""
 
-    run = play(model, FILL_SERVER + habit, cores=Cores(SMALL_SERVER), is_idle=True, length_s=400)
+    run = play(model, FILL_SERVER + habit, cores=Cores(SMALL_SERVER), length_s=400, **EARLY_VISIT)
 
     assert (list_received(run, "unlucky"), run.warnings) == (["unlucky"], [])
 
@@ -182,8 +184,8 @@ def test_two_outages_in_a_row_do_not_make_the_outbox_give_up(model):
         FILL_SERVER + habit,
         cores=Cores(SMALL_SERVER),
         disruptions=[disrupt("cut", 219, 60), disrupt("cut", 290, 70)],
-        is_idle=True,
         length_s=450,
+        **EARLY_VISIT,
     )
 
     assert (list_received(run, "unlucky"), run.warnings) == (["unlucky"], [])

@@ -111,6 +111,31 @@ def test_a_ttl_counts_from_the_emit(model, ttl_s, waits_s, away_s, arrives):
     assert run.journals[1].received == ["command"] * arrives
 
 
+@pytest.mark.parametrize(
+    ("size", "ttl_s", "waits_s"),
+    [(10, 60, 0), (10, 13 * HOUR_S, 12 * HOUR_S), (100_000, 0, 12 * HOUR_S)],
+    ids=["command", "long ttl", "photo"],
+)
+def test_a_confirmed_event_is_not_sent_again_when_it_leaves_the_cache(model, size, ttl_s, waits_s):
+    """The event is emitted offline, so the peer has never sent it itself.
+
+    rc.8 sweeps its cache after each NAT discovery. The habit makes the same call in both versions.
+    """
+    habit = f"""
+    at(12, async () => {{
+      await sent(room.emit('said', 'x'.repeat({size}), {{ ttl: {1000 * ttl_s} }}))
+      note('confirmed')
+      peer.on('#send', ({{ type }}) => type === 5 && note('again'))
+    }})
+    at(100, () => core._mainLoop(Date.now()))
+    at(105, () => note(core.cache.size))"""
+    scene = {"disruptions": [disrupt("disconnect", 5, 10)], "leaps": [Leap(40, waits_s)]}
+
+    run = play(model, SENDER + habit, members=[PHONE], is_idle=True, length_s=110, **scene)
+
+    assert list_notes(run.journals[0]) == ["confirmed", 0]
+
+
 @pytest.mark.parametrize(("returns_s", "arrives"), [(250, True), (380, False)])
 def test_a_ttl_runs_on_while_a_partner_carries_the_event(model, returns_s, arrives):
     """The sender quits in an outage, and the third member is away."""

@@ -12,6 +12,7 @@ from tests.socket.scenes import (
     SENDER,
     Servers,
     disrupt,
+    list_codes,
     list_notes,
     list_received,
     play,
@@ -82,6 +83,7 @@ def test_a_command_whose_ttl_has_passed_is_not_sent_at_the_next_start(model, sta
     run = emit_and_close(model, habit, members=[replace(PHONE, start=start), PHONE])
 
     assert list_received(run, "command") == ["command in time"]
+    assert list_codes(run) == [["expired"], []]
 
 
 def test_a_command_whose_ttl_passes_in_an_outage_is_not_sent_by_the_running_program(model):
@@ -232,8 +234,9 @@ def test_events_of_a_start_without_a_token_belong_to_the_last_user(model, next_u
 
 def test_a_login_does_not_take_over_the_events_of_a_start_without_a_token(model):
     """The second start is offline, so its token function fails."""
-    token = "if (device.hasStarted) throw new Error('offline')\nreturn mint('ann', 3600)"
+    token = "if (device.lacksToken) throw new Error('offline')\nreturn mint('ann', 3600)"
     habit = """
+    at(5, () => (device.lacksToken = true))
     if (isSender && !isFirstStart) {
       setTimeout(() => emitMany('note', 10), 1000)
       setTimeout(() => setToken(peer, null), 5000)

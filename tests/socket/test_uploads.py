@@ -202,6 +202,33 @@ def test_each_storage_takes_what_the_other_cannot(model, fault, size):
     assert (list_notes(run.journals[1]), run.errors) == ([size], [])
 
 
+def test_a_photo_is_stored_after_the_application_was_suspended(model):
+    habit = f"at(11, () => indexedDB.closeConnections())\nat(12, () => emitPhoto({2 * MB}))"
+
+    run = send(model, habit, disruptions=CLOSED_OFFLINE)
+
+    assert (list_notes(run.journals[1]), run.errors) == ([2 * MB], [])
+
+
+@pytest.mark.parametrize(("storage", "size"), [("indexedDB", 100_000), ("localStorage", 100)])
+def test_an_event_that_changes_its_storage_at_a_login_leaves_no_copy_for_others(
+    model, storage, size
+):
+    """The event is emitted without a token, while one storage is full. Then Ann logs in."""
+    habit = f"""
+    at(11, () => ({storage}.quota = 0))
+    at(12, () => emitPhoto({size}))
+    at(13, () => {{
+      {storage}.quota = Infinity
+      setToken(peer, () => mint('ann', 3600))
+    }})
+    afterRestart(10, async () => note([...(await unsent(peer)).others]))"""
+
+    run = send(model, habit, disruptions=CLOSED_OFFLINE)
+
+    assert list_notes_of_all(run) == [[[["ann", 1]]], []]
+
+
 @pytest.mark.parametrize(
     ("change", "warning"),
     [

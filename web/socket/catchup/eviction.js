@@ -7,6 +7,7 @@
 // these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
 // IDs, we no longer ask the servers for packets of that time (visits.js).
 
+import { Packet } from 'socket:network'
 import { PUBLISH } from '../base/base.js'
 import { addToSavedState, shortenId } from '../base/saved.js'
 
@@ -78,12 +79,14 @@ export function skipEvicted(eviction) {
 }
 
 /**
- * After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
+ * After a NAT discovery, rc.8 deletes the packets whose ttl has passed, or that it has had for six
+ * to twelve hours. It sends each one a last time, with the whole ttl.
  * @type {Wrapper}
  */
 export async function skipExpired(mcast, packet, ...rest) {
-  const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
-  return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
+  const endMs = packet.timestamp + Math.min(packet.ttl, Packet.ttl)
+  const hasExpired = packet.type === PUBLISH && endMs <= Date.now()
+  return hasExpired ? undefined : mcast(packet, ...rest)
 }
 
 /** @type {(eviction: Eviction) => Wrapper} */

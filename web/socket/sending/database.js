@@ -4,11 +4,14 @@ const DATABASE = 'srpOutbox'
 const TABLE = 'events'
 const DATABASE_TIMEOUT_MS = 20_000
 
-/** Each call resolves, to undefined if it has failed. The calls take effect in their order. */
+/**
+ * Each call resolves, to undefined if it has failed. The calls take effect in their order.
+ *
+ * Each has a connection of its own. WebKit closes those of a suspended application, as after a
+ * visit to the camera, and an open one would keep the program from deleting the database.
+ */
 export class Database {
   #core
-  /** @type {Promise<IDBDatabase> | undefined} */
-  #connection
 
   /** @param {Core} core for its timers */
   constructor(core) {
@@ -46,18 +49,25 @@ export class Database {
       (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
     )
     try {
-      this.#connection ??= openDatabase()
-      const connection = await Promise.race([this.#connection, stall])
-      const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
-      const request = ask(transaction.objectStore(TABLE))
-      await Promise.race([awaitCommit(transaction), stall])
-      return request.result ?? null
+      return await Promise.race([transact(mode, ask), stall])
     } catch {
-      this.#connection = undefined // WebKit closes the connections of a suspended application
       return undefined
     } finally {
       this.#core._clearTimeout(timer)
     }
+  }
+}
+
+/** @type {(mode: IDBTransactionMode, ask: (table: IDBObjectStore) => IDBRequest) => Promise<any>} */
+async function transact(mode, ask) {
+  const connection = await openDatabase()
+  try {
+    const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
+    const request = ask(transaction.objectStore(TABLE))
+    await awaitCommit(transaction)
+    return request.result ?? null
+  } finally {
+    connection.close()
   }
 }
 

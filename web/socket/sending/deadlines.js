@@ -6,7 +6,7 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { wrap } from '../base/base.js'
+import { warnOnce, wrap } from '../base/base.js'
 import { TAKES_LISTS } from '../servers/verdict.js'
 
 const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer does not cut it
@@ -54,8 +54,10 @@ export function countDownTtl(data, ttlMs, heldMs, entries) {
   if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
   let leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
   if (leftMs <= 0) return undefined
-  if (leftMs < KEPT_WEEK_MS && entries.some(ignoresLongTtl)) {
-    leftMs = Math.min(leftMs, SHORT_TTL_MAX_MS)
+  const isLong = leftMs > SHORT_TTL_MAX_MS && leftMs < KEPT_WEEK_MS
+  if (isLong && entries.some(ignoresLongTtl)) {
+    warnOnce('a server is too old for a ttl above 5.5 hours, so the ttl is cut. Update srpnode.')
+    leftMs = SHORT_TTL_MAX_MS
   }
   if (leftMs === ttlMs) return data
   const copy = Buffer.from(data)

@@ -30,6 +30,7 @@ const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
 const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
 const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
+const LATE_EVENT = 'the ttl of a stored event has passed before a server confirmed it.'
 const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
 
 export class Outbox {
@@ -48,6 +49,7 @@ export class Outbox {
   #eviction
   #storage
   #hasUntoldLoss = false
+  #hasUntoldExpiry = false
   #lastAddedMs = 0
   #ticks = 0
 
@@ -200,6 +202,7 @@ export class Outbox {
       this.#core.cache.data.delete(id)
       delete this.#core.unpublished[id]
     }
+    this.#hasUntoldExpiry ||= event.isRestored
     this.#end(event, 'expired')
   }
 
@@ -233,6 +236,8 @@ export class Outbox {
     }
     for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
     if (this.#listSmall().some(each => each.seemsLost)) this.#oweUnheard()
+    if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
+    this.#hasUntoldExpiry = false
     this.#ticks += 1
     if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
   }
@@ -304,10 +309,15 @@ export class Outbox {
     this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
   }
 
-  async #tellLoss() {
+  #tellLoss() {
     this.#hasUntoldLoss = true
+    return this.#tell(LOST_EVENT, 'unconfirmed')
+  }
+
+  /** @type {(text: string, code: string) => Promise<void>} */
+  async #tell(text, code) {
     await waitOneTick(this.#core) // the program adds its listener after connect()
-    reportError(this.#core, LOST_EVENT, { code: 'unconfirmed' })
+    reportError(this.#core, text, { code })
   }
 
   /**
@@ -359,6 +369,7 @@ export class Outbox {
       waiting.mayBeKnown = true
       waiting.owe()
       event.isHeld = true
+      event.isRestored = true
       this.#packets.set(waiting.id, waiting)
       this.#own.set(id, event)
       events.add(event)

@@ -88,29 +88,34 @@ export class OutboxStorage {
 
   // --- writing ---
 
-  /** @param {WaitingEvent} event a new one, or one with a new user */
+  /**
+   * An earlier copy must not stay in the other storage, where any user would adopt it.
+   * @param {WaitingEvent} event a new one, or one with a new user
+   */
   async put(event) {
     if (!this.exists) return
-    if (event.isBulky || !this.#writePackets(event)) await this.#putElsewhere(event)
+    if (!event.isBulky && this.#writePackets(event)) this.removeEvent(event.id)
+    else await this.#putElsewhere(event)
   }
 
   /** @param {WaitingEvent} event */
   async #putElsewhere(event) {
     this.#claim(event.id, event.user ?? this.lastUser)
-    if (await this.#writeRecord(event)) return
-    if (this.#writePackets(event)) this.#unclaim(event.id)
+    if (await this.#writeRecord(event)) this.#removePackets(event)
+    else if (this.#writePackets(event)) this.#unclaim(event.id)
     else warnOnce(UNSTORED)
   }
 
   /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
-  #writePackets({ packets }) {
+  #writePackets(event) {
+    const { packets } = event
     const limit = STORED_CHARACTERS - (packets.size > 1 ? SPARE_CHARACTERS : 0)
     for (const each of packets.values()) {
       this.removePacket(each.id)
       const text = JSON.stringify(this.describe(each))
       const fits = this.#characters + text.length <= limit
       if (!fits || !writeItem(this.#nameItem(PACKET_KEY, each.id), text)) {
-        for (const id of packets.keys()) this.removePacket(id)
+        this.#removePackets(event)
         return false
       }
       this.#characters += text.length
@@ -150,7 +155,12 @@ export class OutboxStorage {
     removeItem(key)
   }
 
-  /** @param {string} id of an event whose packets have been removed */
+  /** @param {WaitingEvent} event */
+  #removePackets({ packets }) {
+    for (const id of packets.keys()) this.removePacket(id)
+  }
+
+  /** @param {string} id of an event whose claim and record in IndexedDB must go */
   removeEvent(id) {
     this.#unclaim(id)
     this.#removeRecord(id)

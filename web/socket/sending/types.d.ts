@@ -9,7 +9,7 @@ type Unsent = { own: number; others: Map<string, number> }
 /** The room in the outbox for an event whose packets the peer is making. */
 type Admission = { packets: number; isBulky: boolean; addedMs: number; user?: string }
 /** Packets that we have uploaded, and what the response will repeat. */
-type Batch = { packets: WaitingPacket[]; echo: string; sentMs: number }
+type Batch = { packets: WaitingPacket[]; echo: string; hasLists: boolean; sentMs: number }
 
 // storage.js describes the following ones.
 type SavedPacket = {

@@ -4,7 +4,8 @@
 //             has forgotten us validate us. Its echo begins the upload, and so does its response
 //             that it lacks a packet.
 //   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
-//             which have come. The upload ends when nothing is owed, or a response is overdue.
+//             which have come. A full queue often drops the last list, so a late response gets one
+//             more. The upload ends when nothing is owed, or a response is overdue.
 //
 // A window limits the packets without a response. It grows with each response, and shrinks at a
 // loss or when the line's queue grows, so that the program's other messages do not wait.
@@ -24,6 +25,8 @@ const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts a
 const BATCH_TIMEOUT_MIN_MS = 1000
 const BATCH_TIMEOUT_MAX_MS = 16_000
 const ROUND_TRIPS_PER_TIMEOUT = 3
+const ROUND_TRIPS_PER_PROBE = 2
+const TAIL_PROBE_MIN_MS = 100
 
 /** The congestion window of one upload, in packets. */
 class UploadWindow {
@@ -60,6 +63,7 @@ export class Uploads {
   #batches = []
   #timer
   #timeoutMs = BATCH_TIMEOUT_MIN_MS
+  #roundTripMs = Infinity
   #challenge = makeChallenge()
   #pingedMs = -Infinity
   #pings = 0 // since the last echo
@@ -163,15 +167,22 @@ export class Uploads {
   }
 
   /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
-  async #sendBatch(packets, hasLists) {
+  #sendBatch(packets, hasLists) {
     const server = this.#server
     const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
-    this.#batches.push({ packets, echo, sentMs: steadyMs() })
+    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    this.#batches.push(batch)
     if (this.#batches.length === 1) this.#restartTimer()
     for (const each of packets) {
       each.isInFlight = true
       this.#core.send(each.data, server.port, server.address)
     }
+    return this.#askAbout(batch)
+  }
+
+  /** @param {Batch} batch */
+  async #askAbout({ packets, echo, hasLists }) {
+    const server = this.#server
     if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
     else await this.#ping(server, echo)
   }
@@ -197,7 +208,8 @@ export class Uploads {
       each.copies += 1
     }
     this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
-    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * (steadyMs() - batch.sentMs))
+    this.#roundTripMs = steadyMs() - batch.sentMs
+    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
     this.#restartTimer()
   }
 
@@ -216,8 +228,16 @@ export class Uploads {
 
   #restartTimer() {
     if (this.#timer) this.#core._clearTimeout(this.#timer)
+    const lateMs = Math.max(ROUND_TRIPS_PER_PROBE * this.#roundTripMs, TAIL_PROBE_MIN_MS)
+    const probeMs = Math.min(lateMs, this.#timeoutMs / 2)
     const isAwaiting = this.#batches.length > 0
-    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#abort(), this.#timeoutMs)
+    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#probeTail(probeMs), probeMs)
+  }
+
+  /** @param {number} waitedMs */
+  #probeTail(waitedMs) {
+    this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
+    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
   }
 
   #abort() {

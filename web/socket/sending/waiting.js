@@ -22,6 +22,8 @@ export class WaitingEvent {
   isCarried = false
   /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
   isHeld = false
+  /** Whether it comes from a storage or a state, so that no `emit()` has a result for it. */
+  isRestored = false
   /** @type {(outcome: Outcome) => void} */
   settle
   /** @type {Promise<Outcome>} */

@@ -14,12 +14,23 @@ class IndexedDB {
   quota = Infinity // in bytes of the values' `bytes`
   isStalled = false // no transaction ends
   tables = new Map()
+  #connections = new Set()
+
+  /** As WebKit does when it suspends the application. */
+  closeConnections() {
+    this.#connections.clear()
+  }
 
   open() {
     const result = {
       createObjectStore: name => this.tables.set(name, new Map()),
-      transaction: (_name, mode) => this.#begin(mode)
+      close: () => this.#connections.delete(result),
+      transaction: (_name, mode) => {
+        if (this.#connections.has(result)) return this.#begin(mode)
+        throw new DOMException('The connection is closing.', 'InvalidStateError')
+      }
     }
+    this.#connections.add(result)
     const request = { result }
     later(() => {
       if (this.tables.size === 0) request.onupgradeneeded()
