@@ -1036,6 +1036,11 @@ class Assembly {
     return this.#ids.has(id)
   }
 
+  /** @type {(packet: Decoded) => number | undefined} the fragments of its message, by its head */
+  countFragments(packet) {
+    return this.#messages.get(nameHead(packet))?.parts.get(0)?.message.indexes
+  }
+
   /** @returns {Unfinished[]} */
   list() {
     return [...this.#messages.values()]
@@ -1367,7 +1372,8 @@ class LargeEvents {
     const core = this.#core
     /** @type {Partner} */
     const sender = findAt(core.peers, from)
-    const isServed = sender?.indexed && packet.index > GOSSIPED_FRAGMENTS
+    const fragments = Math.max(this.#assembly.countFragments(packet) ?? 0, packet.index)
+    const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
     if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
   }
 
@@ -4434,11 +4440,14 @@ const DATABASE = 'srpOutbox'
 const TABLE = 'events'
 const DATABASE_TIMEOUT_MS = 20_000
 
-/** Each call resolves, to undefined if it has failed. The calls take effect in their order. */
+/**
+ * Each call resolves, to undefined if it has failed. The calls take effect in their order.
+ *
+ * Each has a connection of its own. WebKit closes those of a suspended application, as after a
+ * visit to the camera, and an open one would keep the program from deleting the database.
+ */
 class Database {
   #core
-  /** @type {Promise<IDBDatabase> | undefined} */
-  #connection
 
   /** @param {Core} core for its timers */
   constructor(core) {
@@ -4476,18 +4485,25 @@ class Database {
       (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
     )
     try {
-      this.#connection ??= openDatabase()
-      const connection = await Promise.race([this.#connection, stall])
-      const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
-      const request = ask(transaction.objectStore(TABLE))
-      await Promise.race([awaitCommit(transaction), stall])
-      return request.result ?? null
+      return await Promise.race([transact(mode, ask), stall])
     } catch {
-      this.#connection = undefined // WebKit closes the connections of a suspended application
       return undefined
     } finally {
       this.#core._clearTimeout(timer)
     }
+  }
+}
+
+/** @type {(mode: IDBTransactionMode, ask: (table: IDBObjectStore) => IDBRequest) => Promise<any>} */
+async function transact(mode, ask) {
+  const connection = await openDatabase()
+  try {
+    const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
+    const request = ask(transaction.objectStore(TABLE))
+    await awaitCommit(transaction)
+    return request.result ?? null
+  } finally {
+    connection.close()
   }
 }
 
@@ -4561,8 +4577,10 @@ function countDownTtl(data, ttlMs, heldMs, entries) {
   if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
   let leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
   if (leftMs <= 0) return undefined
-  if (leftMs < KEPT_WEEK_MS && entries.some(ignoresLongTtl)) {
-    leftMs = Math.min(leftMs, SHORT_TTL_MAX_MS)
+  const isLong = leftMs > SHORT_TTL_MAX_MS && leftMs < KEPT_WEEK_MS
+  if (isLong && entries.some(ignoresLongTtl)) {
+    warnOnce('a server is too old for a ttl above 5.5 hours, so the ttl is cut. Update srpnode.')
+    leftMs = SHORT_TTL_MAX_MS
   }
   if (leftMs === ttlMs) return data
   const copy = Buffer.from(data)
@@ -4737,6 +4755,7 @@ const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
 const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
 const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
+const LATE_EVENT = 'the ttl of a stored event has passed before a server confirmed it.'
 const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
 
 class Outbox {
@@ -4755,6 +4774,7 @@ class Outbox {
   #eviction
   #storage
   #hasUntoldLoss = false
+  #hasUntoldExpiry = false
   #lastAddedMs = 0
   #ticks = 0
 
@@ -4907,6 +4927,7 @@ class Outbox {
       this.#core.cache.data.delete(id)
       delete this.#core.unpublished[id]
     }
+    this.#hasUntoldExpiry ||= event.isRestored
     this.#end(event, 'expired')
   }
 
@@ -4940,6 +4961,8 @@ class Outbox {
     }
     for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
     if (this.#listSmall().some(each => each.seemsLost)) this.#oweUnheard()
+    if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
+    this.#hasUntoldExpiry = false
     this.#ticks += 1
     if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
   }
@@ -5011,10 +5034,15 @@ class Outbox {
     this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
   }
 
-  async #tellLoss() {
+  #tellLoss() {
     this.#hasUntoldLoss = true
+    return this.#tell(LOST_EVENT, 'unconfirmed')
+  }
+
+  /** @type {(text: string, code: string) => Promise<void>} */
+  async #tell(text, code) {
     await waitOneTick(this.#core) // the program adds its listener after connect()
-    reportError(this.#core, LOST_EVENT, { code: 'unconfirmed' })
+    reportError(this.#core, text, { code })
   }
 
   /**
@@ -5066,6 +5094,7 @@ class Outbox {
       waiting.mayBeKnown = true
       waiting.owe()
       event.isHeld = true
+      event.isRestored = true
       this.#packets.set(waiting.id, waiting)
       this.#own.set(id, event)
       events.add(event)
@@ -5307,29 +5336,34 @@ class OutboxStorage {
 
   // --- writing ---
 
-  /** @param {WaitingEvent} event a new one, or one with a new user */
+  /**
+   * An earlier copy must not stay in the other storage, where any user would adopt it.
+   * @param {WaitingEvent} event a new one, or one with a new user
+   */
   async put(event) {
     if (!this.exists) return
-    if (event.isBulky || !this.#writePackets(event)) await this.#putElsewhere(event)
+    if (!event.isBulky && this.#writePackets(event)) this.removeEvent(event.id)
+    else await this.#putElsewhere(event)
   }
 
   /** @param {WaitingEvent} event */
   async #putElsewhere(event) {
     this.#claim(event.id, event.user ?? this.lastUser)
-    if (await this.#writeRecord(event)) return
-    if (this.#writePackets(event)) this.#unclaim(event.id)
+    if (await this.#writeRecord(event)) this.#removePackets(event)
+    else if (this.#writePackets(event)) this.#unclaim(event.id)
     else warnOnce(UNSTORED)
   }
 
   /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
-  #writePackets({ packets }) {
+  #writePackets(event) {
+    const { packets } = event
     const limit = STORED_CHARACTERS - (packets.size > 1 ? SPARE_CHARACTERS : 0)
     for (const each of packets.values()) {
       this.removePacket(each.id)
       const text = JSON.stringify(this.describe(each))
       const fits = this.#characters + text.length <= limit
       if (!fits || !writeItem(this.#nameItem(PACKET_KEY, each.id), text)) {
-        for (const id of packets.keys()) this.removePacket(id)
+        this.#removePackets(event)
         return false
       }
       this.#characters += text.length
@@ -5369,7 +5403,12 @@ class OutboxStorage {
     removeItem(key)
   }
 
-  /** @param {string} id of an event whose packets have been removed */
+  /** @param {WaitingEvent} event */
+  #removePackets({ packets }) {
+    for (const id of packets.keys()) this.removePacket(id)
+  }
+
+  /** @param {string} id of an event whose claim and record in IndexedDB must go */
   removeEvent(id) {
     this.#unclaim(id)
     this.#removeRecord(id)
@@ -5543,7 +5582,8 @@ function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
 //             has forgotten us validate us. Its echo begins the upload, and so does its response
 //             that it lacks a packet.
 //   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
-//             which have come. The upload ends when nothing is owed, or a response is overdue.
+//             which have come. A full queue often drops the last list, so a late response gets one
+//             more. The upload ends when nothing is owed, or a response is overdue.
 //
 // A window limits the packets without a response. It grows with each response, and shrinks at a
 // loss or when the line's queue grows, so that the program's other messages do not wait.
@@ -5558,6 +5598,8 @@ const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts a
 const BATCH_TIMEOUT_MIN_MS = 1000
 const BATCH_TIMEOUT_MAX_MS = 16_000
 const ROUND_TRIPS_PER_TIMEOUT = 3
+const ROUND_TRIPS_PER_PROBE = 2
+const TAIL_PROBE_MIN_MS = 100
 
 /** The congestion window of one upload, in packets. */
 class UploadWindow {
@@ -5594,6 +5636,7 @@ class Uploads {
   #batches = []
   #timer
   #timeoutMs = BATCH_TIMEOUT_MIN_MS
+  #roundTripMs = Infinity
   #challenge = makeChallenge()
   #pingedMs = -Infinity
   #pings = 0 // since the last echo
@@ -5697,15 +5740,22 @@ class Uploads {
   }
 
   /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
-  async #sendBatch(packets, hasLists) {
+  #sendBatch(packets, hasLists) {
     const server = this.#server
     const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
-    this.#batches.push({ packets, echo, sentMs: steadyMs() })
+    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    this.#batches.push(batch)
     if (this.#batches.length === 1) this.#restartTimer()
     for (const each of packets) {
       each.isInFlight = true
       this.#core.send(each.data, server.port, server.address)
     }
+    return this.#askAbout(batch)
+  }
+
+  /** @param {Batch} batch */
+  async #askAbout({ packets, echo, hasLists }) {
+    const server = this.#server
     if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
     else await this.#ping(server, echo)
   }
@@ -5731,7 +5781,8 @@ class Uploads {
       each.copies += 1
     }
     this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
-    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * (steadyMs() - batch.sentMs))
+    this.#roundTripMs = steadyMs() - batch.sentMs
+    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
     this.#restartTimer()
   }
 
@@ -5750,8 +5801,16 @@ class Uploads {
 
   #restartTimer() {
     if (this.#timer) this.#core._clearTimeout(this.#timer)
+    const lateMs = Math.max(ROUND_TRIPS_PER_PROBE * this.#roundTripMs, TAIL_PROBE_MIN_MS)
+    const probeMs = Math.min(lateMs, this.#timeoutMs / 2)
     const isAwaiting = this.#batches.length > 0
-    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#abort(), this.#timeoutMs)
+    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#probeTail(probeMs), probeMs)
+  }
+
+  /** @param {number} waitedMs */
+  #probeTail(waitedMs) {
+    this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
+    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
   }
 
   #abort() {
@@ -5789,6 +5848,8 @@ class WaitingEvent {
   isCarried = false
   /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
   isHeld = false
+  /** Whether it comes from a storage or a state, so that no `emit()` has a result for it. */
+  isRestored = false
   /** @type {(outcome: Outcome) => void} */
   settle
   /** @type {Promise<Outcome>} */
@@ -6036,7 +6097,8 @@ class CatchUp {
     }
     this.#pageless.delete(server)
     if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    Object.assign(this.#sources.get(server), { cookie: pong.clock, skewS: readSkewS(pong) })
+    const news = { cookie: pong.clock, skewS: readSkewS(pong), canOmitBulk: canOmitBulk(pong) }
+    Object.assign(this.#sources.get(server), news)
   }
 
   /** @type {(listing: Listing, from: Endpoint) => void} */
@@ -6241,12 +6303,14 @@ function skipEvicted(eviction) {
 }
 
 /**
- * After a NAT discovery, rc.8 deletes its expired packets, and sends each one a last time.
+ * After a NAT discovery, rc.8 deletes the packets whose ttl has passed, or that it has had for six
+ * to twelve hours. It sends each one a last time, with the whole ttl.
  * @type {Wrapper}
  */
 async function skipExpired(mcast, packet, ...rest) {
-  const hasExpired = packet.type === PUBLISH && packet.timestamp + packet.ttl <= Date.now()
-  return hasExpired && packet.hops > 0 ? undefined : mcast(packet, ...rest)
+  const endMs = packet.timestamp + Math.min(packet.ttl, Packet.ttl)
+  const hasExpired = packet.type === PUBLISH && endMs <= Date.now()
+  return hasExpired ? undefined : mcast(packet, ...rest)
 }
 
 /** @type {(eviction: Eviction) => Wrapper} */
@@ -6268,6 +6332,7 @@ const REQUEST_LABEL = 8 // in `usr1`
 const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
+const OMITS_BULK = 4
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
   /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
@@ -6275,6 +6340,11 @@ const LISTING =
 /** @type {(pong: Decoded) => boolean} */
 function servesPages(pong) {
   return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(pong: Decoded) => boolean} a server of 0.19.0 knows neither lists nor OMITS_BULK */
+function canOmitBulk(pong) {
+  return Boolean(readFeatures(pong) & TAKES_LISTS)
 }
 
 /** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
@@ -6289,8 +6359,9 @@ function isListing({ usr1 }) {
 
 /** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
 function encodeRequest(room, request) {
-  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit } = request
-  const flags = (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0)
+  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
+  const flags =
+    (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0) | (omitsBulk ? OMITS_BULK : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
   const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
   const message = Buffer.from(text + toHex(flags, 1), 'hex')
@@ -6311,6 +6382,63 @@ function decodeListing({ message }) {
   const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
   const hasMore = more !== '00'
   return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+}
+
+// --- catchup/preview.js ---
+// Lets small events pass the large ones of a long walk.
+//
+// A page follows the order of arrival, so a line would wait for all photos before it. While a walk
+// fetches a large event, it therefore leaves its place once a second, and reads on to the end of
+// the room in pages that omit the bulk of such events. These pages move neither the place nor the
+// times of the visit: the walk lists their packets again when it gets there.
+
+const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
+const PREVIEWED_PACKETS = 2048
+
+class Preview {
+  /** @type {Set<string>} those ahead of the walk; the cache may forget them before it gets there */
+  #ids = new Set()
+  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} during a large event */
+  #place
+  #isRunning = false
+
+  /** @param {Source} source */
+  isRunningAt(source) {
+    return this.#isRunning && source === this.#place.source
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} what changes in the next request */
+  redirect(source) {
+    return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
+  }
+
+  /** @param {string} id a short one */
+  has(id) {
+    return this.#ids.has(id)
+  }
+
+  /** @param {Listing} listing of the preview, whose packets have all come */
+  finishPage({ cursor, hasMore, ids }) {
+    for (const id of ids) this.#ids.add(id)
+    Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
+    this.#isRunning = hasMore && this.#ids.size < PREVIEWED_PACKETS
+  }
+
+  /**
+   * The walk has finished a page of its own. A preview begins if it is due.
+   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => void}
+   */
+  followWalk(source, { cursor, hasMore, ids }, unfinished) {
+    for (const id of ids) this.#ids.delete(id)
+    if (!hasMore) this.#ids.clear()
+    const isAmidBulk = hasMore && unfinished.some(({ parts }) => parts.size > GOSSIPED_FRAGMENTS)
+    if (!isAmidBulk || !source.canOmitBulk) this.#place = undefined
+    else if (source !== this.#place?.source) {
+      this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
+    }
+    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#ids.size < PREVIEWED_PACKETS
+    if (this.#isRunning) this.#place.cursor ??= cursor
+  }
 }
 
 // --- catchup/progress.js ---
@@ -6334,6 +6462,7 @@ const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behin
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
 const ABSENCE_MS = 180_000 // without a listing
 const STALLED_MS = 60_000 // an event without a new fragment
+const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
 
 class Progress {
   #visits
@@ -6448,7 +6577,7 @@ class Progress {
     if (this.#hasSkipped) return !hasMore
     if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
     const heldS = unfinished
-      .filter(hasHead)
+      .filter(each => !isTail(each))
       .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
     const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
     this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
@@ -6459,6 +6588,17 @@ class Progress {
 /** @type {(event: Unfinished) => boolean} */
 function hasHead({ parts }) {
   return parts.has(0)
+}
+
+/**
+ * Whether we have only the end of an event, because this start has begun amid one that an earlier
+ * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
+ * @type {(event: Unfinished) => boolean}
+ */
+function isTail({ parts }) {
+  const packets = [...parts.values()]
+  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
+  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
 }
 
 // --- catchup/readers.js ---
@@ -6693,6 +6833,7 @@ function selectRecent(rooms) {
 // So we have had each packet before a cursor, and at most one request is under way.
 // Each identity of a server has a cache of its own, and we have a place in each. The first walk
 // reads them all, and later walks take one in turn. progress.js has these places.
+// During a large event, preview.js lets the walk fetch later small ones first.
 
 const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
 const LEAST_TIMEOUT_MS = 400
@@ -6705,6 +6846,7 @@ class Walk {
   #core
   #catchUp
   #progress
+  #preview = new Preview()
   /** @type {Source | undefined} */
   #source
   /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
@@ -6755,7 +6897,8 @@ class Walk {
     this.#request = { token, wanted, sentMs: steadyMs(), timer }
 
     const { server, cookie } = source
-    const request = { token, wanted, cookie, ...this.#progress.resumeAt(source) }
+    const place = { ...this.#progress.resumeAt(source), ...this.#preview.redirect(source) }
+    const request = { token, wanted, cookie, ...place }
     this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
   }
 
@@ -6784,16 +6927,20 @@ class Walk {
     this.#timeouts = 0
     noteRoundTrip(this.#source, steadyMs() - sentMs)
     const unfinished = this.#catchUp.listUnfinished(this.room)
-    if (this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
+    const isPreview = this.#preview.isRunningAt(this.#source)
+    if (!isPreview && this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
 
     const countCopies = id => this.#copies.get(id) ?? 0
     for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
-    const unknown = this.#catchUp.listUnknown(listing.ids)
+    const unknown = this.#catchUp
+      .listUnknown(listing.ids)
+      .filter(({ id }) => !this.#preview.has(id))
     const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
     this.#adjustWindow(unknown)
     if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
-    if (lacking.length === 0) this.#finishPage(listing, unfinished)
+    if (lacking.length === 0 && isPreview) this.#finishPreviewPage(listing)
+    else if (lacking.length === 0) this.#finishPage(listing, unfinished)
     else if (!isServerAtLimit) this.#requestBurst(lacking)
   }
 
@@ -6820,10 +6967,18 @@ class Walk {
     warnOnce('some events of a server never arrive. The next start tries again.')
   }
 
+  /** @param {Listing} listing */
+  #finishPreviewPage(listing) {
+    this.#preview.finishPage(listing)
+    this.#copies.clear()
+    this.#requestPage()
+  }
+
   /** @type {(listing: Listing, unfinished: Unfinished[]) => void} */
   #finishPage(listing, unfinished) {
     const askedMs = this.#request.sentMs
     const isFinal = this.#progress.finishPage(this.#source, listing, unfinished)
+    this.#preview.followWalk(this.#source, listing, unfinished)
     this.#copies.clear()
     if (listing.hasMore) return void this.#requestPage()
     const unread = this.#catchUp.listSources().find(each => !this.#progress.hasBegun(each))

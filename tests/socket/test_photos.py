@@ -37,9 +37,10 @@ if (!isSender) await room.on('photo', value => {{
   note(makePhoto(value.length).equals(value) ? value.length : 'spoilt')
 }})
 """
-# In Ann's first start, only the head and the first hundred fragments leave her device.
+# In Ann's first start, only the packets with an index from LOST to 100 leave her device.
 SEND_THE_START = """
-const isLate = data => data[4] === 5 && Buffer.from(data).readInt32BE(15) > 100
+const readIndex = data => Buffer.from(data).readInt32BE(15)
+const isLate = data => data[4] === 5 && (readIndex(data) < LOST || readIndex(data) > 100)
 if (isSender && isFirstStart) {
   const send = core.socket.send.bind(core.socket)
   core.socket.send = (data, ...to) => isLate(data) ? to.at(-1)() : send(data, ...to)
@@ -115,8 +116,36 @@ def test_a_line_does_not_wait_behind_a_photo_at_a_reader_with_1_mbit_per_second(
     assert reader.received_bytes < 1.5 * 1_000_000
 
 
-@pytest.mark.parametrize("reader", [SAMPLE, PHONE, SAVER], ids=["new ID", "kept ID", "state"])
-def test_a_reader_who_looks_while_the_sender_has_closed_amid_a_photo_gets_it_later(model, reader):
+@pytest.mark.parametrize("away_s", [0, DAY_S], ids=["at once", "on the next day"])
+def test_missed_lines_do_not_wait_behind_the_photos_before_them(model, away_s):
+    """Bob opens the program after 30 s. Each photo takes him about 20 s."""
+    habit = """
+    if (!isSender) device.limitRate(1_000_000)
+    at(5, () => emitPhoto(1_000_000))
+    at(12, () => emitMany('first', 70))
+    at(16, () => emitPhoto(1_000_001))
+    at(23, () => emitMany('second', 3))
+    if (!isFirstStart) caughtUp(room).then(() => note('caught up'))"""
+    closings = [disrupt("restart", 26, FOR_GOOD_S), disrupt("restart", 3, 27, member=1)]
+
+    run = play_photos(model, habit, disruptions=closings, leaps=[Leap(28, away_s)], length_s=85)
+
+    reader = run.journals[1]
+    lines = [f"first {n}" for n in range(70)] + [f"second {n}" for n in range(3)]
+    assert (reader.received, run.errors) == (lines, [])
+    assert list_photos(run) == [1_000_000, 1_000_001, "caught up"]
+    assert reader.notes[0][0] - reader.received_ms[-1] > 6000
+    assert reader.received_bytes < 3_120_000  # with the lines, and a listing for each short burst
+
+
+@pytest.mark.parametrize(
+    ("reader", "lost"),
+    [(SAMPLE, 0), (PHONE, 0), (SAVER, 0), (PHONE, 1), (PHONE, 20)],
+    ids=["new ID", "kept ID", "state", "without the head", "without the start"],
+)
+def test_a_reader_who_looks_while_the_sender_has_closed_amid_a_photo_gets_it_later(
+    model, reader, lost
+):
     """Bob looks after half a day, and after a day and a half. Ann is back after a day."""
     closings = [
         disrupt("restart", 10, 25),
@@ -128,7 +157,7 @@ def test_a_reader_who_looks_while_the_sender_has_closed_amid_a_photo_gets_it_lat
 
     run = play_photos(
         model,
-        SEND_THE_START + "at(8, () => emitPhoto(200_000))",
+        SEND_THE_START.replace("LOST", str(lost)) + "at(8, () => emitPhoto(200_000))",
         members=[PHONE, reader],
         disruptions=closings,
         leaps=leaps,

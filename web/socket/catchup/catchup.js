@@ -8,7 +8,7 @@
 
 import { Buffer } from 'socket:buffer'
 import { TICK_MS, findAt, reportError, steadyMs } from '../base/base.js'
-import { decodeListing, isListing, readSkewS, servesPages } from './pages.js'
+import { canOmitBulk, decodeListing, isListing, readSkewS, servesPages } from './pages.js'
 import { Progress } from './progress.js'
 import { liftRateLimit } from '../messages/reassembly.js'
 import { SHORT_ID_DIGITS } from '../base/saved.js'
@@ -142,7 +142,8 @@ export class CatchUp {
     }
     this.#pageless.delete(server)
     if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    Object.assign(this.#sources.get(server), { cookie: pong.clock, skewS: readSkewS(pong) })
+    const news = { cookie: pong.clock, skewS: readSkewS(pong), canOmitBulk: canOmitBulk(pong) }
+    Object.assign(this.#sources.get(server), news)
   }
 
   /** @type {(listing: Listing, from: Endpoint) => void} */

@@ -4,7 +4,7 @@ import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { SYNC } from '../base/base.js'
 import { SHORT_ID_DIGITS } from '../base/saved.js'
-import { readTrailer } from '../servers/verdict.js'
+import { TAKES_LISTS, readFeatures, readTrailer } from '../servers/verdict.js'
 
 export const FIRST_CURSOR = '00'.repeat(8)
 export const TOKEN_BYTES = 8
@@ -14,6 +14,7 @@ const REQUEST_LABEL = 8 // in `usr1`
 const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
+const OMITS_BULK = 4
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
   /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
@@ -21,6 +22,11 @@ const LISTING =
 /** @type {(pong: Decoded) => boolean} */
 export function servesPages(pong) {
   return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(pong: Decoded) => boolean} a server of 0.19.0 knows neither lists nor OMITS_BULK */
+export function canOmitBulk(pong) {
+  return Boolean(readFeatures(pong) & TAKES_LISTS)
 }
 
 /** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
@@ -35,8 +41,9 @@ export function isListing({ usr1 }) {
 
 /** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
 export function encodeRequest(room, request) {
-  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit } = request
-  const flags = (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0)
+  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
+  const flags =
+    (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0) | (omitsBulk ? OMITS_BULK : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
   const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
   const message = Buffer.from(text + toHex(flags, 1), 'hex')

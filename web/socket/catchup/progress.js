@@ -22,6 +22,7 @@ const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behin
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
 const ABSENCE_MS = 180_000 // without a listing
 const STALLED_MS = 60_000 // an event without a new fragment
+const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
 
 export class Progress {
   #visits
@@ -136,7 +137,7 @@ export class Progress {
     if (this.#hasSkipped) return !hasMore
     if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
     const heldS = unfinished
-      .filter(hasHead)
+      .filter(each => !isTail(each))
       .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
     const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
     this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
@@ -147,4 +148,15 @@ export class Progress {
 /** @type {(event: Unfinished) => boolean} */
 function hasHead({ parts }) {
   return parts.has(0)
+}
+
+/**
+ * Whether we have only the end of an event, because this start has begun amid one that an earlier
+ * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
+ * @type {(event: Unfinished) => boolean}
+ */
+function isTail({ parts }) {
+  const packets = [...parts.values()]
+  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
+  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
 }

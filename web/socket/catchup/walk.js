@@ -7,10 +7,12 @@
 // So we have had each packet before a cursor, and at most one request is under way.
 // Each identity of a server has a cache of its own, and we have a place in each. The first walk
 // reads them all, and later walks take one in turn. progress.js has these places.
+// During a large event, preview.js lets the walk fetch later small ones first.
 
 import { randomBytes } from 'socket:crypto'
 import { findAt, isOnline, steadyMs, warnOnce } from '../base/base.js'
 import { TOKEN_BYTES, encodeRequest } from './pages.js'
+import { Preview } from './preview.js'
 
 const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
 const LEAST_TIMEOUT_MS = 400
@@ -23,6 +25,7 @@ export class Walk {
   #core
   #catchUp
   #progress
+  #preview = new Preview()
   /** @type {Source | undefined} */
   #source
   /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
@@ -73,7 +76,8 @@ export class Walk {
     this.#request = { token, wanted, sentMs: steadyMs(), timer }
 
     const { server, cookie } = source
-    const request = { token, wanted, cookie, ...this.#progress.resumeAt(source) }
+    const place = { ...this.#progress.resumeAt(source), ...this.#preview.redirect(source) }
+    const request = { token, wanted, cookie, ...place }
     this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
   }
 
@@ -102,16 +106,20 @@ export class Walk {
     this.#timeouts = 0
     noteRoundTrip(this.#source, steadyMs() - sentMs)
     const unfinished = this.#catchUp.listUnfinished(this.room)
-    if (this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
+    const isPreview = this.#preview.isRunningAt(this.#source)
+    if (!isPreview && this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
 
     const countCopies = id => this.#copies.get(id) ?? 0
     for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
-    const unknown = this.#catchUp.listUnknown(listing.ids)
+    const unknown = this.#catchUp
+      .listUnknown(listing.ids)
+      .filter(({ id }) => !this.#preview.has(id))
     const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
     this.#adjustWindow(unknown)
     if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
-    if (lacking.length === 0) this.#finishPage(listing, unfinished)
+    if (lacking.length === 0 && isPreview) this.#finishPreviewPage(listing)
+    else if (lacking.length === 0) this.#finishPage(listing, unfinished)
     else if (!isServerAtLimit) this.#requestBurst(lacking)
   }
 
@@ -138,10 +146,18 @@ export class Walk {
     warnOnce('some events of a server never arrive. The next start tries again.')
   }
 
+  /** @param {Listing} listing */
+  #finishPreviewPage(listing) {
+    this.#preview.finishPage(listing)
+    this.#copies.clear()
+    this.#requestPage()
+  }
+
   /** @type {(listing: Listing, unfinished: Unfinished[]) => void} */
   #finishPage(listing, unfinished) {
     const askedMs = this.#request.sentMs
     const isFinal = this.#progress.finishPage(this.#source, listing, unfinished)
+    this.#preview.followWalk(this.#source, listing, unfinished)
     this.#copies.clear()
     if (listing.hasMore) return void this.#requestPage()
     const unread = this.#catchUp.listSources().find(each => !this.#progress.hasBegun(each))

@@ -34,6 +34,11 @@ export class Assembly {
     return this.#ids.has(id)
   }
 
+  /** @type {(packet: Decoded) => number | undefined} the fragments of its message, by its head */
+  countFragments(packet) {
+    return this.#messages.get(nameHead(packet))?.parts.get(0)?.message.indexes
+  }
+
   /** @returns {Unfinished[]} */
   list() {
     return [...this.#messages.values()]

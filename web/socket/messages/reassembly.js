@@ -101,7 +101,8 @@ export class LargeEvents {
     const core = this.#core
     /** @type {Partner} */
     const sender = findAt(core.peers, from)
-    const isServed = sender?.indexed && packet.index > GOSSIPED_FRAGMENTS
+    const fragments = Math.max(this.#assembly.countFragments(packet) ?? 0, packet.index)
+    const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
     if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
   }
 
