@@ -46,7 +46,9 @@ export declare function setToken(peer: Peer, token: Token): void;
  *   `connect()` stands for all events that the program has emitted so far.
  * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
  *   `unconfirmed` if an event had to be given up, with `expired` if the ttl of the one event has
- *   passed, and with `closed` if the peer closes first.
+ *   passed, and with `closed` if the peer closes first. For a direct message, it resolves when the
+ *   member has it. It rejects with `undelivered` if the message had to be given up, and with
+ *   `unconfirmable` if it went out only once.
  */
 export declare function sent(subject: Peer | object): Promise<void>;
 /**

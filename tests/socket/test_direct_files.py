@@ -94,3 +94,34 @@ def test_emits_for_a_silent_member_do_not_wait_and_an_overflow_is_reported(model
 
     assert [each[:2] for each in list_noted(run.journals[0], "loop")] == [(0, "undelivered")]
     assert (list_codes(run), run.errors) == ([["undelivered"], []], [])
+
+
+@pytest.mark.long
+def test_silent_members_give_way_when_all_queues_together_are_full(model):
+    """Nine queues of 21 MB fit, until the one member that responds gets as much."""
+    script = """
+    at(20, async () => {
+      const file = 'x'.repeat(8_000_000)
+      for (const member of room.peers.values()) member.emit('told', 'first')
+      await sleep(5)
+      const silent = [...room.peers.values()].filter(member => member !== witness)
+      for (const member of [...silent, ...silent]) await member.emit('told', file)
+      partner = witness
+      tell('a' + file.slice(1))
+      tell('b' + file.slice(1))
+    })
+    let witness
+    room.on('#join', member => {
+      member.on('witness', () => (witness = member))
+      if (device.address === '198.18.100.101') member.emit('witness', 'me')
+    })"""
+    quits = [disrupt("restart", 15, FOR_EVER_S, member) for member in range(2, 11)]
+
+    run = play(
+        model, SCRIPT + script, members=[HOME] * 11, disruptions=quits, is_idle=True, length_s=70
+    )
+
+    sender, witness, *_ = run.journals
+    assert list(map_outcomes(sender).values()) == ["confirmed"] * 2
+    ((code, peer_id, _),) = list_noted(sender, "error")
+    assert (code, peer_id != witness.peer_id) == ("undelivered", True)

@@ -8,6 +8,7 @@ from tests.socket.conversations import (
     FOR_EVER_S,
     HOME,
     SCRIPT,
+    cut_direct_paths,
     list_heard,
     list_noted,
     map_outcomes,
@@ -234,3 +235,90 @@ def test_a_changed_or_repeated_packet_is_not_delivered_and_confirms_nothing(mode
 
     assert list_heard(run.journals[1]) == list("abcdef")
     assert set(map_outcomes(run.journals[0]).values()) == {"confirmed"}
+
+
+@pytest.mark.parametrize("ttl", ["0", "Infinity"])
+def test_a_ttl_that_means_none_keeps_the_promise(model, ttl):
+    script = f"at(12, () => tell('a', {{ ttl: {ttl} }}))"
+
+    run = act(model, script, disruptions=[disrupt("cut", 10, 5)])
+
+    assert map_outcomes(run.journals[0]) == {"a": "confirmed"}
+
+
+def test_a_ttl_ends_although_its_timer_has_stood_still_in_a_sleep(model):
+    """The model's timers go on in a sleep, so both clocks leap instead."""
+    script = "at(12, () => (tell('command', { ttl: 60_000 }), tell('next')))"
+    leaps = [disrupt("setClockBack", 14, -70, member) for member in (0, 1)]
+
+    run = act(model, script, disruptions=[disrupt("cut", 10, 6), *leaps])
+
+    assert list_heard(run.journals[1]) == ["next"]
+    assert map_outcomes(run.journals[0]) == {"command": "undelivered", "next": "confirmed"}
+
+
+def test_commands_with_a_ttl_find_a_detour_after_a_long_stall(model):
+    script = f"""{cut_direct_paths(10)}
+    at(12, () => tell('patient', {{ ttl: 20_000 }}))
+    at(42, () => tell('command', {{ ttl: 3000 }}))"""
+
+    run = act(model, script, disruptions=[disrupt("cut", 10, 26)], length_s=50)
+
+    assert map_outcomes(run.journals[0]) == {"patient": "undelivered", "command": "confirmed"}
+
+
+@pytest.mark.parametrize(("options", "copies"), [("{}", 1), ("{ ttl: 2000 }", 0)])
+def test_a_member_that_has_left_gets_no_message_that_could_be_too_late(model, options, copies):
+    script = f"""at(120, () => {{
+      peer.on('#send', ({{ type }}) => type === 6 && note(['stream']))
+      tell('a', {options})
+    }})"""
+
+    run = act(model, script, disruptions=[QUITS], length_s=125)
+
+    sender, _ = run.journals
+    assert (len(list_noted(sender, "stream")), map_outcomes(sender)) == (
+        copies,
+        {"a": "undelivered"},
+    )
+
+
+def test_a_pair_whose_first_hellos_are_all_lost_reports_a_loss_and_gets_its_channel(model):
+    """The sender has taken the member for other software by then, and sends each message once."""
+    script = """
+    const send = device.send.bind(device)
+    let isCut = true
+    setTimeout(() => (isCut = false), 45_000)
+    device.send = (data, ...to) => (isCut && data[4] === 6) || send(data, ...to)
+    at(42, () => tell('lost'))
+    at(75, () => tell('later'))"""
+
+    run = act(model, script, length_s=80)
+
+    assert map_outcomes(run.journals[0]) == {"lost": "unconfirmable", "later": "confirmed"}
+    assert list_codes(run) == [["undelivered"], []]
+
+
+def test_a_room_that_a_member_has_not_opened_again_confirms_nothing(model):
+    """The sender keeps the member's object of that room, and their channel serves both rooms."""
+    script = """
+    let former
+    const openOther = async () => {
+      const other = await peer.subcluster({ sharedKey: await Encryption.createSharedKey('other') })
+      other.on('#join', member => (former ??= member))
+      other.on('told', value => note(['heard', String(value)]))
+    }
+    setTimeout(openOther, isFirstStart ? 0 : 30_000)
+    const tellThere = text => sent(former.emit('told', text)).then(
+      () => note(['outcome', text, 'confirmed']),
+      error => note(['outcome', text, error.code]))
+    at(25, () => (tellThere('a'.padEnd(9000)), tellThere('b'), tell('c')))
+    at(30, () => (tellThere('d'), tell('e')))
+    at(55, () => tellThere('f'))"""
+
+    run = act(model, script, disruptions=[disrupt("restart", 10, 5, member=1)], length_s=60)
+
+    sender, receiver = run.journals
+    lost = [text.strip() for text, each in map_outcomes(sender).items() if each == "undelivered"]
+    assert (sorted(lost), list_heard(receiver)) == (list("abd"), list("cef"))
+    assert list_codes(run) == [["undelivered"], []]

@@ -13,17 +13,18 @@
 // * Each message gets one outcome, and waits here only until then.
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
+//   That also holds for each room that the member has not opened again after a restart.
 // * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
 
+import { Buffer } from 'socket:buffer'
 import { steadyMs } from '../base/base.js'
 import { PathFinder } from './detours.js'
+import { QUEUE_BYTES, SHORT_QUEUE_BYTES } from './queues.js'
 import { Receiver } from './receiver.js'
 import { Sender, weighPacket } from './sender.js'
-import { KIND, Stamps, makeBarePacket, markEarly } from './stamps.js'
+import { Stamps, isReceipt, makeBarePacket, markEarly } from './stamps.js'
 
 const UNDECIDED_TICKS = 35 // until our last hello has had its response
-const QUEUE_BYTES = 24_000_000 // two messages of the largest size, with their headers
-const SHORT_QUEUE_BYTES = 256_000 // beyond it, an emit waits
 const ATTEMPTS_PER_HELLO = 3
 
 /**
@@ -33,6 +34,7 @@ const ATTEMPTS_PER_HELLO = 3
  * @property {Paths} paths
  * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
+ * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
  */
@@ -52,8 +54,10 @@ export class Channel {
   /** @type {(() => void)[]} */
   #blockedEmits = []
   #ticks = 0
-  #hasAbandonedEarlyCopy = false // a member with receipts will not have delivered it
+  #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
   #hasReported = false
+  /** @type {Set<string>} the member has refused their last message, and the program knows that */
+  #refusedRooms = new Set()
   /** @type {DirectOutcome} of a message in the states `plain` and `ended` */
   #lateOutcome = 'unconfirmable'
 
@@ -70,6 +74,14 @@ export class Channel {
     return this.#state === 'open'
   }
 
+  get isSilent() {
+    return !this.isOpen || this.#sender.isStalled
+  }
+
+  get waitingBytes() {
+    return this.#waitingBytes
+  }
+
   /** @type {(ourId: string, hello: Hello) => void} one with an ID */
   readHello(ourId, { id, clockMs }) {
     if (this.#state === 'open' || this.#state === 'ended') return
@@ -80,10 +92,17 @@ export class Channel {
   /** Runs once a tick. */
   tick() {
     this.#ticks += 1
-    if (this.#state === 'open') this.#pathFinder.tick()
-    if (this.#state !== 'undecided' || this.#ticks < UNDECIDED_TICKS) return
-    if (this.#waiting.size > 0) this.#hasAbandonedEarlyCopy = true
-    this.#becomePlain()
+    // On some systems, the timer of a ttl stands still while the device sleeps.
+    for (const message of this.#waiting) {
+      if (message.expiresMs <= steadyMs()) this.#abandon(message)
+    }
+    if (this.isOpen) this.#pathFinder.tick()
+    if (this.#state === 'undecided' && this.#ticks >= UNDECIDED_TICKS) this.#becomePlain()
+  }
+
+  /** Ends all waiting messages. Later ones use the same channel. */
+  giveUp() {
+    this.#fail([...this.#waiting], this.#lossOutcome)
   }
 
   /** @param {'undelivered' | 'closed'} outcome of the messages that wait in an open channel */
@@ -91,7 +110,7 @@ export class Channel {
     const isUnknown = !this.isOpen && outcome === 'undelivered'
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
-    this.#failAll(this.#lateOutcome)
+    this.#fail([...this.#waiting], this.#lateOutcome)
   }
 
   /**
@@ -104,31 +123,24 @@ export class Channel {
     message.outcome = new Promise(resolve => (message.settle = resolve))
     this.#waiting.add(message)
     if (this.#state === 'plain' || this.#state === 'ended') {
+      // A member that has left may still be there. But without a channel, nothing enforces a ttl.
+      message.goesOutOnce = ttlMs === undefined
       this.cancel(message, this.#lateOutcome)
       return message
     }
     this.#sender?.add(message)
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
-    message.timer = this.#hooks.timers.set(() => this.#expire(message), ttlMs)
+    message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
     return message
   }
 
   /** @type {(message: DirectMessage, packets: Decoded[]) => Decoded[]} what the peer must send */
   fill(message, packets) {
-    if (!this.#waiting.has(message)) return this.isOpen ? [] : packets
+    if (!this.#waiting.has(message)) return message.goesOutOnce ? packets : []
     const bytes = packets.reduce((sum, packet) => sum + weighPacket(packet), 0)
-    if (this.#waitingBytes + bytes > QUEUE_BYTES) {
-      this.cancel(message, this.isOpen ? 'undelivered' : 'unconfirmable')
-      if (!this.isOpen) this.#hasAbandonedEarlyCopy = true
-      return this.isOpen ? [] : packets.map(markEarly)
-    }
-    // The head has the fields of the whole message.
-    const [head, ...fragments] = packets
-    const bare = fragments.map(each => makeBarePacket(this.#hooks.route, each.message))
-    Object.assign(message, { packets: [head, ...bare], bytes })
-    this.#waitingBytes += bytes
-    this.#sender?.flush()
+    if (this.#waitingBytes + bytes > QUEUE_BYTES) this.#abandon(message)
+    else this.#enqueue(message, packets, bytes)
     return this.isOpen ? [] : packets.map(markEarly)
   }
 
@@ -147,7 +159,7 @@ export class Channel {
   read(packet, from) {
     const stamp = this.isOpen && this.#stamps.read(packet)
     if (!stamp) return false
-    if (stamp.kind === KIND.receipt) {
+    if (isReceipt(stamp.kind)) {
       this.#pathFinder.readReceipt(stamp)
       this.#sender.readReceipt(stamp, packet.message)
     } else {
@@ -156,33 +168,55 @@ export class Channel {
     return true
   }
 
+  /** @type {(message: DirectMessage, packets: Decoded[], bytes: number) => void} */
+  #enqueue(message, [head, ...fragments], bytes) {
+    // The head has the fields of the whole message.
+    const bare = fragments.map(each => makeBarePacket(this.#hooks.route, each.message))
+    const room = Buffer.from(head.subclusterId).toString('base64')
+    Object.assign(message, { packets: [head, ...bare], bytes, room })
+    this.#waitingBytes += bytes
+    this.#sender?.flush()
+  }
+
   /** @type {(stamps: Stamps, itsClockMs: number) => void} */
   #open(stamps, itsClockMs) {
-    const { route, timers, paths, send, deliver } = this.#hooks
+    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
     this.#state = 'open'
     this.#stamps = stamps
     this.#receiver = new Receiver({
       timers,
       deliver,
+      isOfOpenRoom,
       sendReceipt: (stamp, bits, to) => send(stamps.write(makeBarePacket(route, bits), stamp), to)
     })
     const senderHooks = {
       timers,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
+      onRefused: message => this.#handleRefusal(message.room),
       onStalled: attempt => this.#handleStall(attempt),
-      onHopeless: () => this.#failAll('undelivered')
+      onHopeless: () => this.giveUp()
     }
     this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
     this.#pathFinder = new PathFinder(paths, this.#sender)
-    if (this.#hasAbandonedEarlyCopy) this.#reportLoss()
+    if (this.#hasSentUnconfirmable) this.#reportLoss()
     for (const message of this.#waiting) this.#sender.add(message)
     this.#sender.flush()
   }
 
   #becomePlain() {
     this.#state = 'plain'
-    this.#failAll('unconfirmable')
+    this.giveUp()
+  }
+
+  /**
+   * A refusal for each message would hold up the other rooms, by one round trip each.
+   * @param {string} room
+   */
+  #handleRefusal(room) {
+    const refused = [...this.#waiting].filter(message => message.room === room)
+    this.#fail(refused, 'undelivered')
+    this.#refusedRooms.add(room)
   }
 
   /** @param {number} attempt */
@@ -193,16 +227,20 @@ export class Channel {
     this.#unblockEmits()
   }
 
-  /** @param {DirectMessage} message */
-  #expire(message) {
-    if (!this.isOpen) this.#hasAbandonedEarlyCopy = true
-    this.cancel(message, this.isOpen ? 'undelivered' : 'unconfirmable')
+  /** @returns {DirectOutcome} before the channel opens, an early copy may have been delivered */
+  get #lossOutcome() {
+    return this.isOpen ? 'undelivered' : 'unconfirmable'
   }
 
-  /** @param {DirectOutcome} outcome */
-  #failAll(outcome) {
+  /** @param {DirectMessage} message */
+  #abandon(message) {
+    this.cancel(message, this.#lossOutcome)
+  }
+
+  /** @type {(messages: DirectMessage[], outcome: DirectOutcome) => void} */
+  #fail(messages, outcome) {
     // From the newest on, so that the sender has nothing left to release with a probe.
-    for (const message of [...this.#waiting].reverse()) this.#settle(message, outcome)
+    for (const message of messages.reverse()) this.#settle(message, outcome)
   }
 
   /** @type {(message: DirectMessage, outcome: DirectOutcome) => void} */
@@ -210,11 +248,23 @@ export class Channel {
     if (!this.#waiting.delete(message)) return
     this.#waitingBytes -= message.bytes
     if (message.timer !== undefined) this.#hooks.timers.clear(message.timer)
-    if (outcome === 'confirmed') this.#hasReported = false
-    else this.#sender?.withdraw(message)
-    if (outcome === 'undelivered') this.#reportLoss()
+    if (outcome !== 'confirmed') this.#sender?.withdraw(message)
+    if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
+    this.#noteOutcome(outcome, message.room)
     message.settle(outcome)
     this.#unblockEmits()
+  }
+
+  /** @type {(outcome: DirectOutcome, room: string | undefined) => void} */
+  #noteOutcome(outcome, room) {
+    if (outcome === 'confirmed') {
+      this.#hasReported = false
+      this.#refusedRooms.delete(room)
+    } else if (outcome === 'unconfirmable') {
+      this.#hasSentUnconfirmable = true
+    } else if (outcome === 'undelivered' && !this.#refusedRooms.has(room)) {
+      this.#reportLoss()
+    }
   }
 
   #reportLoss() {
@@ -223,7 +273,7 @@ export class Channel {
   }
 
   get #isBlocking() {
-    return this.isOpen && !this.#sender.isStalled && this.#waitingBytes > SHORT_QUEUE_BYTES
+    return !this.isSilent && this.#waitingBytes > SHORT_QUEUE_BYTES
   }
 
   #unblockEmits() {

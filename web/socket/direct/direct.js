@@ -5,9 +5,11 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { endpointOf, warnOnce } from '../base/base.js'
+import { warnOnce } from '../base/base.js'
 import { Channel } from './channel.js'
+import { limitQueues } from './queues.js'
 import { isStamped } from './stamps.js'
+import { liftRateLimit } from '../messages/reassembly.js'
 import { makeSendError, trackSending } from '../messages/sent.js'
 import { Ways } from './ways.js'
 
@@ -54,6 +56,7 @@ export class DirectMessages {
       deliver: (packets, from) => {
         delivery = delivery.then(() => this.#deliver(peerId, packets, from))
       },
+      isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
       reportLoss: () => this.#reportLoss(peerId)
     }
@@ -96,9 +99,7 @@ export class DirectMessages {
     let channel = this.#channels.get(peerId)
     return async (emit, name, value, options) => {
       channel = this.#channels.get(peerId) ?? channel
-      const ttlMs = Number.isFinite(options?.ttl)
-        ? Math.min(options.ttl, LONGEST_TTL_MS)
-        : undefined
+      const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
       const emitWith = more => emit(name, value, { ...options, ...more })
       if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
       return emitThrough(channel, emitWith, { ttlMs, peerId })
@@ -108,7 +109,10 @@ export class DirectMessages {
   /** @type {Wrapper} for `_message2packets` */
   takePackets = async (split, type, sealed, fields) => {
     const packets = await split(type, sealed, fields)
-    return fields[FILL_MESSAGE]?.(packets) ?? packets
+    if (!fields[FILL_MESSAGE]) return packets
+    const toSend = await fields[FILL_MESSAGE](packets)
+    limitQueues([...this.#channels.values()])
+    return toSend
   }
 
   /** @type {Wrapper} for `_onStream` */
@@ -119,15 +123,15 @@ export class DirectMessages {
     const from = { address, port }
     if (!this.#channels.get(peerId)?.read(packet, from)) return
     this.#ways.noteSource(peerId, from)
-    // 0.5.4 takes only 4096 packets a minute from one endpoint. The window is limit enough.
-    this.#core.rates.delete(`C:${endpointOf(from)}`)
+    liftRateLimit(this.#core, from) // the window is limit enough
   }
 
   /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
-  punchAgain = (onIntro, packet, ...rest) => {
-    const introduce = () => onIntro(packet, ...rest)
+  punchAgain = (onIntro, ...values) => {
+    const [packet, , , , progress] = values
+    const introduce = () => onIntro(...values)
     const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
-    const isRepeatedCall = Boolean(rest[3]) // by the peer itself, with the progress of its attempt
+    const isRepeatedCall = Boolean(progress) // by the peer itself, during its attempt
     return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
   }
 
@@ -148,7 +152,7 @@ export class DirectMessages {
   async #deliver(peerId, packets, { address, port }) {
     const core = this.#core
     const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
-    if (!partner || !core.encryption.has(packets[0].subclusterId.toString('base64'))) return
+    if (!partner) return
     try {
       await core.onStream(joinParts(packets), partner, port, address)
     } catch (error) {
@@ -185,7 +189,7 @@ async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
   try {
     result = await emitWith({ [FILL_MESSAGE]: fill })
   } catch (error) {
-    channel.cancel(message, 'refused')
+    channel.cancel(message, 'rejected')
     throw error
   }
   if (!taken) channel.cancel(message, 'undelivered') // the peer knows no way to the member

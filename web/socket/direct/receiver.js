@@ -3,7 +3,7 @@
 // Invariants:
 // * Each part before `awaitedSeq` has been released once, or the sender has withdrawn it.
 // * The last part of a message is released only if the message is delivered, so a receipt never
-//   confirms a message that has expired.
+//   confirms a message that has expired, or one for a room that the program has not opened.
 // * At most SPAN_PARTS parts are held behind a gap, and one message is unfinished.
 
 import { steadyMs } from '../base/base.js'
@@ -18,11 +18,14 @@ const UNFINISHED_PARTS = 10_000 // more than the largest message has
  * @property {Timers} timers
  * @property {(receipt: Stamp, heldBits: Uint8Array, to: Endpoint) => void} sendReceipt
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver
+ * @property {(packet: Decoded) => boolean} isOfOpenRoom
  */
 
 export class Receiver {
   #hooks
   #awaitedSeq = 0
+  /** @type {number | undefined} of the last message for a room that is not open */
+  #refusedSeq
   /** @type {Map<number, {packet: Decoded, stamp: Stamp}>} by `seq` */
   #held = new Map()
   /** @type {Decoded[]} */
@@ -66,8 +69,12 @@ export class Receiver {
     const { packet, stamp } = this.#held.get(this.#awaitedSeq)
     this.#held.delete(this.#awaitedSeq)
     if (isPastItsTtl(stamp)) return // the sender withdraws it, or corrects its time
-    this.#awaitedSeq += 1
     const beginsMessage = packet.index <= 0
+    if (beginsMessage && !this.#hooks.isOfOpenRoom(packet)) {
+      this.#refusedSeq = stamp.seq
+      return
+    }
+    this.#awaitedSeq += 1
     if (beginsMessage || this.#unfinished.length === UNFINISHED_PARTS) this.#unfinished = []
     this.#unfinished.push(packet)
     if (stamp.kind === KIND.part) return
@@ -80,7 +87,8 @@ export class Receiver {
     this.#timer = undefined
     this.#owedParts = 0
     const { serial, from } = this.#latest
-    const receipt = { kind: KIND.receipt, seq: this.#awaitedSeq, serial, timeMs: steadyMs() }
+    const kind = this.#refusedSeq === this.#awaitedSeq ? KIND.refusal : KIND.receipt
+    const receipt = { kind, seq: this.#awaitedSeq, serial, timeMs: steadyMs() }
     this.#hooks.sendReceipt(receipt, encodeHeld(this.#awaitedSeq, [...this.#held.keys()]), from)
   }
 }

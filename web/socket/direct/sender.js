@@ -17,7 +17,7 @@ import { steadyMs } from '../base/base.js'
 import { CongestionWindow, RoundTrip } from './congestion.js'
 import { KIND, SPAN_PARTS, isHeldIn } from './stamps.js'
 
-export const PART_HEADER_BYTES = 300 // on average
+const PART_HEADER_BYTES = 300 // on average
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
@@ -27,6 +27,7 @@ const REORDERED_SERIALS = 3
  * @property {Timers} timers
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
+ * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
  * @property {(timeouts: number) => void} onStalled at each timeout, from STALL_TIMEOUTS on
  * @property {() => void} onHopeless nothing has been confirmed for GIVE_UP_MS
  */
@@ -89,6 +90,8 @@ export class Sender {
     }
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
+    // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
+    this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
     this.#restartTimer()
   }
 
@@ -100,7 +103,7 @@ export class Sender {
   }
 
   /** @type {(receipt: Stamp, heldBits: Uint8Array) => void} */
-  readReceipt({ seq: awaitedSeq, serial, timeMs }, heldBits) {
+  readReceipt({ kind, seq: awaitedSeq, serial, timeMs }, heldBits) {
     const isFresh = serial > this.#echoedSerial
     if (isFresh) this.#noteEcho(serial, timeMs)
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
@@ -110,6 +113,8 @@ export class Sender {
       this.#timeouts = 0
       this.#restartTimer()
     }
+    const refused = kind === KIND.refusal && this.#parts.get(awaitedSeq)
+    if (refused) this.#hooks.onRefused(refused.message)
     this.flush()
   }
 

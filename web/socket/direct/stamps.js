@@ -9,7 +9,15 @@ import { sodium } from 'socket:crypto'
 import { Packet } from 'socket:network'
 import { STREAM } from '../base/base.js'
 
-export const KIND = { early: 0, part: 1, lastPart: 2, lastPartWithTtl: 3, probe: 4, receipt: 5 }
+export const KIND = {
+  early: 0,
+  part: 1,
+  lastPart: 2,
+  lastPartWithTtl: 3,
+  probe: 4,
+  receipt: 5,
+  refusal: 6
+}
 export const SPAN_PARTS = 256 // the most that may be numbered and unconfirmed
 
 const STAMP_NUMBERS = ['seq', 'floor', 'serial', 'timeMs'] // 32 bits each, after the kind
@@ -24,9 +32,15 @@ export function isStamped({ nextId }) {
   return nextId.length === STAMP_HEAD_BYTES + STAMP_TAG_BYTES
 }
 
+/** @type {(kind: number) => boolean} a refusal is a receipt that also rejects the awaited part */
+export function isReceipt(kind) {
+  return kind === KIND.receipt || kind === KIND.refusal
+}
+
 /** @type {(packet: Decoded) => boolean} whether it has nothing of a message */
 export function isProbeOrReceipt(packet) {
-  return isStamped(packet) && [KIND.probe, KIND.receipt].includes(packet.nextId[0])
+  const [kind] = packet.nextId
+  return isStamped(packet) && (kind === KIND.probe || isReceipt(kind))
 }
 
 /**

@@ -13,10 +13,12 @@ type Paths = {
 }
 /** See docs/internals/socket-channel.md. */
 type Stamp = { kind: number; seq?: number; floor?: number; serial: number; timeMs?: number }
-/** `refused` is for a message whose emit() has rejected. */
-type DirectOutcome = 'confirmed' | 'undelivered' | 'unconfirmable' | 'closed' | 'refused'
+/** `rejected` is for a message whose emit() has rejected. */
+type DirectOutcome = 'confirmed' | 'undelivered' | 'unconfirmable' | 'closed' | 'rejected'
 type DirectMessage = {
     packets?: Decoded[] // none while the peer seals it
+    room?: string // the same
+    goesOutOnce?: boolean // past the channel
     bytes: number
     numberedParts: number
     expiresMs?: number

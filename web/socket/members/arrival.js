@@ -1,6 +1,6 @@
 // One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
 //
-// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
+// 1. The peer lists the member. We send it hellos at doubling intervals, until one is echoed.
 // 2. `#join` fires at that echo, or before the member's first message. Other software sends no
 //    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
 // 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
@@ -13,7 +13,7 @@ import { wrap } from '../base/base.js'
 
 const ECHO_TICKS = 3
 const DOUBT_TICKS = 10
-const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
+const GREETING_TICKS = 32
 const GREETING_COPIES = 2
 const GREETING_PACKETS = 64
 
@@ -50,7 +50,7 @@ export class Arrival {
   }
 
   get needsHello() {
-    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+    return !this.#isEchoed && Number.isInteger(Math.log2(this.#ticks))
   }
 
   get isMistaken() {
@@ -62,7 +62,7 @@ export class Arrival {
     this.#ticks += 1
     this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
     if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
-    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
+    if (this.#ticks > GREETING_TICKS) this.#copiesLeft = 0
     if (this.#copiesLeft === 0) this.#greeting = []
     if (!this.#isEchoed || this.#copiesLeft === 0) return []
     this.#copiesLeft -= 1
