@@ -81,7 +81,9 @@ export function setToken(peer, token) {
  *   `connect()` stands for all events that the program has emitted so far.
  * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
  *   `unconfirmed` if an event had to be given up, with `expired` if the ttl of the one event has
- *   passed, and with `closed` if the peer closes first.
+ *   passed, and with `closed` if the peer closes first. For a direct message, it resolves when the
+ *   member has it. It rejects with `undelivered` if the message had to be given up, and with
+ *   `unconfirmable` if it went out only once.
  */
 export async function sent(subject) {
   await awaitSending(subject)
@@ -1953,11 +1955,10 @@ function pauseFailingPunches(core, entries) {
 // * Each message gets one outcome, and waits here only until then.
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
+//   That also holds for each room that the member has not opened again after a restart.
 // * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
 
 const UNDECIDED_TICKS = 35 // until our last hello has had its response
-const QUEUE_BYTES = 24_000_000 // two messages of the largest size, with their headers
-const SHORT_QUEUE_BYTES = 256_000 // beyond it, an emit waits
 const ATTEMPTS_PER_HELLO = 3
 
 /**
@@ -1967,6 +1968,7 @@ const ATTEMPTS_PER_HELLO = 3
  * @property {Paths} paths
  * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
+ * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
  */
@@ -1986,8 +1988,10 @@ class Channel {
   /** @type {(() => void)[]} */
   #blockedEmits = []
   #ticks = 0
-  #hasAbandonedEarlyCopy = false // a member with receipts will not have delivered it
+  #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
   #hasReported = false
+  /** @type {Set<string>} the member has refused their last message, and the program knows that */
+  #refusedRooms = new Set()
   /** @type {DirectOutcome} of a message in the states `plain` and `ended` */
   #lateOutcome = 'unconfirmable'
 
@@ -2004,6 +2008,14 @@ class Channel {
     return this.#state === 'open'
   }
 
+  get isSilent() {
+    return !this.isOpen || this.#sender.isStalled
+  }
+
+  get waitingBytes() {
+    return this.#waitingBytes
+  }
+
   /** @type {(ourId: string, hello: Hello) => void} one with an ID */
   readHello(ourId, { id, clockMs }) {
     if (this.#state === 'open' || this.#state === 'ended') return
@@ -2014,10 +2026,17 @@ class Channel {
   /** Runs once a tick. */
   tick() {
     this.#ticks += 1
-    if (this.#state === 'open') this.#pathFinder.tick()
-    if (this.#state !== 'undecided' || this.#ticks < UNDECIDED_TICKS) return
-    if (this.#waiting.size > 0) this.#hasAbandonedEarlyCopy = true
-    this.#becomePlain()
+    // On some systems, the timer of a ttl stands still while the device sleeps.
+    for (const message of this.#waiting) {
+      if (message.expiresMs <= steadyMs()) this.#abandon(message)
+    }
+    if (this.isOpen) this.#pathFinder.tick()
+    if (this.#state === 'undecided' && this.#ticks >= UNDECIDED_TICKS) this.#becomePlain()
+  }
+
+  /** Ends all waiting messages. Later ones use the same channel. */
+  giveUp() {
+    this.#fail([...this.#waiting], this.#lossOutcome)
   }
 
   /** @param {'undelivered' | 'closed'} outcome of the messages that wait in an open channel */
@@ -2025,7 +2044,7 @@ class Channel {
     const isUnknown = !this.isOpen && outcome === 'undelivered'
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
-    this.#failAll(this.#lateOutcome)
+    this.#fail([...this.#waiting], this.#lateOutcome)
   }
 
   /**
@@ -2038,31 +2057,24 @@ class Channel {
     message.outcome = new Promise(resolve => (message.settle = resolve))
     this.#waiting.add(message)
     if (this.#state === 'plain' || this.#state === 'ended') {
+      // A member that has left may still be there. But without a channel, nothing enforces a ttl.
+      message.goesOutOnce = ttlMs === undefined
       this.cancel(message, this.#lateOutcome)
       return message
     }
     this.#sender?.add(message)
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
-    message.timer = this.#hooks.timers.set(() => this.#expire(message), ttlMs)
+    message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
     return message
   }
 
   /** @type {(message: DirectMessage, packets: Decoded[]) => Decoded[]} what the peer must send */
   fill(message, packets) {
-    if (!this.#waiting.has(message)) return this.isOpen ? [] : packets
+    if (!this.#waiting.has(message)) return message.goesOutOnce ? packets : []
     const bytes = packets.reduce((sum, packet) => sum + weighPacket(packet), 0)
-    if (this.#waitingBytes + bytes > QUEUE_BYTES) {
-      this.cancel(message, this.isOpen ? 'undelivered' : 'unconfirmable')
-      if (!this.isOpen) this.#hasAbandonedEarlyCopy = true
-      return this.isOpen ? [] : packets.map(markEarly)
-    }
-    // The head has the fields of the whole message.
-    const [head, ...fragments] = packets
-    const bare = fragments.map(each => makeBarePacket(this.#hooks.route, each.message))
-    Object.assign(message, { packets: [head, ...bare], bytes })
-    this.#waitingBytes += bytes
-    this.#sender?.flush()
+    if (this.#waitingBytes + bytes > QUEUE_BYTES) this.#abandon(message)
+    else this.#enqueue(message, packets, bytes)
     return this.isOpen ? [] : packets.map(markEarly)
   }
 
@@ -2081,7 +2093,7 @@ class Channel {
   read(packet, from) {
     const stamp = this.isOpen && this.#stamps.read(packet)
     if (!stamp) return false
-    if (stamp.kind === KIND.receipt) {
+    if (isReceipt(stamp.kind)) {
       this.#pathFinder.readReceipt(stamp)
       this.#sender.readReceipt(stamp, packet.message)
     } else {
@@ -2090,33 +2102,55 @@ class Channel {
     return true
   }
 
+  /** @type {(message: DirectMessage, packets: Decoded[], bytes: number) => void} */
+  #enqueue(message, [head, ...fragments], bytes) {
+    // The head has the fields of the whole message.
+    const bare = fragments.map(each => makeBarePacket(this.#hooks.route, each.message))
+    const room = Buffer.from(head.subclusterId).toString('base64')
+    Object.assign(message, { packets: [head, ...bare], bytes, room })
+    this.#waitingBytes += bytes
+    this.#sender?.flush()
+  }
+
   /** @type {(stamps: Stamps, itsClockMs: number) => void} */
   #open(stamps, itsClockMs) {
-    const { route, timers, paths, send, deliver } = this.#hooks
+    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
     this.#state = 'open'
     this.#stamps = stamps
     this.#receiver = new Receiver({
       timers,
       deliver,
+      isOfOpenRoom,
       sendReceipt: (stamp, bits, to) => send(stamps.write(makeBarePacket(route, bits), stamp), to)
     })
     const senderHooks = {
       timers,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
+      onRefused: message => this.#handleRefusal(message.room),
       onStalled: attempt => this.#handleStall(attempt),
-      onHopeless: () => this.#failAll('undelivered')
+      onHopeless: () => this.giveUp()
     }
     this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
     this.#pathFinder = new PathFinder(paths, this.#sender)
-    if (this.#hasAbandonedEarlyCopy) this.#reportLoss()
+    if (this.#hasSentUnconfirmable) this.#reportLoss()
     for (const message of this.#waiting) this.#sender.add(message)
     this.#sender.flush()
   }
 
   #becomePlain() {
     this.#state = 'plain'
-    this.#failAll('unconfirmable')
+    this.giveUp()
+  }
+
+  /**
+   * A refusal for each message would hold up the other rooms, by one round trip each.
+   * @param {string} room
+   */
+  #handleRefusal(room) {
+    const refused = [...this.#waiting].filter(message => message.room === room)
+    this.#fail(refused, 'undelivered')
+    this.#refusedRooms.add(room)
   }
 
   /** @param {number} attempt */
@@ -2127,16 +2161,20 @@ class Channel {
     this.#unblockEmits()
   }
 
-  /** @param {DirectMessage} message */
-  #expire(message) {
-    if (!this.isOpen) this.#hasAbandonedEarlyCopy = true
-    this.cancel(message, this.isOpen ? 'undelivered' : 'unconfirmable')
+  /** @returns {DirectOutcome} before the channel opens, an early copy may have been delivered */
+  get #lossOutcome() {
+    return this.isOpen ? 'undelivered' : 'unconfirmable'
   }
 
-  /** @param {DirectOutcome} outcome */
-  #failAll(outcome) {
+  /** @param {DirectMessage} message */
+  #abandon(message) {
+    this.cancel(message, this.#lossOutcome)
+  }
+
+  /** @type {(messages: DirectMessage[], outcome: DirectOutcome) => void} */
+  #fail(messages, outcome) {
     // From the newest on, so that the sender has nothing left to release with a probe.
-    for (const message of [...this.#waiting].reverse()) this.#settle(message, outcome)
+    for (const message of messages.reverse()) this.#settle(message, outcome)
   }
 
   /** @type {(message: DirectMessage, outcome: DirectOutcome) => void} */
@@ -2144,11 +2182,23 @@ class Channel {
     if (!this.#waiting.delete(message)) return
     this.#waitingBytes -= message.bytes
     if (message.timer !== undefined) this.#hooks.timers.clear(message.timer)
-    if (outcome === 'confirmed') this.#hasReported = false
-    else this.#sender?.withdraw(message)
-    if (outcome === 'undelivered') this.#reportLoss()
+    if (outcome !== 'confirmed') this.#sender?.withdraw(message)
+    if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
+    this.#noteOutcome(outcome, message.room)
     message.settle(outcome)
     this.#unblockEmits()
+  }
+
+  /** @type {(outcome: DirectOutcome, room: string | undefined) => void} */
+  #noteOutcome(outcome, room) {
+    if (outcome === 'confirmed') {
+      this.#hasReported = false
+      this.#refusedRooms.delete(room)
+    } else if (outcome === 'unconfirmable') {
+      this.#hasSentUnconfirmable = true
+    } else if (outcome === 'undelivered' && !this.#refusedRooms.has(room)) {
+      this.#reportLoss()
+    }
   }
 
   #reportLoss() {
@@ -2157,7 +2207,7 @@ class Channel {
   }
 
   get #isBlocking() {
-    return this.isOpen && !this.#sender.isStalled && this.#waitingBytes > SHORT_QUEUE_BYTES
+    return !this.isSilent && this.#waitingBytes > SHORT_QUEUE_BYTES
   }
 
   #unblockEmits() {
@@ -2350,6 +2400,7 @@ class DirectMessages {
       deliver: (packets, from) => {
         delivery = delivery.then(() => this.#deliver(peerId, packets, from))
       },
+      isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
       reportLoss: () => this.#reportLoss(peerId)
     }
@@ -2392,9 +2443,7 @@ class DirectMessages {
     let channel = this.#channels.get(peerId)
     return async (emit, name, value, options) => {
       channel = this.#channels.get(peerId) ?? channel
-      const ttlMs = Number.isFinite(options?.ttl)
-        ? Math.min(options.ttl, LONGEST_TTL_MS)
-        : undefined
+      const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
       const emitWith = more => emit(name, value, { ...options, ...more })
       if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
       return emitThrough(channel, emitWith, { ttlMs, peerId })
@@ -2404,7 +2453,10 @@ class DirectMessages {
   /** @type {Wrapper} for `_message2packets` */
   takePackets = async (split, type, sealed, fields) => {
     const packets = await split(type, sealed, fields)
-    return fields[FILL_MESSAGE]?.(packets) ?? packets
+    if (!fields[FILL_MESSAGE]) return packets
+    const toSend = await fields[FILL_MESSAGE](packets)
+    limitQueues([...this.#channels.values()])
+    return toSend
   }
 
   /** @type {Wrapper} for `_onStream` */
@@ -2415,15 +2467,15 @@ class DirectMessages {
     const from = { address, port }
     if (!this.#channels.get(peerId)?.read(packet, from)) return
     this.#ways.noteSource(peerId, from)
-    // 0.5.4 takes only 4096 packets a minute from one endpoint. The window is limit enough.
-    this.#core.rates.delete(`C:${endpointOf(from)}`)
+    liftRateLimit(this.#core, from) // the window is limit enough
   }
 
   /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
-  punchAgain = (onIntro, packet, ...rest) => {
-    const introduce = () => onIntro(packet, ...rest)
+  punchAgain = (onIntro, ...values) => {
+    const [packet, , , , progress] = values
+    const introduce = () => onIntro(...values)
     const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
-    const isRepeatedCall = Boolean(rest[3]) // by the peer itself, with the progress of its attempt
+    const isRepeatedCall = Boolean(progress) // by the peer itself, during its attempt
     return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
   }
 
@@ -2444,7 +2496,7 @@ class DirectMessages {
   async #deliver(peerId, packets, { address, port }) {
     const core = this.#core
     const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
-    if (!partner || !core.encryption.has(packets[0].subclusterId.toString('base64'))) return
+    if (!partner) return
     try {
       await core.onStream(joinParts(packets), partner, port, address)
     } catch (error) {
@@ -2481,7 +2533,7 @@ async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
   try {
     result = await emitWith({ [FILL_MESSAGE]: fill })
   } catch (error) {
-    channel.cancel(message, 'refused')
+    channel.cancel(message, 'rejected')
     throw error
   }
   if (!taken) channel.cancel(message, 'undelivered') // the peer knows no way to the member
@@ -2514,13 +2566,37 @@ function joinParts([head, ...fragments]) {
   return Object.assign(head.copy(), { message, meta, index: -1, isComposed: true })
 }
 
+// --- direct/queues.js ---
+// The limits of the messages that wait for receipts.
+
+const SHORT_QUEUE_BYTES = 256_000 // beyond it, an emit waits
+const QUEUE_BYTES = 24_000_000 // two messages of the largest size, with their headers
+const ALL_QUEUES_BYTES = 200_000_000 // a photo of 1 MB for each of 150 members
+
+/**
+ * Gives up whole queues until the others fit. Silent members must not crowd out those who respond,
+ * and a file must not crowd out a chat.
+ * @param {import('./channel.js').Channel[]} channels
+ */
+function limitQueues(channels) {
+  let totalBytes = channels.reduce((sum, channel) => sum + channel.waitingBytes, 0)
+  if (totalBytes <= ALL_QUEUES_BYTES) return
+  const longestFirst = [...channels].sort((a, b) => b.waitingBytes - a.waitingBytes)
+  const isHoarding = channel => channel.isSilent && channel.waitingBytes > SHORT_QUEUE_BYTES
+  for (const channel of [...longestFirst.filter(isHoarding), ...longestFirst]) {
+    if (totalBytes <= ALL_QUEUES_BYTES) return
+    totalBytes -= channel.waitingBytes
+    channel.giveUp()
+  }
+}
+
 // --- direct/receiver.js ---
 // The receiving half of a channel: it delivers whole messages in their order, and sends receipts.
 //
 // Invariants:
 // * Each part before `awaitedSeq` has been released once, or the sender has withdrawn it.
 // * The last part of a message is released only if the message is delivered, so a receipt never
-//   confirms a message that has expired.
+//   confirms a message that has expired, or one for a room that the program has not opened.
 // * At most SPAN_PARTS parts are held behind a gap, and one message is unfinished.
 
 const PARTS_PER_RECEIPT = 4
@@ -2531,11 +2607,14 @@ const UNFINISHED_PARTS = 10_000 // more than the largest message has
  * @property {Timers} timers
  * @property {(receipt: Stamp, heldBits: Uint8Array, to: Endpoint) => void} sendReceipt
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver
+ * @property {(packet: Decoded) => boolean} isOfOpenRoom
  */
 
 class Receiver {
   #hooks
   #awaitedSeq = 0
+  /** @type {number | undefined} of the last message for a room that is not open */
+  #refusedSeq
   /** @type {Map<number, {packet: Decoded, stamp: Stamp}>} by `seq` */
   #held = new Map()
   /** @type {Decoded[]} */
@@ -2579,8 +2658,12 @@ class Receiver {
     const { packet, stamp } = this.#held.get(this.#awaitedSeq)
     this.#held.delete(this.#awaitedSeq)
     if (isPastItsTtl(stamp)) return // the sender withdraws it, or corrects its time
-    this.#awaitedSeq += 1
     const beginsMessage = packet.index <= 0
+    if (beginsMessage && !this.#hooks.isOfOpenRoom(packet)) {
+      this.#refusedSeq = stamp.seq
+      return
+    }
+    this.#awaitedSeq += 1
     if (beginsMessage || this.#unfinished.length === UNFINISHED_PARTS) this.#unfinished = []
     this.#unfinished.push(packet)
     if (stamp.kind === KIND.part) return
@@ -2593,7 +2676,8 @@ class Receiver {
     this.#timer = undefined
     this.#owedParts = 0
     const { serial, from } = this.#latest
-    const receipt = { kind: KIND.receipt, seq: this.#awaitedSeq, serial, timeMs: steadyMs() }
+    const kind = this.#refusedSeq === this.#awaitedSeq ? KIND.refusal : KIND.receipt
+    const receipt = { kind, seq: this.#awaitedSeq, serial, timeMs: steadyMs() }
     this.#hooks.sendReceipt(receipt, encodeHeld(this.#awaitedSeq, [...this.#held.keys()]), from)
   }
 }
@@ -2629,6 +2713,7 @@ const REORDERED_SERIALS = 3
  * @property {Timers} timers
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
+ * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
  * @property {(timeouts: number) => void} onStalled at each timeout, from STALL_TIMEOUTS on
  * @property {() => void} onHopeless nothing has been confirmed for GIVE_UP_MS
  */
@@ -2691,6 +2776,8 @@ class Sender {
     }
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
+    // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
+    this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
     this.#restartTimer()
   }
 
@@ -2702,7 +2789,7 @@ class Sender {
   }
 
   /** @type {(receipt: Stamp, heldBits: Uint8Array) => void} */
-  readReceipt({ seq: awaitedSeq, serial, timeMs }, heldBits) {
+  readReceipt({ kind, seq: awaitedSeq, serial, timeMs }, heldBits) {
     const isFresh = serial > this.#echoedSerial
     if (isFresh) this.#noteEcho(serial, timeMs)
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
@@ -2712,6 +2799,8 @@ class Sender {
       this.#timeouts = 0
       this.#restartTimer()
     }
+    const refused = kind === KIND.refusal && this.#parts.get(awaitedSeq)
+    if (refused) this.#hooks.onRefused(refused.message)
     this.flush()
   }
 
@@ -2827,7 +2916,15 @@ function weighPacket({ message }) {
 // packet under the IDs of both hellos. So only members of the room can write one, and it is void
 // after a restart of either end.
 
-const KIND = { early: 0, part: 1, lastPart: 2, lastPartWithTtl: 3, probe: 4, receipt: 5 }
+const KIND = {
+  early: 0,
+  part: 1,
+  lastPart: 2,
+  lastPartWithTtl: 3,
+  probe: 4,
+  receipt: 5,
+  refusal: 6
+}
 const SPAN_PARTS = 256 // the most that may be numbered and unconfirmed
 
 const STAMP_NUMBERS = ['seq', 'floor', 'serial', 'timeMs'] // 32 bits each, after the kind
@@ -2842,9 +2939,15 @@ function isStamped({ nextId }) {
   return nextId.length === STAMP_HEAD_BYTES + STAMP_TAG_BYTES
 }
 
+/** @type {(kind: number) => boolean} a refusal is a receipt that also rejects the awaited part */
+function isReceipt(kind) {
+  return kind === KIND.receipt || kind === KIND.refusal
+}
+
 /** @type {(packet: Decoded) => boolean} whether it has nothing of a message */
 function isProbeOrReceipt(packet) {
-  return isStamped(packet) && [KIND.probe, KIND.receipt].includes(packet.nextId[0])
+  const [kind] = packet.nextId
+  return isStamped(packet) && (kind === KIND.probe || isReceipt(kind))
 }
 
 /**
@@ -3046,7 +3149,7 @@ class Ways {
 // --- members/arrival.js ---
 // One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
 //
-// 1. The peer lists the member. We send it hellos at growing intervals, until one is echoed.
+// 1. The peer lists the member. We send it hellos at doubling intervals, until one is echoed.
 // 2. `#join` fires at that echo, or before the member's first message. Other software sends no
 //    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
 // 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
@@ -3057,7 +3160,7 @@ class Ways {
 
 const ECHO_TICKS = 3
 const DOUBT_TICKS = 10
-const HELLO_TICKS = [1, 2, 4, 8, 16, 32]
+const GREETING_TICKS = 32
 const GREETING_COPIES = 2
 const GREETING_PACKETS = 64
 
@@ -3094,7 +3197,7 @@ class Arrival {
   }
 
   get needsHello() {
-    return !this.#isEchoed && HELLO_TICKS.includes(this.#ticks)
+    return !this.#isEchoed && Number.isInteger(Math.log2(this.#ticks))
   }
 
   get isMistaken() {
@@ -3106,7 +3209,7 @@ class Arrival {
     this.#ticks += 1
     this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
     if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
-    if (this.#ticks > HELLO_TICKS.at(-1)) this.#copiesLeft = 0
+    if (this.#ticks > GREETING_TICKS) this.#copiesLeft = 0
     if (this.#copiesLeft === 0) this.#greeting = []
     if (!this.#isEchoed || this.#copiesLeft === 0) return []
     this.#copiesLeft -= 1

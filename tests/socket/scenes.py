@@ -18,6 +18,7 @@ PAIR = Population([PHONE] * 2, arrival_s=1, every_s=2, length_s=30)
 PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
 ANN = "return mint('ann', 3600)"
 BOB = "return mint('bob', 3600)"
+PROMPT_MS = 1000
 RESTART, NEW_KEYS = "restart", "new keys"
 DRAW_ID = "options.peerId = await Encryption.createId()\n"  # as Socket's sample does at each start
 FORBID_STORAGE = "Object.defineProperty(device, 'storage', { get() { throw new Error('denied') } })"
@@ -101,12 +102,24 @@ def list_received(run, name):
     return [text for text in run.journals[1].received if text.startswith(name)]
 
 
+def list_prompt_copies(sender, receiver):
+    """As list_copies(), but a direct message that has had to wait for a path counts as lost."""
+    arrivals_ms = dict(zip(receiver.received, receiver.received_ms, strict=True))
+    late_ms = {
+        at_ms
+        for at_ms, way, _, text in sender.sent
+        if way == "send" and arrivals_ms.get(text, 0) > at_ms + PROMPT_MS
+    }
+    sent = list_copies(sender, receiver, "send")
+    return [(at_ms, 0 if at_ms in late_ms else copies) for at_ms, copies in sent]
+
+
 def measure_gap_s(run, from_s=0):
-    """Returns the longest time for which a member's direct messages to another were all lost."""
+    """Returns the longest time for which a member's direct messages were all lost or held up."""
     gaps_ms = [0]
     for sender, receiver in itertools.permutations(run.journals, 2):
         from_ms = run.start_ms + 1000 * from_s
-        sent = [each for each in list_copies(sender, receiver, "send") if each[0] >= from_ms]
+        sent = [each for each in list_prompt_copies(sender, receiver) if each[0] >= from_ms]
         assert sent
         for is_lost, group in itertools.groupby(sent, lambda each: each[1] == 0):
             times_ms = [at_ms for at_ms, _ in group]

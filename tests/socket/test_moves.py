@@ -14,9 +14,10 @@ from tests.socket.scenes import (
     Servers,
     assert_no_loss,
     list_notes,
+    list_prompt_copies,
     play,
 )
-from tests.support.lab.model.outcome import count, describe, list_copies
+from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import (
     ADDRESS,
     ADDRESS_PER_FLOW,
@@ -65,7 +66,7 @@ def assert_recovery(run, role="both", move_s=MOVE_S):
     ways = {"sender": [(mover, partner)], "listener": [(partner, mover)]}
     from_ms = run.start_ms + 1000 * (move_s + RECOVERY_S)
     for way in ways.get(role, ways["sender"] + ways["listener"]):
-        copies = {copies for at_ms, copies in list_copies(*way, "send") if at_ms > from_ms}
+        copies = {copies for at_ms, copies in list_prompt_copies(*way) if at_ms > from_ms}
         assert copies == {1}, "\n".join(describe(run))
     assert run.errors == []
     assert [member.errors for member in run.journals] == [[], []]
@@ -103,6 +104,23 @@ def test_the_pace_of_a_steady_conversation_does_not_matter(model, role, every_s)
     moves = [move(SYMMETRIC)]
 
     run = play(model, ROLES[role], members=[HOME] * 2, disruptions=moves, every_s=every_s)
+
+    assert_recovery(run, role)
+
+
+@pytest.mark.parametrize("member", [HOME, PHONE], ids=["direct", "relayed"])
+@pytest.mark.parametrize("role", ROLES)
+def test_positions_go_on_too_although_no_missing_receipt_shows_the_move(model, role, member):
+    habit = """
+    room.on('#join', member => {
+      const { emit } = member
+      member.emit = (name, value) => emit(name, value, { ttl: 100 })
+    })
+    """
+
+    run = play(
+        model, habit + ROLES[role], members=[member] * 2, disruptions=[move(SYMMETRIC)], every_s=1
+    )
 
     assert_recovery(run, role)
 
