@@ -92,7 +92,7 @@ class Message:
 
     text: str
     emitted_s: float
-    met_s: float  # the sender's last `#join` for that member
+    met_s: float  # since when the sender has listed that member
     outcome: str | None = None  # of sent()
     settled_s: float = math.inf
 
@@ -145,13 +145,19 @@ class Talk:
         messages = {}
         for at_s, text, peer_id, outcome in self._list_notes(journal, "outcome"):
             if outcome == "emitted":
-                joins_s = (self.count_s(ms) for ms, _, other in journal.joins if other == peer_id)
-                met_s = max(join_s for join_s in joins_s if join_s <= at_s)
+                met_s = self._find_meeting_s(journal, peer_id, at_s)
                 messages[text, peer_id] = Message(text, at_s, met_s)
                 self.messages[sender, self._numbers[peer_id]].append(messages[text, peer_id])
             else:
                 messages[text, peer_id].outcome = outcome
                 messages[text, peer_id].settled_s = at_s
+
+    def _find_meeting_s(self, journal: Journal, peer_id: str, at_s: float) -> float:
+        """`room.peers` lists a member some seconds before its `#join`."""
+        changes = journal.joins + journal.leaves
+        times_s = [self.count_s(ms) for ms, _, other in changes if other == peer_id]
+        times_s += [start_s for start_s, _ in self._list_notes(journal, "start")]
+        return max(each for each in times_s if each <= at_s)
 
     def _read_receiver(self, receiver: int) -> None:
         journal = self.run.journals[receiver]
