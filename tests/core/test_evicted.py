@@ -8,14 +8,13 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec, node
-from tests.support.core.linked import Network
+from tests.support.core.linked import Network, without_news
 from tests.support.core.world import SUB, Peer, World, client, named, only
 from tests.support.wire import summaries
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
 RESUPPLIES = VECTORS["resupplies"]
 SERVES_ROOMS = 4
-LISTS_NEWS = 128
 SMALL_BYTES = 200_000  # 250 packets and 780 IDs
 EVERY_S = 4
 
@@ -81,14 +80,6 @@ def test_only_a_full_node_tells_its_fullness_and_only_to_our_peers(packets, trai
     sent = only(world.send(peer, peer.summary([bytes(32)])), codec.SYNC)
 
     assert {item.frame["usr2"].hex() for item in sent} == {fullness}
-
-
-def without_news(_source, _to, data):
-    """Makes a pong that of 0.19.0, so that the servers compare summaries."""
-    if data[4] != codec.PONG:
-        return data
-    at = data.index(b"srp1") - 1
-    return data[:at] + bytes([data[at] & ~LISTS_NEWS]) + data[at + 1 :]
 
 
 def aged_servers(large_bytes=4 * SMALL_BYTES, alter=None):

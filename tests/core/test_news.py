@@ -5,10 +5,12 @@ import struct
 
 import pytest
 
+from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from tests.core.walker import FIRST_VISIT, INCOMPLETE, SOCKET_REQUEST, START, read_listing, tags
-from tests.support.core.linked import Network
-from tests.support.core.world import CLUSTER, SUB, named, only
+from tests.support.core.disk import Disk
+from tests.support.core.linked import BOOT_US, Network, make_core
+from tests.support.core.world import CLUSTER, START_MS, SUB, named, only
 
 HOUR, DAY = 3_600, 86_400
 SMALL_BYTES = 200_000  # about 400 packets
@@ -125,6 +127,25 @@ def test_a_restart_during_the_cut_loses_nothing(restarted):
     assert servers[1].missing(ids) == [0, 0]
 
 
+def test_the_news_cover_every_reservation():
+    names = "first", "plain", "second"
+    sizes = 1_000_000, 0, 1_000_000
+    applications = [
+        Application(name, cluster_id=named(name).hex(), cache_bytes=size)
+        for name, size in zip(names, sizes, strict=True)
+    ]
+    net = Network()
+    a, b = net.add_server(*applications), net.add_server()
+    net.link_all()
+    net.run(40)
+    cut(net)
+    ids = [each for name in (*names, "none") for each in post(net, a, 70, cluster_id=named(name))]
+
+    mend(net)
+
+    assert b.missing(ids) == [0, 0]
+
+
 def test_a_lost_packet_reaches_the_members_of_the_other_server_once():
     net, a, b = linked(None, None)
     member = net.client(1)
@@ -136,6 +157,16 @@ def test_a_lost_packet_reaches_the_members_of_the_other_server_once():
     net.run(60)
 
     assert member.got() == ids
+
+
+def test_siblings_repair_each_other():
+    net, server = linked(None)
+    own_client = {"port": 9001, "traits": 0}
+
+    ids = [net.publish([at], hops=16, peer=own_client)[0] for at in server.endpoints]
+    net.run(20)
+
+    assert server.missing(ids) == [0, 0]
 
 
 def test_a_small_server_does_not_limit_the_others():
@@ -273,6 +304,36 @@ def test_only_the_readers_of_a_room_that_noise_has_shortened_get_the_notice(fill
 
     assert (quiet.visit(b), quiet.is_told) == (tags(lines), False)
     assert (set(noisy.visit(b)) & set(tags(lost)), noisy.is_told) == (set(), True)
+
+
+def test_the_notice_for_what_the_source_has_evicted_outlasts_a_crash():
+    def read_time():
+        return START_MS + net.now_us // 1000, net.now_us + BOOT_US
+
+    def make_saving_core(**settings):
+        core, stepper = make_core(wall_ms=read_time()[0], **settings)
+        disk.start(core)
+        return core, stepper
+
+    net, disk = Network(), Disk(read_time)
+    a = net.add_server(cache_max_bytes=SMALL_BYTES)
+    b = net.add_server(ports=[3511], make_core=make_saving_core)
+    net.link_all()
+    net.run(40)
+    noisy = regular(net, b, NOISY)
+    cut(net)
+    post(net, a, 1000, **NOISE)
+    net.run(200)
+    post(net, a, 1)
+    mend(net)
+    disk.file.save_all()
+
+    disk.crash()
+    b.crash()
+    net.run(60)
+
+    noisy.visit(b)
+    assert noisy.is_told
 
 
 def test_a_server_that_has_lost_its_cache_learns_what_the_other_has_lost():

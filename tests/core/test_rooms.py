@@ -258,7 +258,7 @@ def cached_when_synced(pair):
 
 @pytest.mark.parametrize(("count", "lost"), [(0, ()), (900, ()), (900, range(300, 320))])
 def test_a_node_reports_the_end_of_its_first_sync(count, lost):
-    pair, publishes = Pair(), itertools.count()
+    pair, publishes = Pair(lists_news=False), itertools.count()
     pair.put(pair.one, [b"%d" % i for i in range(count)])
     pair.is_lost = lambda item: item.frame["type"] == codec.PUBLISH and next(publishes) in lost
     assert cached_when_synced(pair) == [count]
@@ -268,7 +268,7 @@ def test_a_node_reports_the_end_of_its_first_sync(count, lost):
 @pytest.mark.parametrize("side", [0, 1])
 def test_a_sync_is_complete_although_one_node_lists_the_other_late(side, after_s):
     """A daemon first has to learn the other's peer ID. Until then, the other is a stranger."""
-    pair = Pair()
+    pair = Pair(lists_news=False)
     pair.put(pair.one, [b"%d" % i for i in range(900)])
     late, other = pair.worlds[side].node, pair.at[1 - side]
     entry = node.pack_bootstrap(*other.endpoint, other.peer_id)
@@ -279,7 +279,7 @@ def test_a_sync_is_complete_although_one_node_lists_the_other_late(side, after_s
 
 
 def test_nodes_with_equal_caches_compare_them_only_once():
-    pair = Pair()
+    pair = Pair(lists_news=False)
     for world in pair.worlds:
         pair.put(world, [b"%d" % i for i in range(50)])
     assert cached_when_synced(pair) == [50]
@@ -287,7 +287,7 @@ def test_nodes_with_equal_caches_compare_them_only_once():
 
 
 def test_a_node_that_is_still_sending_starts_no_second_comparison():
-    pair = Pair()
+    pair = Pair(lists_news=False)
     pair.put(pair.one, [b"%d" % i for i in range(900)])
     assert cached_when_synced(pair) == [900]
     assert (pair.one.count("syncs_started"), pair.one.count("sync_packets")) == (1, 900)

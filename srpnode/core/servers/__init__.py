@@ -18,7 +18,7 @@ A refill gets the caches of the linked servers (refill.pxd)
                 daemon/node/refill.py decides when the server is ready.
 
 The news repair what a link loses (news.pxd)
-    After the refill, we keep the cursor, and read on from it every 15 seconds. Siblings do the same.
+    After the refill, we keep the cursor, and read on from it every 15 seconds. So do siblings.
     While a link is unread, the times of readers stay back (lag.pxd). A server of 0.19.0 lists no
     news, so it compares summaries instead (cache/sync.pxd, overlap.pxd, evicted.pxd).
 

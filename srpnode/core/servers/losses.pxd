@@ -43,6 +43,13 @@ cdef inline uint32_t write_records(const State *s, uint32_t *place, Record *out)
 
 # --- the fetcher ---
 
+cdef inline void note_unsaved(State *s) noexcept nogil:
+    """A replay of the cache's file cannot repeat the loss of a packet that we have never held.
+
+    So the packet takes a serial number. The file then gets the table (export.export_packets).
+    """
+    s.cache.serial += 1
+
 cdef inline bint are_wanted(const Fetch *f) noexcept nogil:
     return f.link.stage != links.FETCHED \
         or f.began_us - f.link.read_us > lag.USUAL_S * state.SECOND_US
@@ -61,6 +68,8 @@ cdef inline void adopt(State *s, const Record *theirs) noexcept nogil:
     cdef uint32_t brief_s = before_now_s(s, srp.get32(theirs.brief_s))
     if <int32_t>(lasting_s - parting_s) > 0:
         srp.raise_time(&ours.lasting_s, lasting_s)
+        note_unsaved(s)
     if <int32_t>(brief_s - parting_s) > 0:
         srp.raise_time(&ours.brief_s, brief_s)
         srp.raise_time(&ours.deadline_s, before_now_s(s, srp.get32(theirs.deadline_s)))
+        note_unsaved(s)

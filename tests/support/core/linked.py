@@ -20,12 +20,21 @@ from tests.support.core.world import CLUSTER, MAIN, START_MS, SUB, Peer, Sent, n
 
 PORTS = 3511, 3512
 BOOT_US = 20_000_000  # the monotonic clock when the node starts
+LISTS_NEWS = 128  # among the features of a pong
 HEADER_BYTES = 28  # IPv4 and UDP
 TABLES = {"peers": 4096, "gate_entries": 16_384, "networks": 4096, "queue_datagrams": 4096}
 
 
 def id_at(endpoint):
     return named(f"node {endpoint}")
+
+
+def without_news(_source, _to, data):
+    """Makes a pong that of 0.19.0, so that the servers compare summaries."""
+    if data[4] != codec.PONG:
+        return data
+    at = data.index(b"srp1") - 1
+    return data[:at] + bytes([data[at] & ~LISTS_NEWS]) + data[at + 1 :]
 
 
 def make_core(**settings):
@@ -108,6 +117,10 @@ class Server:
         for identity, file in zip(self.identities, files, strict=True):
             write_cache(identity.node, file)
         self._start(files)
+
+    def crash(self):
+        """Starts again at once, with whatever `make_core` restores."""
+        self._start([])
 
     def _start(self, files):
         self.identities = [Identity(self, port) for _, port in self.endpoints]
