@@ -311,6 +311,12 @@ def test_other_retentions_apply(load, value, seconds):
     assert (loaded.config.cache.retention, loaded.doubts) == (seconds, ())
 
 
+def test_a_ttl_that_turns_the_week_off_gets_a_warning_unless_that_is_meant(load):
+    (warning,) = load('cache.ttl = "1m"').warnings
+    assert "60 s is under six hours" in warning
+    assert load('cache.ttl = "1m"\ncache.retention = "off"').warnings == ()
+
+
 def test_a_cache_retention_under_six_hours_does_not_shorten_the_week(load):
     loaded = load(f'{CHAT}cache_retention = "30"')
     assert loaded.config.application[0].cache_retention == "off"
