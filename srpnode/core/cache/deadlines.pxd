@@ -34,7 +34,9 @@ cdef inline uint32_t left_ms(const State *s, uint32_t entry) noexcept nogil:
     """The ttl for a copy of a current packet. To the reference peer, 0 means the longest time."""
     cdef uint32_t ttl_ms = srp.get32(srp.store_head(&s.cache, entry) + srp.TTL_OFFSET)
     cdef int64_t current_s = <int64_t>s.cache.entry[entry].expires_s - 1 - s.now.s
-    if ttl_ms > srp.TTL_MS:
+    # The last copy of a packet that leaves the cache must not live anew elsewhere.
+    cdef bint is_staying = current_s > 0 or retention.is_running(s, entry)
+    if ttl_ms > srp.TTL_MS and is_staying:
         return shorten_ms(ttl_ms, retention.age_s(s, entry))
     return <uint32_t>max(1000 * current_s, <int64_t>1)
 
