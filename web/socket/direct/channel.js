@@ -68,6 +68,8 @@ export class Channel {
   constructor(hooks, former) {
     this.#hooks = hooks
     this.#firstSeq = former ? (former.#sender?.nextSeq ?? former.#firstSeq) : 0
+    // A member that slept when we met it often wakes at another endpoint, and so arrives anew.
+    if (former && !former.#sender) this.#hasSentUnconfirmable = former.#hasSentUnconfirmable
   }
 
   get isOpen() {

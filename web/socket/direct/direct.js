@@ -5,7 +5,7 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { warnOnce } from '../base/base.js'
+import { REMEMBERED_MEMBERS, setNewest, warnOnce } from '../base/base.js'
 import { Channel } from './channel.js'
 import { limitQueues } from './queues.js'
 import { isStamped } from './stamps.js'
@@ -30,6 +30,8 @@ export class DirectMessages {
   #ways
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
+  /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
+  #unopened = new Map()
 
   /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor(parts) {
@@ -41,7 +43,8 @@ export class DirectMessages {
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
   beginChannel(peerId, sayHello) {
     const core = this.#core
-    const former = this.#channels.get(peerId)
+    const former = this.#channels.get(peerId) ?? this.#unopened.get(peerId)
+    this.#unopened.delete(peerId)
     former?.end('undelivered')
     const [usr3, usr4] = [peerId, core.peerId].map(id => Buffer.from(id, 'hex'))
     let delivery = Promise.resolve()
@@ -65,7 +68,9 @@ export class DirectMessages {
 
   /** @param {string} peerId */
   endChannel(peerId) {
-    this.#channels.get(peerId)?.end('undelivered')
+    const channel = this.#channels.get(peerId)
+    if (channel && !channel.isOpen) setNewest(this.#unopened, peerId, channel, REMEMBERED_MEMBERS)
+    channel?.end('undelivered')
     this.#channels.delete(peerId)
   }
 
