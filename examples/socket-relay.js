@@ -145,6 +145,28 @@ function reuseFirstPeer(peer, options, token) {
   credential.renewIfDue(false)
 }
 
+// --- base/ages.js ---
+// Tells for how long we have held an event, also if the device's clock was set back meanwhile.
+//
+// The peer's cache and the storage need times of `Date.now()`. So we note how far the clock had
+// been set back when each time was taken. For a time of an earlier start, that counts as zero.
+
+const DOUBTFUL_MS = 1000 // a time that is further ahead precedes a step that we have not seen
+
+/** @type {WeakMap<object, number>} */
+const setBacksMs = new WeakMap()
+
+/** @param {object} held a packet or an event that gets its time now */
+function startAge(held) {
+  setBacksMs.set(held, steadyMs() - Date.now())
+}
+
+/** @type {(held: object, sinceMs: number) => number} `Infinity` if the age cannot be known */
+function measureAgeMs(held, sinceMs) {
+  const ageMs = steadyMs() - (setBacksMs.get(held) ?? 0) - sinceMs
+  return ageMs < -DOUBTFUL_MS ? Infinity : ageMs
+}
+
 // --- base/base.js ---
 // What all parts share.
 
@@ -2002,6 +2024,8 @@ class Channel {
   constructor(hooks, former) {
     this.#hooks = hooks
     this.#firstSeq = former ? (former.#sender?.nextSeq ?? former.#firstSeq) : 0
+    // A member that slept when we met it often wakes at another endpoint, and so arrives anew.
+    if (former && !former.#sender) this.#hasSentUnconfirmable = former.#hasSentUnconfirmable
   }
 
   get isOpen() {
@@ -2374,6 +2398,8 @@ class DirectMessages {
   #ways
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
+  /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
+  #unopened = new Map()
 
   /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor(parts) {
@@ -2385,7 +2411,8 @@ class DirectMessages {
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
   beginChannel(peerId, sayHello) {
     const core = this.#core
-    const former = this.#channels.get(peerId)
+    const former = this.#channels.get(peerId) ?? this.#unopened.get(peerId)
+    this.#unopened.delete(peerId)
     former?.end('undelivered')
     const [usr3, usr4] = [peerId, core.peerId].map(id => Buffer.from(id, 'hex'))
     let delivery = Promise.resolve()
@@ -2409,7 +2436,9 @@ class DirectMessages {
 
   /** @param {string} peerId */
   endChannel(peerId) {
-    this.#channels.get(peerId)?.end('undelivered')
+    const channel = this.#channels.get(peerId)
+    if (channel && !channel.isOpen) setNewest(this.#unopened, peerId, channel, REMEMBERED_MEMBERS)
+    channel?.end('undelivered')
     this.#channels.delete(peerId)
   }
 
@@ -4764,8 +4793,9 @@ function releaseEvents(core, entries, outbox) {
     if (!packet) return send(data, ...rest)
     const event = outbox.find(shortenId(packet))?.event
     if (event && !outbox.mayLeave(event)) return
-    const sinceMs = event?.addedMs ?? core.cache.get(packet.packetId.toString('hex'))?.timestamp
-    const released = countDownTtl(data, packet.ttl, Date.now() - (sinceMs ?? Date.now()), entries)
+    const cached = core.cache.get(packet.packetId.toString('hex'))
+    const heldMs = event?.ageMs ?? (cached ? measureAgeMs(cached, cached.timestamp) : 0)
+    const released = countDownTtl(data, packet.ttl, heldMs, entries)
     if (released) send(released, ...rest)
   }
 }
@@ -5967,10 +5997,11 @@ class WaitingEvent {
     this.id = id
     this.addedMs = addedMs
     this.user = user
+    startAge(this)
   }
 
   get ageMs() {
-    return Date.now() - this.addedMs
+    return measureAgeMs(this, this.addedMs)
   }
 
   /** Whether an event that left now could reach the members before this one. */
@@ -6061,8 +6092,9 @@ function findEventId(packet) {
  * Even a short ttl leaves the time for a confirmation.
  * @type {(event: {addedMs: number, ttlMs: number}) => boolean}
  */
-function isTooLate({ addedMs, ttlMs }) {
-  return ttlMs !== Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
+function isTooLate(event) {
+  const { addedMs, ttlMs } = event
+  return ttlMs !== Packet.ttl && measureAgeMs(event, addedMs) > Math.max(ttlMs, OVERDUE_MS)
 }
 
 // --- catchup/catchup.js ---
@@ -6378,6 +6410,7 @@ class Eviction {
   /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
   keep(packet) {
     this.makeRoom()
+    startAge(packet)
     this.#cache.data.set(packet.packetId.toString('hex'), packet)
   }
 
@@ -6394,7 +6427,9 @@ class Eviction {
 function evictFirst(eviction) {
   return (insert, id, packet) => {
     eviction.makeRoom()
-    return insert(id, packet)
+    const isNew = insert(id, packet)
+    if (isNew) startAge(packet)
+    return isNew
   }
 }
 

@@ -4,7 +4,17 @@ from dataclasses import replace
 
 import pytest
 
-from tests.socket.scenes import PHONE, Servers, disrupt, list_codes, measure_gap_s, play
+from srpnode.core.access_settings import AccessSettings
+from tests.socket.scenes import (
+    PHONE,
+    RESTART,
+    SENDER,
+    Servers,
+    disrupt,
+    list_codes,
+    measure_gap_s,
+    play,
+)
 from tests.support.lab.model.populations import Move, Outage
 
 pytestmark = pytest.mark.full
@@ -54,3 +64,33 @@ def test_a_start_without_a_network_ends_when_the_network_comes(model):
     run = play(model, members=[replace(PHONE, start=start)] * 2, offline_s=20, length_s=60)
 
     assert measure_gap_s(run, from_s=35) == 0
+
+
+EMIT_COMMANDS = f"""{SENDER}
+at(10, async () => {{
+  await room.emit('said', 'brief', {{ ttl: 20_000 }})
+  await room.emit('said', 'lasting', {{ ttl: 600_000 }})
+}})"""
+
+
+def test_the_uploads_after_a_reboot_bring_back_no_expired_command(model):
+    mishaps = [disrupt("setClockBack", 60, HOUR_S), disrupt("restart", 2, 110, member=1)]
+    cores = Servers(AccessSettings(), {65: RESTART})
+
+    run = play(model, EMIT_COMMANDS, cores=cores, disruptions=mishaps, is_idle=True, length_s=130)
+
+    assert run.journals[1].received == ["lasting"]
+
+
+@pytest.mark.parametrize(
+    ("closings", "received"),
+    [([], ["lasting"]), ([disrupt("restart", 12, 5)], [])],
+    ids=["open", "closed"],
+)
+def test_a_command_in_the_outbox_never_leaves_late(model, closings, received):
+    """A program that was closed at the step cannot know the age of its commands."""
+    mishaps = [disrupt("disconnect", 5, 45), disrupt("setClockBack", 15, HOUR_S), *closings]
+
+    run = play(model, EMIT_COMMANDS, disruptions=mishaps, is_idle=True, length_s=100)
+
+    assert run.journals[1].received == received

@@ -8,6 +8,7 @@
 // IDs, we no longer ask the servers for packets of that time (visits.js).
 
 import { Packet } from 'socket:network'
+import { startAge } from '../base/ages.js'
 import { PUBLISH } from '../base/base.js'
 import { addToSavedState, shortenId } from '../base/saved.js'
 
@@ -51,6 +52,7 @@ export class Eviction {
   /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
   keep(packet) {
     this.makeRoom()
+    startAge(packet)
     this.#cache.data.set(packet.packetId.toString('hex'), packet)
   }
 
@@ -67,7 +69,9 @@ export class Eviction {
 export function evictFirst(eviction) {
   return (insert, id, packet) => {
     eviction.makeRoom()
-    return insert(id, packet)
+    const isNew = insert(id, packet)
+    if (isNew) startAge(packet)
+    return isNew
   }
 }
 

@@ -1,6 +1,7 @@
 // Wraps the methods through which the peer makes, receives and sends events, for the outbox.
 
 import { Packet } from 'socket:network'
+import { measureAgeMs } from '../base/ages.js'
 import { PUBLISH, TYPE_AT, findAt } from '../base/base.js'
 import { countDownTtl, readGivenTtl } from './deadlines.js'
 import { shortenId } from '../base/saved.js'
@@ -71,8 +72,9 @@ export function releaseEvents(core, entries, outbox) {
     if (!packet) return send(data, ...rest)
     const event = outbox.find(shortenId(packet))?.event
     if (event && !outbox.mayLeave(event)) return
-    const sinceMs = event?.addedMs ?? core.cache.get(packet.packetId.toString('hex'))?.timestamp
-    const released = countDownTtl(data, packet.ttl, Date.now() - (sinceMs ?? Date.now()), entries)
+    const cached = core.cache.get(packet.packetId.toString('hex'))
+    const heldMs = event?.ageMs ?? (cached ? measureAgeMs(cached, cached.timestamp) : 0)
+    const released = countDownTtl(data, packet.ttl, heldMs, entries)
     if (released) send(released, ...rest)
   }
 }

@@ -1,6 +1,7 @@
 // An event in the outbox, and its packets.
 
 import { Packet } from 'socket:network'
+import { measureAgeMs, startAge } from '../base/ages.js'
 import { SHORT_ID_DIGITS, shortenId } from '../base/saved.js'
 
 /** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
@@ -38,10 +39,11 @@ export class WaitingEvent {
     this.id = id
     this.addedMs = addedMs
     this.user = user
+    startAge(this)
   }
 
   get ageMs() {
-    return Date.now() - this.addedMs
+    return measureAgeMs(this, this.addedMs)
   }
 
   /** Whether an event that left now could reach the members before this one. */
@@ -132,6 +134,7 @@ export function findEventId(packet) {
  * Even a short ttl leaves the time for a confirmation.
  * @type {(event: {addedMs: number, ttlMs: number}) => boolean}
  */
-export function isTooLate({ addedMs, ttlMs }) {
-  return ttlMs !== Packet.ttl && Date.now() > addedMs + Math.max(ttlMs, OVERDUE_MS)
+export function isTooLate(event) {
+  const { addedMs, ttlMs } = event
+  return ttlMs !== Packet.ttl && measureAgeMs(event, addedMs) > Math.max(ttlMs, OVERDUE_MS)
 }
