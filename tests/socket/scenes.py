@@ -102,24 +102,25 @@ def list_received(run, name):
     return [text for text in run.journals[1].received if text.startswith(name)]
 
 
-def list_prompt_copies(sender, receiver):
+def list_prompt_copies(sender, receiver, prompt_ms=PROMPT_MS):
     """As list_copies(), but a direct message that has had to wait for a path counts as lost."""
     arrivals_ms = dict(zip(receiver.received, receiver.received_ms, strict=True))
     late_ms = {
         at_ms
         for at_ms, way, _, text in sender.sent
-        if way == "send" and arrivals_ms.get(text, 0) > at_ms + PROMPT_MS
+        if way == "send" and arrivals_ms.get(text, 0) > at_ms + prompt_ms
     }
     sent = list_copies(sender, receiver, "send")
     return [(at_ms, 0 if at_ms in late_ms else copies) for at_ms, copies in sent]
 
 
-def measure_gap_s(run, from_s=0):
+def measure_gap_s(run, from_s=0, prompt_ms=PROMPT_MS):
     """Returns the longest time for which a member's direct messages were all lost or held up."""
     gaps_ms = [0]
     for sender, receiver in itertools.permutations(run.journals, 2):
         from_ms = run.start_ms + 1000 * from_s
-        sent = [each for each in list_prompt_copies(sender, receiver) if each[0] >= from_ms]
+        copies = list_prompt_copies(sender, receiver, prompt_ms)
+        sent = [each for each in copies if each[0] >= from_ms]
         assert sent
         for is_lost, group in itertools.groupby(sent, lambda each: each[1] == 0):
             times_ms = [at_ms for at_ms, _ in group]
