@@ -35,9 +35,11 @@ cdef inline Subscription *subscription_of(State *s, const Packet *packet) noexce
     """Our subscription to the subcluster of a packet, or NULL."""
     cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
     cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
-    if s.subscriptions.count == 0 or c.len != 32 or u.len != 32:
+    cdef uint8_t cluster[32]
+    if s.subscriptions.count == 0 or c.len != s.me.cluster_bytes or u.len != 32:
         return NULL
-    return find_subscription(s, packet.data + c.at, packet.data + u.at)
+    srp.pad_id(cluster, packet.data + c.at, c.len)
+    return find_subscription(s, cluster, packet.data + u.at)
 
 cdef inline void find_clusters(State *s, Packet *packet) noexcept nogil:
     """Sets the hashes of a packet's cluster and subcluster, unless the last packet had the same.
@@ -52,7 +54,8 @@ cdef inline void find_clusters(State *s, Packet *packet) noexcept nogil:
         return
     packet.cluster = 0
     packet.subcluster = 0
-    if c.len != 32 and (s.is_client or srp.is_unset(packet.data, c)):
+    if c.len != 32 and ((s.is_client and c.len != s.me.cluster_bytes)
+                        or srp.is_unset(packet.data, c)):
         return  # the next packet computes its own
     if both:
         srp.memcpy(packet.named, ids, sizeof(packet.named))

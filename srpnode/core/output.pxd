@@ -34,11 +34,11 @@ cdef inline void set_field(Writer *w, int field, const uint8_t *data, uint32_t s
     w.draft.field[field].at = data
     w.draft.field[field].len = size
 
-cdef inline void set_clusters(Writer *w, const uint8_t *cluster,
+cdef inline void set_clusters(const State *s, Writer *w, const uint8_t *cluster,
                               const uint8_t *subcluster) noexcept nogil:
     """cluster, subcluster: 32 bytes each, or NULL"""
     if cluster != NULL:
-        set_field(w, srp.CLUSTER_ID, cluster, 32)
+        set_field(w, srp.CLUSTER_ID, cluster, s.me.cluster_bytes)
     if subcluster != NULL:
         set_field(w, srp.SUBCLUSTER_ID, subcluster, 32)
 

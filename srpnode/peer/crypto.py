@@ -69,6 +69,20 @@ def check_length(value: object, size: int, name: str) -> bytes:
     return bytes(value)
 
 
+def check_cluster_id(value: object) -> bytes:
+    """Returns the value as bytes. Raises KeyLengthError."""
+    if not isinstance(value, bytes | bytearray):
+        problem = type(value).__name__
+    elif value == b"\0":
+        problem = "one zero byte"  # which means "none" in a packet
+    elif not 1 <= len(value) <= 32:
+        problem = str(len(value))
+    else:
+        return bytes(value)
+    remedy = REMEDIES["cluster_id"]
+    raise KeyLengthError(f"cluster_id must be 1 to 32 bytes, not {problem}: {remedy}")
+
+
 class Encryption:
     """Makes IDs and keys. The same seed gives the same key. Without a seed they are random."""
 

@@ -11,6 +11,7 @@ from srpnode.core import codec
 from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.publishing.publisher import Publisher
 from srpnode.peer.delivery.reading.repair import Repair
+from srpnode.peer.delivery.reading.visit import Reading
 from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.rooms import Rooms
 from srpnode.peer.delivery.sessions.handshake import LABEL_BYTES, Identity, refuse
@@ -62,7 +63,7 @@ class Dispatcher:
                 for courier in tuple(couriers.values()):
                     courier.reroute(peer_id, direct, endpoint)
             case ("join", peer_id, cluster_id, subcluster_id, nat_type, direct, endpoint):
-                if subcluster_id in couriers and cluster_id == self.me.cluster_id:
+                if subcluster_id in couriers and cluster_id.startswith(self.me.cluster_id):
                     couriers[subcluster_id].reach(peer_id, Place(nat_type, direct, *endpoint))
             case ("skipped", subcluster_id) if subcluster_id in couriers:
                 self.rooms.readers[subcluster_id].report_skipped()
@@ -80,6 +81,11 @@ class Dispatcher:
                     couriers[subcluster_id].room.census.note_response(monotonic())
                 if is_complete and subcluster_id in couriers:
                     self.access.note_served(subcluster_id)
+            case ("read", subcluster_id, reading):
+                if resumption := self.rooms.resumptions.get(subcluster_id):
+                    resumption.note_reading(Reading(*reading))
+            case ("states", items):
+                self.publisher.note_states(items)
             case ("answer", datagram, source):
                 await self._on_answer(codec.decode(datagram), source)
             case (_, datagram, source):

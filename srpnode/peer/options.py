@@ -18,7 +18,8 @@ TokenOption = str | Callable[[], str | Awaitable[str]] | None
 class Options(TypedDict, total=False):
     """The settings of a peer. Quantities may have a unit: "30s", "16MB", "10/s".
 
-    cluster_id          identifies the application: 32 bytes from Encryption.create_cluster_id()
+    cluster_id          identifies the application: 32 bytes from Encryption.create_cluster_id(),
+                        or the 1 to 32 bytes of a Socket program. History needs 32
     peers               the server's URL, or a list of URLs. "HOST[:PORT]" and the entries of
                         `srpnode info --json` also work, but give no access to history
     token               the access token for a private node, or a function that returns a fresh one

@@ -15,7 +15,7 @@ uint32_t quic_wrap(const quic_route *route, const uint8_t *datagram, uint32_t si
     srp_init_draft(&packet, SRP_STREAM);
     packet.clock = size;
     packet.hops = 1;
-    packet.field[SRP_CLUSTER_ID] = (srp_bytes){route->cluster_id, 32};
+    packet.field[SRP_CLUSTER_ID] = (srp_bytes){route->cluster_id, route->cluster_bytes};
     packet.field[SRP_SUBCLUSTER_ID] =
         (srp_bytes){(const uint8_t *)&route->connection_id, sizeof route->connection_id};
     packet.field[SRP_PACKET_ID] = (srp_bytes){(const uint8_t *)"Q", 1}; /* unset, it costs a hash */

@@ -16,6 +16,7 @@ enum {
 typedef struct quic_route {
     uint64_t connection_id;
     uint8_t cluster_id[32], receiver[32], sender[32];
+    uint8_t cluster_bytes;
 } quic_route;
 
 /* Writes the carrier of a QUIC datagram. Returns its size. */

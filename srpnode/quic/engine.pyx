@@ -92,7 +92,8 @@ cdef class Connection:
         self.engine = engine
         self.table = &engine.table
         copy_exactly(&given.route.connection_id, setup.connection_id, sizeof(uint64_t))
-        copy_exactly(given.route.cluster_id, setup.cluster_id, 32)
+        given.route.cluster_bytes = min(len(setup.cluster_id), 32)
+        copy_exactly(given.route.cluster_id, setup.cluster_id, given.route.cluster_bytes)
         copy_exactly(given.route.receiver, setup.peer_id, 32)
         copy_exactly(given.keys.own, setup.private_key, 64)
         copy_exactly(given.keys.other, setup.public_key, 32)

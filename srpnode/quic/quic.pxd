@@ -31,6 +31,7 @@ cdef extern from "connection.h" nogil:
         uint8_t cluster_id[32]
         uint8_t receiver[32]
         uint8_t sender[32]
+        uint8_t cluster_bytes
     ctypedef struct Keys "quic_keys":
         uint8_t own[64]
         uint8_t other[32]

@@ -349,8 +349,8 @@ class TestBadInput:
     async def test_keys_of_the_wrong_length_are_refused(self) -> None:
         entry = {"address": "127.0.0.1", "port": 9, "peerId": Encryption.create_id()}
         good = Encryption.create_cluster_id("x")
-        with pytest.raises(srpnode.KeyLengthError, match=r"32 bytes, not 5.*create_cluster_id"):
-            await network(cluster_id=b"short", peers=[entry])
+        with pytest.raises(srpnode.KeyLengthError, match=r"32 bytes, not 33.*create_cluster_id"):
+            await network(cluster_id=bytes(33), peers=[entry])
         with pytest.raises(srpnode.KeyLengthError, match="peer_id"):
             await network(cluster_id=good, peers=[entry], peer_id="no hex")
         for keys in (srpnode.KeyPair(bytes(32), bytes(32)), "keys"):

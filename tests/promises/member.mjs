@@ -68,6 +68,10 @@ class Member {
     await this.net.flush(timeout)
   }
 
+  explain_stall({ timeout }) {
+    return this.net.flush(timeout).then(() => '', String)
+  }
+
   async snapshot({ text, replaces }) {
     await this.room.snapshot('said', text, { replaces })
   }

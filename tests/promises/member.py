@@ -68,6 +68,13 @@ class Member:
     async def flush(self, timeout):
         await self.net.flush(timeout)
 
+    async def explain_stall(self, timeout):
+        try:
+            await self.net.flush(timeout)
+        except NetworkError as error:
+            return str(error)
+        return ""
+
     async def snapshot(self, text, replaces):
         await self.room.snapshot("said", text, replaces=replaces)
 

@@ -111,8 +111,9 @@ static void run_for(uint64_t ms)
 static void start(int misinformed)
 {
     for (int end = CLIENT; end <= SERVER; end++) {
-        quic_setup setup = {.route = {.connection_id = 1, .receiver = {!end}, .sender = {end}},
-                            .is_server = end};
+        quic_setup setup = {
+            .route = {.connection_id = 1, .cluster_bytes = 32, .receiver = {!end}, .sender = {end}},
+            .is_server = end};
         for (int i = 0; i < 64; i++) sscanf(key_pairs[end] + 2 * i, "%2hhx", &setup.keys.own[i]);
         for (int i = 0; i < 32; i++)
             sscanf(key_pairs[!end] + 64 + 2 * i, "%2hhx", &setup.keys.other[i]);

@@ -152,6 +152,9 @@ export class Wiring {
         subclusters.get(id)?.handOut('#cached', undefined)
       },
       skipped: id => subclusters.get(id)?.courier.reader.reportSkipped(),
+      read: (id, reading) => subclusters.get(id)?.courier.reader.resumption?.noteReading(reading),
+      isBehind: id => Boolean(subclusters.get(id)?.isBehind),
+      listed: states => this.publisher.noteStates(states),
       connected: () => this.publisher.work(),
       confirmed: packetId => this.publisher.confirm(packetId),
       moved: (peerId, kind, before) => this.#changePath(peerId, kind, before),

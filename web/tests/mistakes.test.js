@@ -12,9 +12,9 @@ const clusterId = await Encryption.createClusterId('test')
 
 test('a wrong cluster ID is named with its remedy', async () => {
   await assert.rejects(network({ clusterId: 'chat', peers }), /not String.*createClusterId/)
-  await assert.rejects(network({ clusterId: new Uint8Array(5), peers }), /32 bytes, not 5/)
-  await assert.rejects(network({ peers }), /clusterId must be 32 bytes, not undefined/)
-  await assert.rejects(network(), /clusterId must be 32 bytes, not undefined/)
+  await assert.rejects(network({ clusterId: new Uint8Array(33), peers }), /32 bytes, not 33/)
+  await assert.rejects(network({ peers }), /clusterId must be 1 to 32 bytes, not undefined/)
+  await assert.rejects(network(), /clusterId must be 1 to 32 bytes, not undefined/)
 })
 
 test('a forgotten await is named', async () => {

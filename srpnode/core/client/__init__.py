@@ -7,6 +7,7 @@ Rooms:
 
     subscriptions.pxd   the rooms that the application has joined, and their joins
     catchup.pxd         fetches their cached packets
+    visits.pxd          lets that begin at the application's last visit
     custody.pxd         publishes a packet, and has another peer confirm it
 
 Paths, of which paths.pxd has the states:

@@ -9,12 +9,13 @@ reads one source from its cursor to the end:
 
 Walks are repeated, which also repairs the loss of live packets. In a quiet room, keep-alives show
 whether a node's walk is needed (digests.pxd). The application is told when both nodes have been
-read for the first time.
+read for the first time. visits.pxd lets the walks of nodes begin up to a week ago.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, output, selection, srp, state
-from srpnode.core.cache cimport labels, pages
+from srpnode.core.cache cimport labels, pages, socket_pages
+from srpnode.core.client cimport visits
 from srpnode.core.contact cimport digests, traits, validation
 from srpnode.core.control cimport events
 from srpnode.core.state cimport Catchup, Choice, Packet, Source, State, Subscription, Walk
@@ -115,6 +116,7 @@ cdef inline void begin_walk(State *s, Subscription *own, uint32_t index) noexcep
     c.walk.source = index
     c.walk.window = FIRST_WINDOW
     c.walk.takes_all = index != state.VISIT and not c.has_taken_all
+    visits.begin_walk(s, c, p)
     begin_page(&c.walk)
 
 cdef inline void report(State *s, Subscription *own, bint is_complete) noexcept nogil:
@@ -151,11 +153,13 @@ cdef inline void end_walk(State *s, Subscription *own, bint reached_end) noexcep
 
 # --- pages ---
 
-cdef inline uint64_t find_missing(const State *s, const Walk *walk) noexcept nogil:
+cdef inline uint64_t find_missing(State *s, const Walk *walk) noexcept nogil:
     cdef uint64_t missing = 0
+    cdef const uint8_t *tag
     cdef uint32_t i
     for i in range(walk.count):
-        if not srp.store_knows(&s.cache, walk.tags + i * srp.TAG_BYTES):
+        tag = walk.tags + i * srp.TAG_BYTES
+        if not srp.store_knows(&s.cache, tag) and not (walk.has_times and visits.has_had(s, tag)):
             missing |= <uint64_t>1 << i
     return missing
 
@@ -169,7 +173,7 @@ cdef inline uint64_t lowest_bits(uint64_t bits, uint32_t count) noexcept nogil:
 cdef inline void request(State *s, Subscription *own, srp.Peer *p) noexcept nogil:
     cdef Walk *walk = &own.catchup.walk
     cdef const srp.Share *room = srp.store_room(&s.cache, own.subcluster)
-    cdef uint8_t body[pages.REQUEST_BYTES]
+    cdef uint8_t body[visits.REQUEST_BYTES]
     cdef output.Writer w
     walk.asked = lowest_bits((walk.unasked | find_missing(s, walk)) & ~walk.skipped, walk.window)
     walk.awaited = srp.bits_of(walk.asked)
@@ -180,15 +184,26 @@ cdef inline void request(State *s, Subscription *own, srp.Peer *p) noexcept nogi
     pages.put64(body, walk.token)
     pages.put64(body + pages.CURSOR_AT, own.catchup.source[walk.source].cursor)
     pages.put64(body + pages.WANTED_AT, walk.asked)
-    srp.put32(body + pages.DIGEST_AT, 0 if room == NULL or walk.takes_all else room.digest)
     output.start(&w, srp.SYNC)
-    output.set_clusters(&w, own.cluster_id, own.subcluster_id)
-    output.set_field(&w, srp.MESSAGE, body, sizeof(body))
-    pages.send(s, p, &w, labels.REQUEST)
+    output.set_clusters(s, &w, own.cluster_id, own.subcluster_id)
+    if walk.has_times:
+        visits.complete_request(&own.catchup.source[walk.source], p, body)
+        output.set_field(&w, srp.MESSAGE, body, visits.REQUEST_BYTES)
+        pages.send(s, p, &w, labels.SOCKET_REQUEST)
+    else:
+        srp.put32(body + pages.DIGEST_AT, 0 if room == NULL or walk.takes_all else room.digest)
+        output.set_field(&w, srp.MESSAGE, body, pages.REQUEST_BYTES)
+        pages.send(s, p, &w, labels.REQUEST)
 
 cdef inline void take_listing(State *s, Walk *walk, const Packet *packet) noexcept nogil:
     cdef srp.Span m = packet.frame.field[srp.MESSAGE]
     cdef const uint8_t *body = packet.data + m.at
+    if walk.has_times:
+        if m.len < pages.TAGS_AT + sizeof(socket_pages.Times):
+            state.drop(s, counters.DROP_STALE)
+            return
+        m.len -= sizeof(socket_pages.Times)
+        visits.read_times(walk, body + m.len)
     walk.count = min((m.len - <uint32_t>pages.TAGS_AT) // srp.TAG_BYTES,
                      <uint32_t>state.PAGE_PACKETS)
     srp.memcpy(walk.tags, body + pages.TAGS_AT, walk.count * srp.TAG_BYTES)
@@ -249,6 +264,8 @@ cdef inline void review_page(State *s, Subscription *own) noexcept nogil:
         walk.tries = 0
     if (missing | walk.unasked) & ~walk.skipped == 0:
         own.catchup.source[walk.source].cursor = walk.next
+        if walk.has_times:
+            visits.finish_page(s, own)
         begin_page(walk)
         if not walk.has_more:
             end_walk(s, own, True)

@@ -448,7 +448,7 @@ cdef inline void name_attempt(State *s, Attempt *a, Packet *packet) noexcept nog
     cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
     cdef const Subscription *own = shared_in(s, packet)
     srp.copy_id(a.names.peer_id, packet.message.requester_peer_id)
-    srp.copy_id(a.names.cluster_id, packet.data + c.at)
+    srp.pad_id(a.names.cluster_id, packet.data + c.at, c.len)
     if own != NULL:
         srp.copy_id(a.names.subcluster_id, own.subcluster_id)
 

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t
 from srpnode.core cimport counters, ipv6, membership, output, selection, srp, state
 from srpnode.core.access cimport token_proof
 from srpnode.core.cache cimport sync
-from srpnode.core.client cimport catchup, parting, routes
+from srpnode.core.client cimport catchup, parting, routes, visits
 from srpnode.core.contact cimport digests, validation
 from srpnode.core.meeting cimport presence, renewal, whole_room
 from srpnode.core.servers cimport relaying
@@ -72,8 +72,8 @@ cdef inline int subscribe(State *s, const uint8_t *cluster, const uint8_t *subcl
         srp.copy_id(own.cluster_id, cluster)
         srp.copy_id(own.subcluster_id, subcluster)
         own.cluster = srp.cluster_key(&s.peers, cluster, 32, NULL, 0)
-        own.subcluster = srp.cluster_key(&s.peers, cluster, 32, subcluster, 32)
-        own.text_size = write_base64(cluster, 32, own.text)
+        own.subcluster = srp.cluster_key(&s.peers, cluster, s.me.cluster_bytes, subcluster, 32)
+        own.text_size = write_base64(cluster, s.me.cluster_bytes, own.text)
         own.text[own.text_size] = 58  # ":"
         own.text_size += 1 + write_base64(subcluster, 32, own.text + own.text_size + 1)
         own.has_tag = tag != NULL
@@ -102,11 +102,23 @@ cdef inline int unsubscribe(State *s, const uint8_t *cluster,
     s.subscriptions.count -= 1
     return 0
 
+cdef inline int keep_times(State *s, const uint8_t *data, uint32_t size) noexcept nogil:
+    """Executes the command KEEP_TIMES. Returns 0, or -ENOENT if the room is not joined."""
+    cdef Subscription *own = membership.find_subscription(s, data, data + 32)
+    if own == NULL:
+        return -srp.ENOENT
+    if size > 64:
+        visits.resume(s, own, srp.get32(data + 64))
+    else:
+        own.catchup.keeps_times = False
+        own.catchup.walk.stage = state.RESTING
+    return 0
+
 # --- joins ---
 
 cdef inline void start_join(State *s, output.Writer *w, const Subscription *own) noexcept nogil:
     output.start(w, srp.JOIN)
-    output.set_clusters(w, own.cluster_id, own.subcluster_id)
+    output.set_clusters(s, w, own.cluster_id, own.subcluster_id)
     presence.set_claim(w, presence.SESSIONS)
     if own.has_tag:
         output.set_field(w, srp.USR1, own.tag, state.TAG_BYTES)

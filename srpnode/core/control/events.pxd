@@ -38,6 +38,8 @@ cdef enum:
     CLAIMED = 30                # claim u8 (presence.pxd), peerId, subcluster
     SYNCED = 31                 # u8 (1: we have all that a node holds), subcluster
     VERDICT = 32                # u8 (verdicts.pxd), peerId of a node, subcluster if of a join
+    READ = 33                   # since, read and reach u32 (visits.pxd), u8 (1: more), subcluster
+    STATES = 34                 # the items of a response of outbox_lists.pxd
 
 cdef enum:
     NOTES_PER_MINUTE = 4        # of one kind
@@ -139,6 +141,21 @@ cdef inline bint tell_synced(State *s, const uint8_t *subcluster_id,
     cdef Record r = begin(SYNCED)
     add(&r, &is_complete, 1)
     return put(s, &r, subcluster_id, 32)
+
+cdef inline void tell_read(State *s, const uint8_t *subcluster_id, uint32_t since_s,
+                           const state.Walk *walk) noexcept nogil:
+    cdef Record r = begin(READ)
+    cdef uint8_t times[13]
+    srp.put32(times, since_s)
+    srp.put32(times + 4, walk.read_s)
+    srp.put32(times + 8, walk.reach_s)
+    times[12] = walk.has_more
+    add(&r, times, sizeof(times))
+    put(s, &r, subcluster_id, 32)
+
+cdef inline void tell_states(State *s, const uint8_t *items, uint32_t size) noexcept nogil:
+    cdef Record r = begin(STATES)
+    put(s, &r, items, size)
 
 cdef inline bint tell_verdict(State *s, const srp.Peer *node, uint8_t code,
                               const uint8_t *subcluster_id) noexcept nogil:

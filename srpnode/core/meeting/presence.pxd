@@ -125,7 +125,7 @@ cdef inline void send_leave(State *s, const uint8_t *cluster,
     cdef uint64_t room
     output.start(&w, srp.STREAM)
     output.set_new_id(s, &w)
-    output.set_clusters(&w, cluster, subcluster)
+    output.set_clusters(s, &w, cluster, subcluster)
     output.set_field(&w, srp.USR1, <const uint8_t *><const char *>b"leave", LEAVE_BYTES)
     size = srp.encode(&w.draft, data, sizeof(data))
     for i in range(LEAVE_COPIES * s.peers.indexed_count):
@@ -133,7 +133,7 @@ cdef inline void send_leave(State *s, const uint8_t *cluster,
                                 output.URGENT)
     if subcluster == NULL:
         return
-    room = srp.cluster_key(&s.peers, cluster, 32, subcluster, 32)
+    room = srp.cluster_key(&s.peers, cluster, s.me.cluster_bytes, subcluster, 32)
     for i in range(LEAVE_COPIES * s.peers.live_count):
         p = &s.peers.peer[s.peers.live[i // LEAVE_COPIES]]
         if p.traits & traits.FETCHES_ROOMS and membership.is_member(s, p, room):

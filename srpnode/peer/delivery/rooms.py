@@ -11,6 +11,7 @@ from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.log.bookmark import Bookmark
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.reading.listener_queue import ListenerQueue
+from srpnode.peer.delivery.reading.resumption import Resumption
 from srpnode.peer.delivery.reading.room_reader import RoomReader
 from srpnode.peer.delivery.room import Member, Room
 from srpnode.peer.delivery.sessions.courier import Courier
@@ -41,6 +42,7 @@ class Rooms:
 
     joined, readers       by subcluster ID
     present, couriers   the same for the rooms with presence
+    resumptions         the same for the rooms that save how far they have read the nodes' cache
     by_label            couriers by the label of their sessions, also while they flush after leave()
     """
 
@@ -50,6 +52,7 @@ class Rooms:
         self.couriers: dict[bytes, Courier] = {}
         self.by_label: dict[bytes, Courier] = {}
         self.readers: dict[bytes, RoomReader] = {}
+        self.resumptions: dict[bytes, Resumption] = {}
         self._context = context
         self._log = log
         self._max_peers = max_peers
@@ -85,6 +88,8 @@ class Rooms:
         self.readers[room.subcluster_id] = reader
         if self._log.urls and room.has_publishes:
             reader.start(context.tasks, latest)
+        if room.state and room.saves_reading and not (room.is_log_only or room.is_ordered):
+            self.resumptions[room.subcluster_id] = Resumption(context, room, queue, self._log)
         self._check_keys(room)
         return reader
 
@@ -125,6 +130,8 @@ class Rooms:
         self.present.pop(room.subcluster_id, None)
         courier = self.couriers.pop(room.subcluster_id, None)
         self.readers.pop(room.subcluster_id).close()
+        if resumption := self.resumptions.pop(room.subcluster_id, None):
+            resumption.close()
         room.close()
         for pool, table in self._tables(room):
             pool.remove(table)
@@ -147,6 +154,9 @@ class Rooms:
                 room.census.start(monotonic(), is_online)
             else:
                 room.census.note_offline()
+        if not is_online:
+            for resumption in self.resumptions.values():
+                resumption.visit.note_offline()
 
     def set_transport(self, transport: str) -> None:
         self._transport = transport

@@ -154,9 +154,15 @@ class Core:
     def join(
         self, cluster_id: bytes, subcluster_id: bytes, tag: bytes = b"", wants_all: bool = False
     ) -> None:
-        self._command(node.JOIN_WHOLE if wants_all else node.JOIN, cluster_id + subcluster_id + tag)
+        ids = pack_room(cluster_id, subcluster_id)
+        self._command(node.JOIN_WHOLE if wants_all else node.JOIN, ids + tag)
         while self._acquaintances:
             self._ask(node.GREET, node.pack_endpoint(*self._acquaintances.pop()))
+
+    def keep_times(self, cluster_id: bytes, subcluster_id: bytes, since_s: int | None) -> None:
+        """Reads a room from this time on, or as a first visit for 0. None ends that."""
+        since = b"" if since_s is None else since_s.to_bytes(4, "big")
+        self._command(node.KEEP_TIMES, pack_room(cluster_id, subcluster_id) + since)
 
     def note_member(self, ids: bytes, is_listed: bool) -> None:
         """A path lasts while its peer is a member. ids: of cluster, subcluster and peer"""
@@ -166,7 +172,7 @@ class Core:
     def is_sampled(self, cluster_id: bytes, subcluster_id: bytes) -> bool:
         """Whether the nodes may introduce only some members of a room."""
         with contextlib.suppress(NetworkError):
-            return self._ask(node.IS_SAMPLED, cluster_id + subcluster_id)[0] == 1
+            return self._ask(node.IS_SAMPLED, pack_room(cluster_id, subcluster_id))[0] == 1
         return False
 
     def confirm_path(self, peer_id: bytes, source: Endpoint) -> None:
@@ -179,10 +185,10 @@ class Core:
 
     def look_up(self, cluster_id: bytes, subcluster_id: bytes, wanted: bytes) -> bool:
         """Asks the nodes for the member with a peer ID or tag. Returns False if it is too early."""
-        return self._ask(node.LOOK_UP, cluster_id + subcluster_id + wanted)[0] == 0
+        return self._ask(node.LOOK_UP, pack_room(cluster_id, subcluster_id) + wanted)[0] == 0
 
     def leave(self, cluster_id: bytes, subcluster_id: bytes) -> None:
-        self._command(node.LEAVE, cluster_id + subcluster_id)
+        self._command(node.LEAVE, pack_room(cluster_id, subcluster_id))
 
     def use_token(self, token: Token | None) -> None:
         """Also greets the nodes that have not admitted us."""
@@ -211,11 +217,11 @@ class Core:
     def connect(self, peer: Endpoint, cluster_id: bytes, subcluster_id: bytes) -> None:
         """Sends an ordinary peer one connection ping, without an introduction."""
         with contextlib.suppress(NetworkError):
-            self._ask(node.GREET, node.pack_endpoint(*peer) + cluster_id + subcluster_id)
+            self._ask(node.GREET, node.pack_endpoint(*peer) + pack_room(cluster_id, subcluster_id))
 
     def meet(self, peer: tuple[str, int, bytes], cluster_id: bytes, subcluster_id: bytes) -> None:
         """Pings a member on our LAN, given by address, port and peer ID."""
-        self._command(node.MEET, node.pack_bootstrap(*peer) + cluster_id + subcluster_id)
+        self._command(node.MEET, node.pack_bootstrap(*peer) + pack_room(cluster_id, subcluster_id))
 
     def query(self, datagram: bytes) -> None:
         self._command(node.QUERY, datagram)
@@ -243,6 +249,11 @@ class Core:
         """Publishes a packet and asks for a receipt. The outbox repeats it until one comes."""
         with contextlib.suppress(NetworkError):
             self._ask(node.HAND_OVER, datagram)
+
+    def ask_states(self, items: bytes) -> None:
+        """Asks a node whether it has saved the packets of this list."""
+        with contextlib.suppress(NetworkError):
+            self._ask(node.ASK_STATES, items)
 
     async def send(self, packet: dict[str, Any], timeout_s: float | None) -> None:
         """Sends a stream packet, with the arguments of codec.encode().
@@ -295,6 +306,11 @@ class Core:
             ) from error
 
 
+def pack_room(cluster_id: bytes, subcluster_id: bytes) -> bytes:
+    """The core pads a cluster ID with zeros, except in packets."""
+    return cluster_id.ljust(32, b"\0") + subcluster_id
+
+
 def _check(result: int) -> None:
     if result == -errno.EHOSTUNREACH:
         raise UnreachableError("no way to this peer is known: wait for its #join")
@@ -345,6 +361,7 @@ def _make_node(
             unsent=4096,
             attempts=ATTEMPTS,
             metered=options["metered"],
+            cluster_bytes=len(options["cluster_id"]),
             privileged_ports=options["privileged_ports"],
         )
     except ValueError as error:

@@ -52,6 +52,8 @@ PACKET_BYTES = codec.FRAGMENT_BYTES  # of an event in one packet
 MESSAGE_BYTES_MAX = 8_000_000  # half of a default cache, which must hold a whole message
 EVENT_AGE_S_MAX = 21_600.0  # peers keep a packet for six hours
 TAG_AGE_S_MAX = EVENT_AGE_S_MAX + 86_400  # clocks may be a day apart
+TTL_MS_MAX = 19_799_000  # a node takes 5.5 hours for the default, and keeps such a packet a week
+TTL_AT = 19  # in a datagram
 TAG_RENEWAL_S = 3600
 TAG_TIME_MS_MAX = 2**53 - 1  # JavaScript has no larger exact integer
 FAILURES_PER_SECOND = 500  # of one peer; if more messages do not open, only tagged ones are tried
@@ -84,6 +86,7 @@ class Packer:
         self.subcluster_id = rule.room_id(keys.public_key) if rule else keys.public_key
         self.unopened = 0  # messages that the key did not open, or that the room refuses
         self.publish_age_max_s = TAG_AGE_S_MAX  # of a valid tag
+        self.oldest_tag_s = 0  # unless it is 0, a publish from this time on may be older
         self.is_sessions_only = False  # it refuses direct messages under the room key
         self.on_refusal: Callable[[], None] = lambda: None  # of a message that the key opens
         self._socket_peers = socket_peers
@@ -137,7 +140,7 @@ class Packer:
             "subcluster_id": self.subcluster_id,
             "usr1": event_id,
             "usr2": self._signing_keys.public_key,
-            "ttl": codec.TTL_MS if ttl_s is None else max(1, round(1000 * ttl_s)),
+            "ttl": codec.TTL_MS if ttl_s is None else _to_ttl_ms(ttl_s),
             **(
                 {"usr3": route[0], "usr4": route[1], "hops": 1} if route else {"clock": position[0]}
             ),
@@ -402,7 +405,10 @@ class Packer:
         sent_ms = _tag_time_ms(first)
         if not age_max_s:
             age_max_s = TAG_AGE_S_MAX if first["type"] == codec.STREAM else self.publish_age_max_s
-        is_timely = sent_ms <= TAG_TIME_MS_MAX and abs(wall_s() - sent_ms / 1000) <= age_max_s
+        is_recent = abs(wall_s() - sent_ms / 1000) <= age_max_s
+        is_since_visit = 0 < self.oldest_tag_s <= sent_ms / 1000 < wall_s()
+        is_missed = is_since_visit and first["type"] != codec.STREAM
+        is_timely = sent_ms <= TAG_TIME_MS_MAX and (is_recent or is_missed)
         if len(tag) != 32 or not is_timely or was_altered(first):
             return 0
         route = (first["usr3"], first["usr4"]) if first["type"] == codec.STREAM else ()
@@ -427,6 +433,15 @@ def _hash_text(text: str) -> bytes:
 
 def has_old_tag(datagram: bytes) -> bool:
     return abs(wall_s() - _tag_time_ms(codec.decode(datagram)) / 1000) > TAG_RENEWAL_S
+
+
+def with_ttl(datagram: bytes, ttl_s: float) -> bytes:
+    """A cache counts the ttl from the arrival, so a packet that has waited needs a shorter one."""
+    return datagram[:TTL_AT] + _to_ttl_ms(ttl_s).to_bytes(4) + datagram[TTL_AT + 4 :]
+
+
+def _to_ttl_ms(ttl_s: float) -> int:
+    return min(max(1, round(1000 * ttl_s)), TTL_MS_MAX)
 
 
 def _sender_of(message: Message) -> bytes:

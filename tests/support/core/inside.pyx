@@ -325,7 +325,8 @@ cdef uint32_t frame_of(uint8_t kind, srp.Message *message, const uint8_t *cluste
                        uint8_t *out) noexcept nogil:
     cdef output.Writer w
     output.start(&w, kind)
-    output.set_clusters(&w, cluster, NULL)
+    if cluster != NULL:
+        output.set_field(&w, srp.CLUSTER_ID, cluster, 32)
     w.message = message[0]
     return output.write_to(&w, out)
 

@@ -35,6 +35,15 @@ export function checkLength(given, size, name) {
   return value
 }
 
+/** @param {unknown} given */
+export function checkClusterId(given) {
+  const value = adoptBytes(given)
+  const isUnset = value instanceof Uint8Array && value.length === 1 && value[0] === 0 // in a packet
+  if (value instanceof Uint8Array && value.length >= 1 && value.length <= 32 && !isUnset) return
+  const problem = isUnset ? 'one zero byte' : describe(value)
+  throw new KeyLengthError(`clusterId must be 1 to 32 bytes, not ${problem}: ${REMEDIES.clusterId}`)
+}
+
 /**
  * Throws RangeError for the key that an unset variable yields.
  * @param {Uint8Array} key

@@ -11,10 +11,14 @@ import {
   PAGE_PACKETS,
   REQUEST,
   SERVES_ROOMS,
+  SERVES_WEEK,
+  TIMED_REQUEST,
   TOKEN_BYTES,
   readListing,
+  readTimedListing,
   writeRequest
 } from './pages.js'
+import { Visit, isExpiredCopy } from './visits.js'
 
 const NODES = 2 // sources of a room, before the peer that is visited
 const REQUESTS_MAX = 8 // outstanding, of all rooms
@@ -48,6 +52,9 @@ class Walk {
   asked = []
   hasGained = false
   skippedCount = 0
+  /** @type {import('./visits.js').Place | undefined} if its requests name a time */
+  place
+  hasExpired = false // it has brought packets that only a visit gets
 
   /**
    * @param {Source} source
@@ -94,7 +101,9 @@ class Walk {
       token,
       cursor: this.source.cursor,
       wanted,
-      digest: this.takesAll ? 0 : digest
+      digest: this.takesAll ? 0 : digest,
+      cookie: this.source.peer.cookie,
+      sinceS: this.place?.sinceS
     })
   }
 
@@ -124,7 +133,10 @@ class Walk {
     this.stage = ++this.tries === TRIES ? 'failed' : 'idle'
   }
 
-  /** Moves on if the page is complete, or if its last packets never arrive (a small MTU). */
+  /**
+   * Moves on if the page is complete, or if its last packets never arrive (a small MTU).
+   * Returns the listing of a page that it has left.
+   */
   review() {
     const { sent, listing } = this
     const lost = sent.filter(this.isMissing).length
@@ -139,10 +151,11 @@ class Walk {
       this.skippedCount += lost
       this.tries = 0
     }
-    if (this.wanted.length) return
+    if (this.wanted.length) return null
     this.source.cursor = listing.next
     this.beginPage()
     if (!listing.hasMore) this.stage = 'done'
+    return listing
   }
 }
 
@@ -189,6 +202,8 @@ class Progress {
 export class Catchup {
   /** @type {Map<string, Progress>} */
   rooms = new Map() // in the order of their turns
+  /** @type {Map<string, Visit>} of the rooms that keep times */
+  visits = new Map()
   wakeMs = Infinity
 
   /**
@@ -207,6 +222,40 @@ export class Catchup {
     if (!this.rooms.has(id)) this.rooms.set(id, new Progress())
     this.rooms.get(id).restart(this.core.clock.now())
     this.wake(this.core.clock.now())
+  }
+
+  /**
+   * Reads a room from this time on, or as a first visit for 0. Without a time, it ends that.
+   * @param {string} id
+   * @param {number} [sinceS]
+   */
+  keepTimes(id, sinceS) {
+    if (sinceS === undefined) this.visits.delete(id)
+    else this.visits.set(id, new Visit(sinceS))
+    const room = this.rooms.get(id)
+    if (!room) return
+    const now = this.core.clock.now()
+    room.walk = null
+    for (const source of room.sources.slice(0, NODES)) {
+      Object.assign(source, { cursor: START, dueMs: now, pauseMs: PAUSE_MS })
+    }
+    this.wake(now)
+  }
+
+  /**
+   * Hands a node's copy of an expired packet to the program. Returns false for any other packet.
+   * @param {string} id
+   * @param {import('./core.js').Received} packet
+   */
+  takeExpired(id, packet) {
+    const visit = this.visits.get(id)
+    if (!visit || !packet.sender.isIndexed || !isExpiredCopy(packet)) return false
+    const walk = this.rooms.get(id)?.walk
+    if (walk) walk.hasExpired = true
+    visit.remember(packet)
+    this.notePacket(id, packet.sender)
+    this.core.program.received(packet)
+    return true
   }
 
   /**
@@ -231,9 +280,10 @@ export class Catchup {
 
   /** @param {Uint8Array} message */
   onListing(message) {
-    const listing = readListing(message)
-    const room = this.requesting.find(({ walk }) => walk.token === listing?.token)
-    if (!room) return this.core.count('drop_stale')
+    const token = toHex(message.subarray(0, TOKEN_BYTES))
+    const room = this.requesting.find(({ walk }) => walk.token === token)
+    const listing = room?.walk.place ? readTimedListing(message) : readListing(message)
+    if (!room || !listing) return this.core.count('drop_stale')
     room.walk.take(listing, this.core.clock.now())
     this.work()
   }
@@ -259,7 +309,9 @@ export class Catchup {
     const { cache, clock, clusterId } = this.core
     const now = clock.now()
     for (const [id, room] of [...this.rooms]) this.advance(id, room, now)
-    const waiting = [...this.rooms].filter(([, { walk }]) => walk?.stage === 'idle')
+    const waiting = [...this.rooms].filter(
+      ([, { walk }]) => walk?.stage === 'idle' && walk.dueMs <= now
+    )
     for (const [id, room] of waiting.slice(0, REQUESTS_MAX - this.requesting.length)) {
       const names = { clusterId, subclusterId: fromHex(id) }
       const message = room.walk.request(cache.rooms.get(roomOf(names))?.digest ?? 0, now)
@@ -269,7 +321,7 @@ export class Catchup {
       this.core.send(room.walk.source.peer, {
         type: SYNC,
         ...names,
-        usr1: Uint8Array.of(REQUEST),
+        usr1: Uint8Array.of(room.walk.place ? TIMED_REQUEST : REQUEST),
         message
       })
     }
@@ -294,13 +346,30 @@ export class Catchup {
     }
     const { walk } = room
     if (walk.dueMs > now) return this.wake(walk.dueMs)
-    if (walk.stage === 'listed') walk.review()
+    if (walk.stage === 'listed') this.review(id, room, now)
     else if (walk.stage === 'requested') walk.timeOut()
     // Any peer can invent pages without end, so a visit must not keep a node waiting.
     const isOverdue = walk.isVisit && now - this.dueMsOf(id, room, room.sources[0]) > PAUSE_MS
-    if (walk.stage === 'idle' && this.isUsable(walk.source.peer) && !isOverdue) return
-    this.end(id, room, now)
-    this.advance(id, room, now)
+    if (walk.stage !== 'idle' || !this.isUsable(walk.source.peer) || isOverdue) {
+      this.end(id, room, now)
+      this.advance(id, room, now)
+    } else if (walk.hasExpired && this.core.program.isBehind?.(id)) {
+      walk.dueMs = now + BUSY_MS // a week of events would overflow the listeners' queues
+      this.wake(walk.dueMs)
+    }
+  }
+
+  /**
+   * @param {string} id
+   * @param {Progress} room
+   * @param {number} now
+   */
+  review(id, { walk, hasSkipped }, now) {
+    const listing = walk.review()
+    if (!listing || !walk.place) return
+    const isWhole = !hasSkipped && walk.skippedCount === 0
+    const reading = walk.place.finishPage(walk.source, listing, isWhole, now)
+    if (reading) this.core.program.read?.(id, reading)
   }
 
   /**
@@ -330,7 +399,12 @@ export class Catchup {
     else if (!this.isUsable(peer)) peer = this.chooseNode(room.sources[1 - index].peer)
     if (peer !== source.peer) Object.assign(source, { peer, cursor: START })
     const takesAll = !isVisit && !room.hasTakenAll
-    room.walk = new Walk(source, this.core.cache.tags, { isVisit, takesAll })
+    const { cache, clock } = this.core
+    const visit = !isVisit && peer?.traits & SERVES_WEEK ? this.visits.get(id) : undefined
+    const known = { has: tag => cache.tags.has(tag) || Boolean(visit?.tags.has(tag)) }
+    room.walk = new Walk(source, known, { isVisit, takesAll })
+    room.walk.place = visit?.places[index]
+    room.walk.place?.beginWalk(source, clock.now())
   }
 
   /**

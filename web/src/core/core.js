@@ -14,6 +14,7 @@ import { Contacts } from './contacts.js'
 import { Credential } from './credential.js'
 import { Joins } from './joins.js'
 import { KeepAlives } from './keepalives.js'
+import { Lists } from './lists.js'
 import { Liveness } from './liveness.js'
 import { Mtu } from './mtu.js'
 import { Nodes } from './nodes.js'
@@ -109,6 +110,10 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(subcluster: string, isComplete: boolean) => void} [synced]  after the packets that
  *   the nodes hold for a room; isComplete is false if no node could send them all
  * @property {(subcluster: string) => void} [skipped]  a node holds packets that do not reach us
+ * @property {(subcluster: string, reading: import('./visits.js').Reading) => void} [read]  after
+ *   each page of a room that keeps times
+ * @property {(subcluster: string) => boolean} [isBehind]  its listeners need no more old events yet
+ * @property {(states: import('./lists.js').Item[]) => void} [listed]  a node's response to a list
  * @property {() => void} [connected]  one more peer takes our packets
  * @property {(packet: Received) => void} received  a packet of a subcluster of ours
  * @property {(packet: Received) => void} answered  the same, as an answer to a question of ours
@@ -158,6 +163,7 @@ export class Core {
     this.nodes = new Nodes(this, options.indexed)
     this.joins = new Joins(this)
     this.relay = new Relay(this)
+    this.lists = new Lists(this)
     this.sync = new Sync(this)
     this.catchup = new Catchup(this)
     this.link.receive = (from, datagram) => this.receive(from, datagram)
@@ -204,6 +210,7 @@ export class Core {
     this.joins.due.delete(id)
     this.joins.tags.delete(id)
     this.catchup.rooms.delete(id)
+    this.catchup.visits.delete(id)
     this.cache.assign(roomOf({ clusterId: this.clusterId, subclusterId: fromHex(id) }), false)
     this.paths.release(id)
     // Each join also brought peers of other rooms.

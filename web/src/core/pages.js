@@ -6,8 +6,10 @@ import { START, cursorOf, roomOf, tagOf } from './cache.js'
 
 export const SERVES_ROOMS = 4 // trait: responds to requests for pages
 export const FETCHES_ROOMS = 8 // trait: requests the packets of its rooms itself
+export const SERVES_WEEK = 128 // trait: responds to requests with a time
 export const REQUEST = 1 // labels, in usr1 of a sync packet
 export const LISTING = 2
+export const TIMED_REQUEST = 8 // core/cache/socket_pages.pxd has the format
 export const PAGE_PACKETS = 64
 export const TOKEN_BYTES = 8
 
@@ -17,12 +19,28 @@ const REQUEST_BYTES = 28
 const MORE_AT = 16
 const SENT_AT = 17
 const TAGS_AT = 18
+const TIMES_BYTES = 12
+const HAS_STATE = 1 // a flag of the request with a time
 
-/** @param {{token: string, cursor: string, wanted: number[], digest: number}} request */
-export function writeRequest({ token, cursor, wanted, digest }) {
+/**
+ * A request with a time has the node's cookie in place of the digest.
+ * @param {{token: string, cursor: string, wanted: number[], digest?: number, cookie?: number,
+ *   sinceS?: number}} request
+ */
+export function writeRequest({ token, cursor, wanted, digest, cookie, sinceS }) {
   const bits = new Uint8Array(PAGE_PACKETS / 8)
   for (const i of wanted) bits[bits.length - 1 - (i >> 3)] |= 1 << (i & 7)
-  return concat(fromHex(token + cursor), bits, toUint(digest, 4))
+  const start = concat(fromHex(token + cursor), bits)
+  if (sinceS === undefined) return concat(start, toUint(digest, 4))
+  return concat(start, toUint(cookie, 4), toUint(sinceS, 4), Uint8Array.of(HAS_STATE))
+}
+
+/** @param {Uint8Array} message  the response to a request with a time */
+export function readTimedListing(message) {
+  const at = message.length - TIMES_BYTES
+  if (at < TAGS_AT) return null
+  const [readS, nextSinceS, reachS] = [0, 4, 8].map(offset => readUint(message, at + offset, 4))
+  return { ...readListing(message.subarray(0, at)), times: { readS, nextSinceS, reachS } }
 }
 
 /** @param {Uint8Array} message */

@@ -36,6 +36,7 @@ export class Known {
     this.missed = 0 // timeouts beyond those that ordinary loss explains
     this.rttMs = 0
     this.traits = 0 // from its last pong
+    this.takesLists = false // the same: a node that confirms from its disk (lists.js)
     /** @type {number | undefined} */
     this.clockOffsetMs = undefined // its wall clock minus our monotonic clock, if its pongs tell
     this.seesUsAt = '' // our endpoint in the last pong of a bootstrap node

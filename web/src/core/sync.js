@@ -9,6 +9,7 @@ import { KEEP_ALIVE, KEPT_ALIVE } from '../wire/keepalive.js'
 import { SYNC, TTL_MS, decode, withTtl } from '../wire/packet.js'
 import { METERED, SERVED } from '../wire/pathwire.js'
 import { decodeSummary, encodeSummary, summarize } from '../wire/summary.js'
+import { STATES } from './lists.js'
 import { LISTING, REQUEST, SERVES_ROOMS, respond } from './pages.js'
 
 const OFFER_MS = 6000 // between two offers to a peer …
@@ -92,6 +93,7 @@ export class Sync {
     const label = packet.usr1.length === 1 ? packet.usr1[0] : 0
     if (label === REQUEST) this.onRequest(packet)
     else if (label === LISTING) this.core.catchup.onListing(packet.message)
+    else if (label === STATES) this.core.lists.onStates(packet)
     else if (label === KEEP_ALIVE) this.core.keepAlives.onRequest(packet)
     else if (label === KEPT_ALIVE) this.core.keepAlives.onResponse(packet)
     else if (this.comparesWith(packet.sender)) this.onSummary(packet)

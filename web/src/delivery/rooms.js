@@ -102,9 +102,10 @@ export class Rooms {
   setOnline(isOnline) {
     if (isOnline === this.isOnline) return
     this.isOnline = isOnline
-    for (const { room } of this.couriers.values()) {
+    for (const { reader, room } of this.couriers.values()) {
       if (isOnline) room.census.start(isOnline)
       else room.census.noteOffline()
+      if (!isOnline) reader.resumption?.visit.noteOffline()
     }
   }
 

@@ -26,7 +26,7 @@ function mix(x) {
 }
 
 /** @param {string} id */
-const prefixOf = id => parseInt(id.slice(0, 8), 16)
+const prefixOf = id => parseInt(id.slice(0, 8).padEnd(8, '0'), 16) // a cluster ID may be shorter
 
 /**
  * @param {string} id

@@ -72,6 +72,7 @@ const CONSTANT = new Uint8Array() // signed in place of a payload
 /** Packs and unpacks the events of one subcluster. */
 export class Packer {
   hasLog = () => false // then a publish counts at any age, like its record
+  oldestTagS = 0 // unless it is 0, a publish from this time on counts at any age
   /** @type {(first: Packet) => void} */
   onRefusal = () => {} // of a message that the key opens
 
@@ -403,7 +404,10 @@ export class Packer {
     const tag = first.previousId
     if (tag.length !== TAG_BYTES) return 0
     const sentMs = readUint(tag, 0, TIME_BYTES)
-    if (!Number.isSafeInteger(sentMs) || Math.abs(this.clock.time() - sentMs) > ageMaxMs) return 0
+    const ageMs = this.clock.time() - sentMs
+    const isSinceVisit = this.oldestTagS > 0 && sentMs >= 1000 * this.oldestTagS
+    const isMissed = first.type !== STREAM && isSinceVisit && ageMs > 0
+    if (!Number.isSafeInteger(sentMs) || (Math.abs(ageMs) > ageMaxMs && !isMissed)) return 0
     return sodium.memcmp(this.tag(first, sentMs), tag) ? sentMs : 0
   }
 

@@ -10,6 +10,9 @@ const TOKEN = /^(([\w-]+:(\d{1,10}):[\w-]+)(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
 export const CLAIMS_MAX = 52 // without a guest's expiry
 const IPV4_MAPPED = fromHex('00000000000000000000ffff')
 const CHALLENGE = 0x41
+const FEATURES_AT = 18
+const TAKES_LISTS = 1
+const MARK_FEATURES = 128
 const MARK_AT = 25
 const MARK_CHECKS = 1
 const MARK_ADMITTED = 2
@@ -69,6 +72,14 @@ export const isChallenge = ({ usr1, json }) =>
 
 /** @param {Packet} pong */
 export const isVerdict = ({ json }) => 'rejected' in json && !json.pingId && !json.reflectionId
+
+/**
+ * Whether a pong's sender responds to the lists of an outbox. core/access/verdicts.pxd has the bits.
+ * @param {Packet} pong
+ */
+export const takesLists = ({ packetId }) =>
+  Boolean(readTrailer(packetId) && packetId[MARK_AT] & MARK_FEATURES) &&
+  Boolean(packetId[FEATURES_AT + 1] & TAKES_LISTS)
 
 /** @param {Packet} pong */
 export const showsAdmission = ({ packetId }) =>

@@ -48,6 +48,7 @@ class Unfinished:
     event_id: bytes  # the hash of its name
     name: str  # under which the listeners get it
     cursor: str | None
+    taken: int = 0  # the number of messages that had left the backlog when it was admitted
     receipt: Receipt | None = None  # of its last delivery
     releases: list[Callable[[], None]] = field(default_factory=list)
 
@@ -59,12 +60,16 @@ class Unfinished:
 class ListenerQueue:
     """Messages from outside sessions wait in its backlog, because they have no flow control.
 
-    waiters    are checked when the listeners have ended their work on an event
+    waiters       are checked when the listeners have ended their work on an event
+    received      the number of messages that have entered the backlog
+    on_progress   is called when has_finished() may have changed
     """
 
     def __init__(self, room: Room, state: State | None) -> None:
         self.backlog: deque[Message] = deque()
         self.waiters = Waiters()
+        self.received = 0
+        self.on_progress: Callable[[], None] = lambda: None
         self.hints = Hints(room)
         self.handed_over = HandedOver(room.listeners.runner)
         self._retraction: Retraction | None = None
@@ -91,7 +96,17 @@ class ListenerQueue:
 
     def put(self, message: Message) -> None:
         self.backlog.append(message)
+        self.received += 1
         self._bytes += len(message)
+
+    def has_finished(self, received: int) -> bool:
+        """Whether the first `received` messages have left the backlog, and are finished."""
+        oldest = next(iter(self._unfinished.values()), None)
+        return self._taken >= received and (oldest is None or oldest.taken > received)
+
+    @property
+    def _taken(self) -> int:
+        return self.received - len(self.backlog)
 
     def deliver_next(self) -> bool:
         """Delivers the oldest message of the backlog, unless a listener has no room for it.
@@ -105,6 +120,7 @@ class ListenerQueue:
             return False
         self._bytes -= len(message)
         self.deliver(self.backlog.popleft())
+        self.on_progress()
         return True
 
     def deliver(self, message: Message) -> None:
@@ -195,7 +211,7 @@ class ListenerQueue:
             room.listeners.hand_out("#message", message)
             return
         name = room.listeners.name_of(message.event_id) or "#message"
-        entry = Unfinished(event_id, message.event_id, name, message.cursor)
+        entry = Unfinished(event_id, message.event_id, name, message.cursor, self._taken)
         self._unfinished[event_id] = entry
         if len(self._unfinished) > UNFINISHED_MAX:
             del self._unfinished[next(iter(self._unfinished))]
@@ -240,6 +256,7 @@ class ListenerQueue:
         self._suspects.forget(entry.id)
         for release in entry.releases:
             release()
+        self.on_progress()
 
     # --- letters ---
 

@@ -10,6 +10,7 @@ from srpnode.peer.delivery.room import Member, Place, Room
 from srpnode.peer.delivery.sessions.roster import Joined, Left, Roster
 from srpnode.peer.errors import Undelivered
 from srpnode.peer.listening.listeners import Listeners
+from srpnode.peer.transport.core import pack_room
 
 
 class Presence:
@@ -83,7 +84,7 @@ class Presence:
 
     def _tell_core(self, peer_id: bytes, is_listed: bool) -> None:
         if not self._roster.is_leaving:  # the core may have this room again, for another roster
-            ids = self._context.me.cluster_id + self._room.subcluster_id + peer_id
+            ids = pack_room(self._context.me.cluster_id, self._room.subcluster_id) + peer_id
             self._context.core.note_member(ids, is_listed)
 
     def _announce(self, event: str, member: Member) -> None:

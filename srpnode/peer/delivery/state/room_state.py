@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from srpnode.peer.delivery.reading.ledger import Generation, IdSet, Ledger, Summary
+from srpnode.peer.delivery.reading.visit import Times
 from srpnode.peer.delivery.state.store import Store
 
 # Each is followed by the room's ID.
@@ -22,6 +23,7 @@ SETTINGS = (
     "worked",
     "consumed",
     "committed",
+    "visit",
 )
 MERGE_ROWS = 512  # of one ID each, after which they become a chunk
 CHUNK_BYTES = 32_768  # a chunk that has reached this size is not written again
@@ -90,6 +92,13 @@ class RoomState:
                         self._put("stragglers", position.stragglers)
                 self._unsaved = None
             self._stragglers = self._stragglers or position.stragglers
+
+    def visit(self) -> Times:
+        return Times(*self._store.get(f"visit {self._hex_id}", ()))
+
+    def note_visit(self, times: Times) -> None:
+        if self.is_open:
+            self._store.note(f"visit {self._hex_id}", list(times))
 
     def suspects(self) -> dict[str, int]:
         """The marks of Suspects."""

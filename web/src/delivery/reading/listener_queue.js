@@ -40,6 +40,7 @@ const WORKED_MAX = 256 // event names
  * @property {string} eventId  the hash of its name
  * @property {string} name  under which the listeners get it
  * @property {string} cursor
+ * @property {number} serial  in order of delivery, from 1
  * @property {number} [committedMs]
  * @property {Receipt} [receipt]  of its last delivery
  * @property {(() => void)[]} releases
@@ -58,6 +59,8 @@ export class ListenerQueue {
   waitingSinceMs
   /** @type {Retraction | undefined} */
   retraction
+  received = 0 // new events
+  onProgress = () => {} // hasFinished() may have changed
   isWatching = false
   hadReader = false
   hasSynced = false
@@ -157,7 +160,9 @@ export class ListenerQueue {
     const { cursor, eventId, trace } = message
     const releases = record ? [record.done] : []
     const name = room.names.get(eventId) ?? '#message'
-    const entry = { trace, eventId, name, cursor, committedMs: record?.committedMs, releases }
+    const serial = ++this.received
+    const committedMs = record?.committedMs
+    const entry = { trace, eventId, name, cursor, serial, committedMs, releases }
     this.unfinished.set(trace.id, entry)
     if (suspects.isPassed(trace.id)) {
       room.keep(message)
@@ -234,6 +239,13 @@ export class ListenerQueue {
     this.record(trace, committedMs)
     this.suspects.forget(trace.id)
     for (const release of releases.splice(0)) release()
+    this.onProgress()
+  }
+
+  /** @param {number} received  whether this many events are finished, in order */
+  hasFinished(received) {
+    const [oldest] = this.unfinished.values()
+    return !oldest || oldest.serial > received
   }
 
   // --- letters ---

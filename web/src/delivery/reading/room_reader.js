@@ -26,6 +26,7 @@ import { warnOnce } from '../../base/warn.js'
 import { START, positionOf } from '../../wire/logwire.js'
 import { digestOf } from '../../wire/packing.js'
 import { ListenerQueue } from './listener_queue.js'
+import { Resumption } from './resumption.js'
 import { Archive } from '../log/archive.js'
 import { Bookmark } from '../log/bookmark.js'
 import { BypassWatch } from '../log/bypass.js'
@@ -64,6 +65,8 @@ export class RoomReader {
   /** @type {Map<string, bigint>} */
   own = new BoundedMap(OWN_MAX) // IDs of our fragmented events, by cursor
   paged = new RecentIds(PAGED_MAX) // the events that the log has brought since we joined
+  /** @type {Resumption | undefined} */
+  resumption
   hasToldOfAbsence = false
   isLeft = false // as opposed to ended by the network's close()
 
@@ -115,6 +118,9 @@ export class RoomReader {
     memory.ids.enforce(this.queue.ledger.bytes)
     room.kept.share(memory.events)
     for (const packets of this.publisher.eventsOf(this.packer)) this.keepOwn(packets)
+    if (this.store.isDurable && !this.packer.isLogOnly && !room.ordered) {
+      this.resumption = new Resumption(this)
+    }
     this.log.watchers.add(this.followLog)
     this.followLog()
     if (this.held) this.holdWhileReading()
@@ -390,6 +396,7 @@ export class RoomReader {
     const { connection, hasHistory, problem, refusal } = this.log
     this.reportAbsence()
     room.noteHistory(hasHistory)
+    this.resumption?.setActive(hasHistory === false)
     if (!connection) room.noteSynced(false)
     if (refusal) room.noteError(refusal)
     if (problem || hasHistory === false) this.releaseGossip()

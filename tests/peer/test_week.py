@@ -1,0 +1,231 @@
+"""A room without history, in virtual time: days of absence, and confirmation from the disk."""
+
+import asyncio
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from srpnode import StalledError
+from srpnode.core import codec
+from srpnode.peer.delivery.reading.visit import Reading, Times, Visit
+from tests.peer.days import DAY, HOUR, KEY, NODE_ADDRESS, PORTS, live, make_core
+
+VECTORS = json.loads((Path(__file__).parents[1] / "policy/visits.json").read_text())
+LISTING, TIMED_REQUEST = b"\x02", b"\x08"
+
+
+def in_days(test):
+    return lambda tmp_path: live(test, tmp_path)
+
+
+def texts(room):
+    return [message.decode().rstrip() for message in room.heard]
+
+
+def record(days, kind):
+    """The datagrams of this type that arrive anywhere from now on."""
+    seen = []
+
+    def note(data):
+        if data[4] == kind:
+            seen.append(data)
+        return data
+
+    days.alter = note
+    return seen
+
+
+@pytest.mark.parametrize("row", VECTORS["visits"], ids=lambda row: row["name"])
+def test_times_are_saved_as_the_vectors_say(row):
+    visit = Visit(Times(*row["saved"]), lambda _: None)
+    for step in row["steps"]:
+        missed = visit.note_reading(Reading(*step["reading"]), step["received"], step.get("now", 0))
+        visit.save_finished(step["finished"].__ge__)
+
+        got = missed, list(visit.saved), visit.oldest_tag_s
+        assert got == (step["missed"], step["saved"], step["oldestTag"]), step
+
+
+@pytest.mark.parametrize("row", VECTORS["pages"], ids=lambda row: row["name"])
+def test_pages_are_read_as_the_vectors_say(row, tmp_path):
+    requests = []
+
+    def alter(data):
+        frame = codec.decode(data)
+        if (frame["type"], frame["usr1"]) == (codec.SYNC, TIMED_REQUEST):
+            requests.append(frame["message"][28:].hex())
+        if (frame["type"], frame["usr1"]) == (codec.SYNC, LISTING):
+            return data.replace(frame["message"][-12:], bytes.fromhex(row["times"]))
+        return data
+
+    async def test(days):
+        days.alter = alter
+        core = make_core(days)
+        core.join(b"days", KEY)
+        core.keep_times(b"days", KEY, row["since"])
+        await asyncio.sleep(5)
+
+        readings = [list(each[2][:3]) for each in await core.take() if each[0] == "read"]
+        assert requests[0] == row["request"]
+        assert readings[0] == row["reading"]
+
+    live(test, tmp_path)
+
+
+@in_days
+async def test_a_first_start_and_one_without_state_get_six_hours(days):
+    await days.emit("old")
+    await days.rest(7 * HOUR)
+    await days.emit("new")
+
+    for state in "bot", "bot", None:
+        room = await days.join(state)
+        await asyncio.sleep(20)
+        assert "old" not in texts(room)
+        assert room.warnings == []
+        await room.net.close()
+    assert texts(room) == ["new"]
+
+
+@in_days
+async def test_a_short_first_visit_at_a_starting_node_counts(days):
+    days.kill_node()
+    await days.visit(seconds=2)
+    await days.emit("missed")
+    await days.rest(DAY)
+
+    bot = await days.visit()
+
+    assert (texts(bot), bot.warnings) == (["missed"], [])
+
+
+@in_days
+async def test_old_packets_are_neither_uploaded_nor_passed_on(days):
+    await days.visit()
+    await days.emit("old")
+    await days.rest(2 * DAY)
+    bot = await days.join("bot")
+    await asyncio.sleep(20)
+
+    publishes = record(days, codec.PUBLISH)
+    newcomer = await days.join()
+    await asyncio.sleep(60)
+    days.kill_node()
+    await asyncio.sleep(600)
+
+    assert (texts(bot), texts(newcomer), publishes) == (["old"], [], [])
+    assert bot.net.counters()["cache_inserted"] == 0
+
+
+@in_days
+async def test_a_longer_time_lets_no_replay_through(days):
+    publishes = record(days, codec.PUBLISH)
+    await days.emit("before the first visit")
+    await days.rest(2 * DAY)
+    await days.emit("had")
+    assert texts(await days.visit()) == ["had"]
+    await days.rest(5 * DAY)
+
+    bot, stateless = await days.join("bot"), await days.join()
+    await asyncio.sleep(20)
+    for data in set(publishes):
+        for room in bot, stateless:
+            room.machine.receive(data, (NODE_ADDRESS, PORTS[0]), room.machine.ports[0])
+    await asyncio.sleep(5)
+
+    assert texts(bot) == ["before the first visit"]
+    assert sorted(texts(stateless)) == ["before the first visit", "had"]
+    assert not any(message.verified for message in bot.heard + stateless.heard)
+
+
+@in_days
+async def test_an_event_whose_listener_was_cut_off_comes_again_days_later(days):
+    await days.visit()
+    await days.emit("slow")
+    await days.rest(2 * DAY)
+    bot = await days.join("bot")
+
+    async def work(_):
+        await asyncio.sleep(120)
+
+    bot.on("said", work)
+    await asyncio.sleep(60)
+    shutil.copytree(days.folder / "bot", days.folder / "killed")
+    await bot.net.close(0)
+    await days.rest(DAY)
+
+    for state in "bot", "killed":
+        (message,) = (await days.visit(state)).heard
+        assert (message, message.verified) == (b"slow", True), state
+
+
+@in_days
+async def test_an_event_that_has_waited_for_the_node_keeps_its_deadline(days):
+    days.loss = 1
+    sender = await days.join("sender")
+    await sender.emit("said", "open", ttl_s=100)
+    await asyncio.sleep(60)
+    days.loss = 0
+    await sender.flush()
+    await sender.net.close()
+    await asyncio.sleep(45)
+
+    assert texts(await days.visit()) == []
+
+
+@in_days
+async def test_a_stalled_disk_is_named_and_costs_little(days):
+    room = await days.join()
+    await asyncio.sleep(60)
+    days.is_stalled = True
+    for number in range(50):
+        await room.emit("said", str(number))
+    with pytest.raises(StalledError, match="has not saved them to its disk"):
+        await room.flush(60)
+
+    before = room.machine.bytes
+    await asyncio.sleep(HOUR)
+    assert 24 * (room.machine.bytes - before) < 10_000_000
+
+    days.kill_node()  # it loses the events, and starts with a good disk
+    days.is_stalled = False
+    await room.flush(90)
+    await room.net.close()
+    days.kill_node()
+    assert sorted(map(int, texts(await days.visit()))) == list(range(50))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 12))]
+)
+def test_random_days(seed, tmp_path):
+    """Each event comes once and in time, unless the bot is told. It is never told in vain."""
+
+    async def test(days):
+        draw, clock = days.random, asyncio.get_running_loop().time
+        days.loss = 0.05
+        await days.visit()
+        for absence in range(6):
+            events = {}  # the end of each on the node, and whether that is the end of a ttl
+            for turn in range(draw.randint(1, 3)):
+                ttl_s = draw.choice([None, None, None, HOUR, 6 * HOUR])
+                names = [f"{absence} {turn} {i}" for i in range(draw.choice([1, 3, 70]))]
+                large = names[0].ljust(draw.choice([0, 5000]))
+                events |= dict.fromkeys(names, (clock() + (ttl_s or 7 * DAY), bool(ttl_s)))
+                await days.emit(large, *names[1:], ttl_s=ttl_s)
+                if draw.random() < 0.3:
+                    days.kill_node()
+                await days.rest(draw.choice([60, 7 * HOUR, 2 * DAY, 4 * DAY]))
+            ended = {name for name, (end_s, _) in events.items() if end_s < clock()}
+            is_loss = not all(events[name][1] for name in ended)
+
+            bot = await days.visit(seconds=60)
+
+            assert sorted(texts(bot)) == sorted(events.keys() - ended), absence
+            assert all(message.verified for message in bot.heard), absence
+            assert bot.warnings == ["events_missed"] * is_loss, absence
+
+    live(test, tmp_path, seed)

@@ -1,0 +1,62 @@
+/** Rooms without history. tests/peer/test_week.py checks the same vectors in Python. */
+
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import { concat, fromHex, toHex } from '../src/base/bytes.js'
+import { START } from '../src/core/cache.js'
+import { readTimedListing, writeRequest } from '../src/core/pages.js'
+import { Place } from '../src/core/visits.js'
+import { Withheld } from '../src/delivery/publishing/withheld.js'
+import { Visit } from '../src/delivery/reading/visit.js'
+import { Host, Internet, VirtualClock } from '../sim/internet.js'
+
+const VECTORS = JSON.parse(readFileSync(new URL('../../tests/policy/visits.json', import.meta.url)))
+
+for (const row of VECTORS.visits) {
+  test(`times are saved as the vectors say: ${row.name}`, () => {
+    const visit = new Visit(row.saved, () => {})
+    for (const { reading, received, finished, now = 0, ...expected } of row.steps) {
+      const [sinceS, readS, reachS, hasMore] = reading
+      const missed = visit.noteReading({ sinceS, readS, reachS, hasMore }, received, now)
+      visit.saveFinished(count => count <= finished)
+
+      assert.deepEqual({ missed, saved: visit.saved, oldestTag: visit.oldestTagS }, expected)
+    }
+  })
+}
+
+for (const row of VECTORS.pages) {
+  test(`pages are read as the vectors say: ${row.name}`, () => {
+    const place = new Place(row.since)
+    const { sinceS } = place
+    const request = writeRequest({ token: START, cursor: START, wanted: [], cookie: 7, sinceS })
+    const listing = readTimedListing(concat(new Uint8Array(18), fromHex(row.times)))
+
+    const reading = place.finishPage({}, listing, true, 0)
+
+    assert.equal(toHex(request.subarray(24)), `00000007${row.request}`)
+    assert.deepEqual([reading.sinceS, reading.readS, reading.reachS], row.reading)
+  })
+}
+
+test('withheld packets cost one list in 30 s, and are sent again if the node goes', () => {
+  const internet = new Internet()
+  let lists = 0
+  let isUp = true
+  const withheld = new Withheld(new VirtualClock(new Host(internet)), () => {
+    lists += 1
+    if (isUp) internet.after(40, () => withheld.noteResponse(false))
+  })
+  withheld.add('ab'.repeat(32))
+  internet.run(120_000)
+  lists = 0
+
+  internet.run(120_000 + 3_600_000)
+  assert.ok(lists >= 119 && lists <= 120, `${lists} lists`)
+  assert.ok(withheld.isStalled)
+
+  isUp = false
+  internet.run(internet.nowMs + 35_000)
+  assert.equal(withheld.sinceMs.size, 0)
+})
