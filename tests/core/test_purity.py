@@ -109,6 +109,7 @@ CONSTRUCTOR = {
     "admission_start",
     "reach_start",
     "bootstrap_mark_sibling",
+    "links_add_sibling",
     "cluster_rules_write_index",
     "node_begin",
     "node_derive_keys",
