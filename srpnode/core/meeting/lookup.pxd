@@ -2,10 +2,11 @@
 
 tag       8 bytes in usr1 of a join: a MAC of the joiner's public key under the room key
 lookup    a join with a peer ID or a tag in usr4. It asks for an introduction to that member only.
+          socket-relay.js names ten members of a roster (roster.pxd) by the starts of their IDs.
 
 Anybody can claim a tag. The handshake of the two members proves the key.
 """
-from libc.stdint cimport uint32_t
+from libc.stdint cimport uint8_t, uint32_t
 
 from srpnode.core cimport choices, counters, membership, srp, state
 from srpnode.core.contact cimport validation
@@ -14,6 +15,9 @@ from srpnode.core.state cimport Choice, Packet, State
 cdef enum:
     WAYS = 16                   # cells of one set of the index, which fill a cache line
     PEERS_PER_TAG = 4           # devices may share a key, and a crashed peer stays listed a while
+    SHORT_ID_BYTES = 3
+    SHORT_IDS = 10              # in a lookup
+    ROSTER_MEMBERS = 240        # a larger room has no roster, which must fit in one datagram
 
 cdef inline uint32_t count_sets(uint32_t memberships) noexcept nogil:
     """The size of an index that is half full when each membership has a tag."""
@@ -88,9 +92,12 @@ cdef inline bint is_evicted(State *s, uint32_t member) noexcept nogil:
             return False
     return True
 
+cdef inline bint has_short_ids(const Packet *join) noexcept nogil:
+    return join.frame.field[srp.USR4].len == SHORT_IDS * SHORT_ID_BYTES
+
 cdef inline bint is_lookup(const Packet *join) noexcept nogil:
     cdef uint32_t size = join.frame.field[srp.USR4].len
-    return size == 32 or size == state.TAG_BYTES
+    return size == 32 or size == state.TAG_BYTES or has_short_ids(join)
 
 cdef inline void take_if_member(State *s, Choice *choice, const Packet *join,
                                 srp.Peer *p) noexcept nogil:
@@ -99,6 +106,32 @@ cdef inline void take_if_member(State *s, Choice *choice, const Packet *join,
         choices.add(choice, p)
         choice.members = choice.count
 
+cdef inline bint names(const Packet *join, const srp.Peer *p) noexcept nogil:
+    cdef const uint8_t *wanted = join.data + join.frame.field[srp.USR4].at
+    cdef uint32_t i
+    for i in range(SHORT_IDS):
+        if srp.memcmp(wanted + SHORT_ID_BYTES * i, p.id, SHORT_ID_BYTES) == 0:
+            return True
+    return False
+
+cdef inline void take_named_from_ring(State *s, Choice *choice, const Packet *join,
+                                      uint32_t first) noexcept nogil:
+    cdef uint32_t at = first
+    cdef srp.Peer *p
+    while at != srp.NONE and choice.count < 2 * SHORT_IDS:
+        p = &s.peers.peer[s.peers.member[at].peer]
+        if names(join, p):
+            take_if_member(s, choice, join, p)
+        at = s.peers.member[at].ring_next
+        if at == first:
+            return
+
+cdef inline void take_named(State *s, Choice *choice, const Packet *join) noexcept nogil:
+    cdef uint32_t room = srp.find_cluster(&s.peers, join.subcluster)
+    if room != srp.NONE and s.peers.cluster[room].members <= ROSTER_MEMBERS:
+        take_named_from_ring(s, choice, join, s.peers.cluster[room].ring)
+        take_named_from_ring(s, choice, join, s.peers.cluster[room].crowd)
+
 cdef inline void take_wanted(State *s, Choice *choice, const Packet *join) noexcept nogil:
     """Adds the members that a lookup asks for."""
     cdef srp.Span wanted = join.frame.field[srp.USR4]
@@ -106,6 +139,8 @@ cdef inline void take_wanted(State *s, Choice *choice, const Packet *join) noexc
     cdef uint32_t *cells
     if wanted.len == 32:
         take_if_member(s, choice, join, srp.peer_named(&s.peers, join.data + wanted.at))
+    elif has_short_ids(join):
+        take_named(s, choice, join)
     elif tag != 0:
         cells = set_of(s, tag)
         for way in range(WAYS):
