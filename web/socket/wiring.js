@@ -31,6 +31,9 @@
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
+// getPeers, mcast        copies.js       Each member gets each event several times.
+// mcast, onInterval      routine.js      Each heartbeat introduces all members again, in each room.
+// ping                   beats.js        A heartbeat between two members takes four large datagrams.
 // join                   rooms.js        Events of a room in another cluster come only by gossip.
 //                        members.js      A server introduces a member long after it has vanished.
 // stream                 partners.js     rc.8 cannot send to a member that it has removed.
@@ -102,6 +105,10 @@ import { CatchUp, takeListings } from './catchup/catchup.js'
 import { compareCommonRooms, offerCommonRooms, withholdRetained } from './catchup/comparisons.js'
 import { Confirmations, takeConfirmations } from './sending/confirmations.js'
 import { keepTtl, keepTtlInRoom } from './sending/deadlines.js'
+import { Beats } from './paths/beats.js'
+import { Copies } from './members/copies.js'
+import { Rosters } from './servers/rosters.js'
+import { Routine } from './members/routine.js'
 import { DirectMessages } from './direct/direct.js'
 import {
   acceptReflection,
@@ -184,6 +191,7 @@ export function attachParts(peer, core, entries, credential, { signing, hasState
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
   const direct = new DirectMessages({ core, entries, relays, partners })
+  /** @type {Parts} */
   const parts = {
     core,
     entries,
@@ -201,8 +209,12 @@ export function attachParts(peer, core, entries, credential, { signing, hasState
     partners,
     direct,
     members: new Members(peer, { core, entries, partners, direct }, signing.key),
+    rosters: new Rosters(core, entries),
     moves
   }
+  parts.beats = new Beats(parts)
+  parts.copies = new Copies(parts)
+  parts.routine = new Routine(parts)
 
   wrapMethods(parts)
   wrapMessages(peer, parts, signing)
@@ -220,6 +232,7 @@ export function attachParts(peer, core, entries, credential, { signing, hasState
 function wrapMethods(parts) {
   const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
     parts
+  const { beats, copies, rosters, routine } = parts
   const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
   wrap(
     core,
@@ -232,12 +245,14 @@ function wrapMethods(parts) {
     core,
     'mcast',
     skipExpired,
+    routine.holdJoins,
     noteOwnPackets(gossip, confirmations, catchUp),
-    skipHeldEvents(outbox)
+    skipHeldEvents(outbox),
+    copies.holdOwnCopies
   )
   wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
-  wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
-  wrap(core, 'ping', skipStrangers(core, gossip))
+  wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
+  wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
   wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
@@ -246,11 +261,18 @@ function wrapMethods(parts) {
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
   wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
-  wrap(core, '_onSync', ...readers, compareCommonRooms(core, gossip))
+  wrap(
+    core,
+    '_onSync',
+    beats.takeBeats,
+    rosters.takeRosters,
+    ...readers,
+    compareCommonRooms(core, gossip)
+  )
   wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
   const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
   wrap(core, '_onConnection', parts.direct.notePunched, ...acceptors)
-  wrap(core, 'onInterval', sortExpiredLast(core))
+  wrap(core, 'onInterval', routine.beginHeartbeat, sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
   wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits)
 }
@@ -305,6 +327,7 @@ function readPacket(peer, parts, packet, from) {
     if (entry && !packet.message.isConnection) {
       entry.readPong(packet)
       moves.readPong(entry, packet)
+      parts.rosters.readPong(entry, packet)
     }
     if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
     parts.catchUp.readPong(packet, from)
@@ -314,6 +337,7 @@ function readPacket(peer, parts, packet, from) {
     moves.readMessage(packet)
   } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
     moves.noteEvent()
+    if (entry) parts.copies.read(packet, entry)
   } else if (type === JOIN) {
     partners.expireDeadPath(packet)
   }
@@ -336,6 +360,7 @@ function startChecks(parts) {
     () => members.check(),
     () => parts.direct.check(),
     () => moves.check(),
+    () => parts.beats.check(),
     () => parts.largeEvents.check(),
     () => parts.largeMessages.check(),
     () => parts.catchUp.check(),

@@ -44,9 +44,20 @@ export function findRoomKey({ encryption }, { subclusterId }) {
   return encryption.keys[Buffer.from(subclusterId).toString('base64')]?.privateKey
 }
 
+/** @type {(ping: {message: any}) => boolean} for the fields of a ping */
+export function isHeartbeat({ message }) {
+  return Boolean(message.natType) && !message.isConnection
+}
+
 /** @type {(at: Endpoint) => string} */
 export function endpointOf({ address, port }) {
   return `${address}:${port}`
+}
+
+/** @type {<T>(items: T[], size: number) => T[][]} the last part may be smaller */
+export function splitInto(items, size) {
+  const length = Math.ceil(items.length / size)
+  return Array.from({ length }, (_, part) => items.slice(part * size, (part + 1) * size))
 }
 
 /**

@@ -280,6 +280,25 @@ export class Members {
     }
   }
 
+  /** @returns {string[]} peer IDs */
+  listPresent() {
+    return [...this.#present.keys()]
+  }
+
+  /** @type {(room: string) => string[]} the peer IDs in a room, whose ID is in base64 */
+  listMet(room) {
+    const bus = this.#peer.subclusters.get(room)
+    return this.listPresent().filter(peerId => this.#present.get(peerId).arrivals.has(bus))
+  }
+
+  /** @type {(peerId: string, silentTicks: number) => void} as a roster or a beat tells it */
+  noteAlive(peerId, silentTicks) {
+    const presence = this.#present.get(peerId)
+    if (!presence || silentTicks > presence.silentTicks) return
+    presence.silentTicks = silentTicks
+    presence.isDirect = true // the next sign comes as soon as a heartbeat would
+  }
+
   /** Runs once a tick. Without a server, a member's silence means nothing. */
   check() {
     const server = findLive(this.#core, this.#entries)

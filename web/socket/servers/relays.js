@@ -20,7 +20,7 @@ export class Relays {
   #core
   #entries
   #linked = new Map() // by endpoint: the servers that are no entries, but whose joins one passes on
-  #signs = new Map() // by peer ID: when each server last introduced it, or relayed its message
+  #signs = new Map() // by peer ID: when each server last named it, or relayed its message
 
   /**
    * @param {Core} core
@@ -38,8 +38,8 @@ export class Relays {
     if (linked) linked.lastUpdate = Date.now()
     if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
     const server = entry ?? linked
-    if (server && packet.type === INTRO) this.#addSign(packet.message?.requesterPeerId, server)
-    if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
+    if (server && packet.type === INTRO) this.addSign(packet.message?.requesterPeerId, server)
+    if (server && packet.type === STREAM) this.addSign(packet.usr4.toString('hex'), server)
   }
 
   /**
@@ -82,7 +82,7 @@ export class Relays {
   }
 
   /** @type {(peerId: string, server: Partner) => void} */
-  #addSign(peerId, server) {
+  addSign(peerId, server) {
     const signs = this.#readSigns(peerId).set(server, steadyMs())
     setNewest(this.#signs, peerId, signs, REMEMBERED_MEMBERS)
   }

@@ -24,6 +24,7 @@ const MARK_CLUSTER_REFUSED = 0x20
 const MARK_APPLICATION_FULL = 0x40
 const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
 export const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
+export const TAKES_POLLS = 4
 
 /**
  * The states are admitted, in doubt and refused.

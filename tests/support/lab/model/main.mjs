@@ -90,8 +90,10 @@ function planMeter(clock, { length_s, metered_s }, hosts) {
   const count = host => host.sentBytes + host.receivedBytes
   clock.at(clock.ms + 1000 * (length_s - seconds), () => {
     const before = hosts.map(count)
+    const sentBefore = hosts.map(host => host.sentBytes)
     clock.at(clock.ms + 1000 * seconds - 1, () => {
       hosts.forEach((host, at) => (host.bytesPerDay = ((count(host) - before[at]) * DAY_S) / seconds))
+      hosts.forEach((host, at) => (host.sentPerDay = ((host.sentBytes - sentBefore[at]) * DAY_S) / seconds))
     })
   })
 }
@@ -177,6 +179,7 @@ async function run({ population, server, habit, module, seed: number }) {
     journals: members.map(member => member.report()),
     server_bytes: hosts.reduce((sum, host) => sum + host.sentBytes, 0),
     server_bytes_per_day: hosts.reduce((sum, host) => sum + host.bytesPerDay, 0),
+    server_sent_per_day: hosts.reduce((sum, host) => sum + (host.sentPerDay ?? 0), 0),
     delivered_bytes: deliveredBytes,
     warnings,
     lookups: dns.lookups,

@@ -242,8 +242,10 @@ export class Member {
 
   report() {
     const partners = this.#program.peer.peers.filter(other => !other.indexed)
+    const isDirect = other => !other.proxy && !other.address.startsWith('198.51.')
     return {
       ...this.journal,
+      direct: partners.filter(isDirect).map(other => other.peerId),
       nat: this.host.nat,
       nat_type: this.#program.peer.natType,
       received_bytes: this.host.receivedBytes,

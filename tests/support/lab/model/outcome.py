@@ -31,6 +31,7 @@ class Journal:
     bytes_per_day: float = 0  # to and from its address, with IP headers, during `metered_s`
     sent_datagrams: int = 0  # by its address, since the members began to talk
     proxies: dict[str, str] = field(default_factory=dict)  # of its partners at the end, by ID
+    direct: list[str] = field(default_factory=list)  # the partners that it then reaches directly
     errors: list[tuple[float, str]] = field(default_factory=list)  # the code of each `#error`
     token_calls_ms: list[float] = field(default_factory=list)
     notes: list[tuple[float, Any]] = field(default_factory=list)  # from its habit
@@ -66,6 +67,7 @@ class Run:
     counts_from_ms: float = 0  # earlier direct messages do not count
     end_ms: float = math.inf
     server_bytes_per_day: float = 0  # like that of a journal
+    server_sent_per_day: float = 0  # the part of that which the servers have sent
     warnings: list[str] = field(default_factory=list)  # unlike `errors`, with each repeat
     lookups: list[tuple[float, str]] = field(default_factory=list)  # of names, by all members
     # The bytes that all hosts had received at each full minute of the talk. That leaves out hole

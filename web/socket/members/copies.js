@@ -1,0 +1,118 @@
+// Leaves it to a server to send each event to the members that it lists.
+//
+// The peer sends each new event to a few random members, and each of them does the same. We drop
+// such a copy only if all of this holds:
+//
+// * The server's roster lists the member, which has this module and reports no lossy line.
+// * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
+//
+// A sender cannot know the second in advance. So it holds its copies back, and sends them if the
+// event returns without that mark, or if no server has got it within HOLD_MS.
+
+import { PUBLISH, TICK_MS } from '../base/base.js'
+import { shortenId } from '../base/saved.js'
+import { tagOf } from '../servers/polls.js'
+import { findLive, isLost } from '../servers/servers.js'
+
+const SERVED_HOPS = 15 // the mark
+const RELAYED_HOPS = 2 // what such a copy would have had
+const HOLD_MS = 1800 // the outbox asks for the event within a tick
+const WHOLE_EVENT = -1 // as an index
+
+export class Copies {
+  #parts
+  /** @type {WeakMap<Decoded, Entry>} the server that sends each event to its members */
+  #servers = new WeakMap()
+  /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
+  #held = new Map()
+  /** @type {Map<string, number>} how often the servers have sent each event of the last second */
+  #counts = new Map()
+
+  /** @param {Pick<Parts, 'core' | 'entries' | 'rosters' | 'direct' | 'beats' | 'outbox'>} parts */
+  constructor(parts) {
+    this.#parts = parts
+  }
+
+  /** @type {(event: Decoded, entry: Entry) => void} before the peer handles it */
+  read(event, entry) {
+    const isServed = event.hops === SERVED_HOPS
+    if (isServed) event.hops = RELAYED_HOPS
+    if (isServed) this.#servers.set(event, entry)
+    else this.#release(shortenId(event))
+    this.#countCopy(event, isServed)
+  }
+
+  /**
+   * Each identity of a server sends us the event, so a single copy shows a loss.
+   * @type {(event: Decoded, isServed: boolean) => void}
+   */
+  #countCopy(event, isServed) {
+    const { core, rosters } = this.#parts
+    const id = event.packetId.toString('hex')
+    if (this.#counts.has(id)) return void this.#counts.set(id, this.#counts.get(id) + 1)
+    if (!isServed || event.index !== WHOLE_EVENT || core.cache.data.has(id)) return
+    this.#counts.set(id, 1)
+    core._setTimeout(() => {
+      rosters.line.note(this.#counts.get(id) > 1)
+      this.#counts.delete(id)
+    }, TICK_MS)
+  }
+
+  /** @type {Wrapper} */
+  holdOwnCopies = (mcast, packet, ...rest) => {
+    const { core, entries, outbox, rosters } = this.#parts
+    const id = packet.type === PUBLISH && packet.hops === 0 && shortenId(packet)
+    const server = id && outbox.find(id) && !rosters.line.isLossy && findLive(core, entries)
+    if (!server || !rosters.find(server, packet)?.isWhole) return mcast(packet, ...rest)
+    this.#servers.set(packet, server)
+    this.#held.set(id, () => {
+      this.#servers.delete(packet)
+      return mcast(Object.assign(packet, { hops: 0 }), ...rest)
+    })
+    core._setTimeout(() => this.#endHold(id), HOLD_MS)
+    return mcast(packet, ...rest)
+  }
+
+  /** @param {string} id */
+  #endHold(id) {
+    const waiting = this.#parts.outbox.find(id)
+    if (waiting && !waiting.hasArrived) {
+      this.#parts.rosters.forget() // so that further events do not wait
+      this.#release(id)
+    }
+    this.#held.delete(id)
+  }
+
+  /** @param {string} id */
+  #release(id) {
+    if (!this.#parts.core.closing) this.#held.get(id)?.()
+    this.#held.delete(id)
+  }
+
+  /**
+   * It thins out the peer's own choice, so that all others get as many copies as without it.
+   * @type {Wrapper}
+   */
+  skipServed = (getPeers, packet, ...rest) => {
+    const { core, entries, rosters } = this.#parts
+    const chosen = getPeers(packet, ...rest)
+    const server = this.#servers.get(packet)
+    const roster = server && rosters.find(server, packet)
+    if (!roster) return chosen
+    const unserved = chosen.filter(each => !this.#isServed(each, roster))
+    if (packet.hops > 0) return unserved
+    // A line may lose one copy, and the server may have died.
+    const identities = entries.filter(
+      each => each.address === server.address && !isLost(core, each)
+    )
+    return [...new Set([...identities, ...chosen.filter(each => each.indexed), ...unserved])]
+  }
+
+  /** @type {(other: Partner, roster: Roster) => boolean} */
+  #isServed(other, { links, members }) {
+    const { beats, direct } = this.#parts
+    const tag = tagOf(other.peerId)
+    if (other.indexed) return links.has(tag)
+    return members.has(tag) && direct.sendsReceipts(other.peerId) && !beats.wantsCopies(other)
+  }
+}
