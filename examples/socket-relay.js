@@ -212,9 +212,20 @@ function findRoomKey({ encryption }, { subclusterId }) {
   return encryption.keys[Buffer.from(subclusterId).toString('base64')]?.privateKey
 }
 
+/** @type {(ping: {message: any}) => boolean} for the fields of a ping */
+function isHeartbeat({ message }) {
+  return Boolean(message.natType) && !message.isConnection
+}
+
 /** @type {(at: Endpoint) => string} */
 function endpointOf({ address, port }) {
   return `${address}:${port}`
+}
+
+/** @type {<T>(items: T[], size: number) => T[][]} the last part may be smaller */
+function splitInto(items, size) {
+  const length = Math.ceil(items.length / size)
+  return Array.from({ length }, (_, part) => items.slice(part * size, (part + 1) * size))
 }
 
 /**
@@ -611,6 +622,31 @@ class Entry {
   }
 }
 
+// --- servers/line.js ---
+// Judges whether our line loses so many datagrams that a server's two copies of an event may fail.
+//
+// Each loss adds to a score, and each datagram that arrives takes one point off. So the score rises
+// if more than one in LOSS_POINTS is lost. A new line counts as lossy until it has shown otherwise.
+
+const LOSS_POINTS = 16
+const FIRST_POINTS = 24
+const POINTS_MAX = 64
+
+class Line {
+  #points = FIRST_POINTS
+
+  /** A single loss does not make a good line lossy. */
+  get isLossy() {
+    return this.#points > LOSS_POINTS
+  }
+
+  /** @param {boolean} hasArrived of a datagram that we have expected from a server */
+  note(hasArrived) {
+    const points = this.#points + (hasArrived ? -1 : LOSS_POINTS)
+    this.#points = Math.min(Math.max(points, 0), POINTS_MAX)
+  }
+}
+
 // --- servers/names.js ---
 // Follows the servers that have a name to their current addresses.
 
@@ -713,6 +749,70 @@ function noticeOutages(core, entries) {
   }
 }
 
+// --- servers/polls.js ---
+// Encodes the polls of a room's members, and decodes the rosters. core/meeting/roster.pxd has the
+// format.
+
+const POLL_TOKEN_BYTES = 4
+const ROOMS_PER_POLL = 31
+const TAGS_PER_LOOKUP = 10
+const POLL_LABEL = 20 // in `usr1`
+const ROSTERS_LABEL = 21
+const TAG_BYTES = 3
+const RECORD_BYTES = 6
+const TOO_LARGE = 254 // in place of the number of members
+const NO_MEMBER = 255
+const HARD_NAT = 0x80
+
+/** @type {(peerId: string) => string} how a roster names the peer */
+function tagOf(peerId) {
+  return peerId.slice(0, 2 * TAG_BYTES).toLowerCase()
+}
+
+/** @type {(rooms: RoomIds[], token: string, cookie: number) => Promise<Uint8Array>} of one cluster */
+function encodePoll(rooms, token, cookie) {
+  const head = Buffer.from(token + cookie.toString(16).padStart(8, '0'), 'hex')
+  const message = Buffer.concat([head, ...rooms.map(each => Buffer.from(each.subclusterId))])
+  const label = [POLL_LABEL] // an unset packet ID would become a hash of 32 bytes
+  const { clusterId } = rooms[0]
+  return Packet.encode(new Packet({ type: SYNC, clusterId, packetId: label, usr1: label, message }))
+}
+
+/** @type {(join: Decoded, tags: string[]) => Promise<Uint8Array>} it asks for these members only */
+function encodeLookup(join, tags) {
+  const usr4 = Buffer.from(tags.join('').padEnd(2 * TAG_BYTES * TAGS_PER_LOOKUP, tags[0]), 'hex')
+  return Packet.encode({ ...join, hops: 1, usr4 })
+}
+
+/** @type {(sync: Decoded) => boolean} */
+function isRosters({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === ROSTERS_LABEL
+}
+
+/** @type {(sync: Decoded) => {token: string, rosters: Map<number, Roster>}} by position in the poll */
+function decodeRosters({ message }) {
+  const readTag = at => message.toString('hex', at, at + TAG_BYTES)
+  const links = new Set()
+  const rosters = new Map()
+  let at = POLL_TOKEN_BYTES + 1
+  for (let left = message[POLL_TOKEN_BYTES]; left > 0; left--, at += TAG_BYTES) {
+    links.add(readTag(at))
+  }
+  while (at + RECORD_BYTES <= message.length) {
+    const count = message[at + 1]
+    const members = new Map()
+    const digest = message.toString('hex', at + 2, at + RECORD_BYTES)
+    const [isJoined, isWhole] = [count !== NO_MEMBER, count < TOO_LARGE]
+    rosters.set(message[at], { isJoined, isWhole, digest, members, links })
+    at += RECORD_BYTES
+    for (let left = isWhole ? count : 0; left > 0; left--, at += TAG_BYTES + 1) {
+      const state = message[at + TAG_BYTES]
+      members.set(readTag(at), { silentS: state & ~HARD_NAT, isHard: state >= HARD_NAT })
+    }
+  }
+  return { token: message.toString('hex', 0, POLL_TOKEN_BYTES), rosters }
+}
+
 // --- servers/relays.js ---
 // Knows which servers can relay to each member. Each identity of a server relays only to its own
 // peers, and a member's program may name other servers than ours.
@@ -724,7 +824,7 @@ class Relays {
   #core
   #entries
   #linked = new Map() // by endpoint: the servers that are no entries, but whose joins one passes on
-  #signs = new Map() // by peer ID: when each server last introduced it, or relayed its message
+  #signs = new Map() // by peer ID: when each server last named it, or relayed its message
 
   /**
    * @param {Core} core
@@ -742,8 +842,8 @@ class Relays {
     if (linked) linked.lastUpdate = Date.now()
     if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
     const server = entry ?? linked
-    if (server && packet.type === INTRO) this.#addSign(packet.message?.requesterPeerId, server)
-    if (server && packet.type === STREAM) this.#addSign(packet.usr4.toString('hex'), server)
+    if (server && packet.type === INTRO) this.addSign(packet.message?.requesterPeerId, server)
+    if (server && packet.type === STREAM) this.addSign(packet.usr4.toString('hex'), server)
   }
 
   /**
@@ -786,7 +886,7 @@ class Relays {
   }
 
   /** @type {(peerId: string, server: Partner) => void} */
-  #addSign(peerId, server) {
+  addSign(peerId, server) {
     const signs = this.#readSigns(peerId).set(server, steadyMs())
     setNewest(this.#signs, peerId, signs, REMEMBERED_MEMBERS)
   }
@@ -796,6 +896,139 @@ class Relays {
     const sinceMs = steadyMs() - SIGN_HEARTBEATS * this.#core.config.keepalive
     return new Map([...(this.#signs.get(peerId) ?? [])].filter(([, atMs]) => atMs >= sinceMs))
   }
+}
+
+// --- servers/rosters.js ---
+// Asks each entry who is in our rooms. One poll covers many rooms, and renews our memberships.
+
+const POLL_TIMEOUT_MS = 750
+
+class Rosters {
+  line = new Line()
+  #core
+  #entries
+  /** @type {Map<Entry, number>} */
+  #cookies = new Map()
+  /** @type {Map<Entry, Map<string, Roster>>} by room */
+  #rosters = new Map()
+  /** @type {Map<string, (rosters: Map<number, Roster>) => void>} by the token of an open poll */
+  #readers = new Map()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    if (pong.message.rejected === undefined) this.#cookies.set(entry, pong.clock)
+  }
+
+  /** @returns {Entry[]} */
+  listPolled() {
+    const takesPolls = entry => entry.verdict.features & TAKES_POLLS && this.#cookies.has(entry)
+    return this.#entries.filter(entry => takesPolls(entry) && !isLost(this.#core, entry))
+  }
+
+  /** @type {(entry: Entry, room: RoomIds) => Roster | undefined} from the last poll */
+  find(entry, room) {
+    return this.#rosters.get(entry)?.get(keyOfRoom(room))
+  }
+
+  /**
+   * A poll shows that an entry responds, so the identities of a server take turns to get the ping.
+   * Each pong still shows our endpoint, and brings a cookie that outlasts two heartbeats.
+   * @type {Wrapper}
+   */
+  skipSparePings = async (ping, to, withRetry, fields, socket) => {
+    const isSpare = isHeartbeat(fields) && to === this.#findResting(to?.address)
+    if (!isSpare || !to) return ping(to, withRetry, fields, socket)
+  }
+
+  /** @type {(address: string) => Entry | undefined} the identity with the newest pong */
+  #findResting(address) {
+    const siblings = this.#entries.filter(each => each.address === address)
+    const isSound = each => this.#rosters.get(each)?.size > 0 && each.verdict.isAdmitted
+    if (siblings.length < 2 || !siblings.every(isSound) || this.line.isLossy) return undefined
+    const [newest] = siblings.sort((a, b) => b.verdict.lastPongMs - a.verdict.lastPongMs)
+    const ageMs = steadyMs() - newest.verdict.lastPongMs
+    return ageMs < this.#core.config.keepalive + POLL_TIMEOUT_MS ? newest : undefined
+  }
+
+  forget() {
+    this.#rosters.clear()
+  }
+
+  /** Resolves when each entry has responded, or has failed twice. It then has no rosters. */
+  async refresh() {
+    const polled = isOnline() && this.#core.natType ? this.listPolled() : []
+    for (const entry of this.#entries) if (!polled.includes(entry)) this.#rosters.delete(entry)
+    await Promise.all(polled.map(entry => this.#refreshAt(entry)))
+  }
+
+  /** @param {Entry} entry */
+  async #refreshAt(entry) {
+    const rosters = new Map()
+    const polls = listPolls(this.#core)
+    const pollTwice = async rooms => {
+      const isAnswered = await this.#poll(entry, rooms, rosters)
+      this.line.note(isAnswered)
+      if (isAnswered || this.#core.closing) return
+      // It may have restarted, or we may have moved.
+      if (rooms === polls[0]) this.#core.ping(entry, false, { message: {} })
+      await this.#poll(entry, rooms, rosters)
+    }
+    await Promise.all(polls.map(pollTwice))
+    this.#rosters.set(entry, rosters)
+  }
+
+  /**
+   * Adds the response to `found`, and resolves with whether it covers all the rooms.
+   * @type {(entry: Entry, rooms: RoomIds[], found: Map<string, Roster>) => Promise<boolean>}
+   */
+  async #poll(entry, rooms, found) {
+    const token = randomBytes(POLL_TOKEN_BYTES).toString('hex')
+    const keys = rooms.map(keyOfRoom)
+    const data = await encodePoll(rooms, token, this.#cookies.get(entry))
+    let timer
+    const isAnswered = await new Promise(resolve => {
+      timer = this.#core._setTimeout(() => resolve(false), POLL_TIMEOUT_MS)
+      this.#readers.set(token, rosters => {
+        for (const [position, roster] of rosters) found.set(keys[position], roster)
+        if (keys.every(key => found.has(key))) resolve(true)
+      })
+      this.#core.send(data, entry.port, entry.address)
+    })
+    this.#core._clearTimeout(timer)
+    this.#readers.delete(token)
+    return isAnswered
+  }
+
+  /** @type {Wrapper} */
+  takeRosters = async (onSync, packet, port, address) => {
+    if (!isRosters(packet)) return onSync(packet, port, address)
+    if (!findAt(this.#entries, { address, port })) return
+    const { token, rosters } = decodeRosters(packet)
+    this.#readers.get(token)?.(rosters)
+  }
+}
+
+/** @type {(room: RoomIds) => string} */
+function keyOfRoom({ clusterId, subclusterId }) {
+  return [clusterId, subclusterId].map(id => Buffer.from(id).toString('base64')).join(' ')
+}
+
+/** @type {(core: Core) => RoomIds[][]} the rooms of each poll */
+function listPolls({ clusters }) {
+  const decode = id => Buffer.from(id, 'base64')
+  return Object.entries(clusters).flatMap(([cluster, rooms]) => {
+    const toIds = room => ({ clusterId: decode(cluster), subclusterId: decode(room) })
+    return splitInto(Object.keys(rooms).map(toIds), ROOMS_PER_POLL)
+  })
 }
 
 // --- servers/servers.js ---
@@ -915,6 +1148,7 @@ const MARK_CLUSTER_REFUSED = 0x20
 const MARK_APPLICATION_FULL = 0x40
 const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
 const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
+const TAKES_POLLS = 4
 
 /**
  * The states are admitted, in doubt and refused.
@@ -1598,6 +1832,104 @@ function readSigning({ publicKey, privateKey }, clearSignatures) {
   const acceptsClear = Boolean(clearSignatures)
   const sendsClear = acceptsClear && clearSignatures !== 'accept'
   return { key: publicKey, privateKey, acceptsClear, sendsClear }
+}
+
+// --- paths/beats.js ---
+// Keeps the direct path to a member open with one small datagram, which needs no response.
+//
+// The peer's heartbeat, a ping and a pong in each direction, takes nine times as many bytes. It
+// stays for members that do not have this module. Any packet is a sign of life for the peer, and a
+// missing beat causes real pings before the peer gives the path up.
+//
+// A beat also says whether its sender wants the members' copies of events (copies.js).
+
+const BEAT_LABEL = 22 // in `usr1`
+const BEAT_SHARE = 5 / 6 // of a heartbeat, after which the peer removes a silent partner
+const OVERDUE_PING_TICKS = [1, 2, 3]
+
+class Beats {
+  #parts
+  #turn
+  /** @type {WeakMap<Partner, {heardMs: number, wantsCopies: boolean}>} */
+  #received = new WeakMap()
+  /** @type {WeakMap<Partner, boolean>} what our last beat has said */
+  #told = new WeakMap()
+
+  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'rosters' | 'direct' | 'members'>} parts */
+  constructor(parts) {
+    this.#parts = parts
+  }
+
+  /** @param {Partner} partner */
+  wantsCopies(partner) {
+    return Boolean(this.#received.get(partner)?.wantsCopies)
+  }
+
+  /** @param {Partner} partner */
+  #takesBeats(partner) {
+    return !partner.indexed && this.#parts.direct.sendsReceipts(partner.peerId)
+  }
+
+  /**
+   * A member that uses a relay may still be reachable at its own endpoint.
+   * @param {Partner} partner
+   */
+  #mayBeReached(partner) {
+    const { core, entries, relays } = this.#parts
+    if (findAt(entries, partner) || relays.findLinked(partner)) return false
+    return (
+      !partner.proxy || NAT.connectionStrategy(core.natType, partner.natType) !== NAT.STRATEGY_PROXY
+    )
+  }
+
+  /** @type {Wrapper} */
+  skipHeartbeats = async (ping, to, withRetry, fields, socket) => {
+    const isReplaced = to && isHeartbeat(fields) && this.#takesBeats(to)
+    if (!isReplaced) return ping(to, withRetry, fields, socket)
+  }
+
+  /** @type {Wrapper} */
+  takeBeats = async (onSync, packet, port, address) => {
+    const isBeat = packet.usr1.length === 1 && packet.usr1[0] === BEAT_LABEL
+    if (!isBeat) return onSync(packet, port, address)
+    /** @type {Partner} */
+    const partner = findAt(this.#parts.core.peers, { address, port })
+    if (!partner || partner.indexed) return
+    this.#received.set(partner, { heardMs: steadyMs(), wantsCopies: packet.message[0] === 1 })
+    this.#parts.members.noteAlive(partner.peerId, 0)
+  }
+
+  /** Runs once a tick. All members beat in the same second, which lets a radio rest. */
+  async check() {
+    const { core, rosters } = this.#parts
+    const everyMs = BEAT_SHARE * core.config.keepalive
+    const turn = Math.floor(Date.now() / everyMs)
+    if (turn !== this.#turn) this.#told = new WeakMap()
+    this.#turn = turn
+    if (!isOnline() || !core.natType) return
+
+    const { isLossy } = rosters.line
+    const partners = core.peers.filter(each => this.#takesBeats(each) && this.#mayBeReached(each))
+    for (const partner of partners) {
+      const heardMs = this.#received.get(partner)?.heardMs ?? -Infinity
+      const silentMs = partner.proxy ? steadyMs() - heardMs : Date.now() - partner.lastUpdate
+      const overdueTicks = Math.floor((silentMs - everyMs) / TICK_MS)
+      if (OVERDUE_PING_TICKS.includes(overdueTicks)) core.ping(partner, false, { message: {} })
+    }
+    const due = partners.filter(each => this.#told.get(each) !== isLossy)
+    const beat = due.length > 0 && (await encodeBeat(isLossy))
+    for (const partner of due) {
+      this.#told.set(partner, isLossy)
+      core.send(beat, partner.port, partner.address)
+    }
+  }
+}
+
+/** @type {(wantsCopies: boolean) => Promise<Uint8Array>} */
+function encodeBeat(wantsCopies) {
+  const label = [BEAT_LABEL] // an unset packet ID would become a hash of 32 bytes
+  const message = [Number(wantsCopies)]
+  return Packet.encode(new Packet({ type: SYNC, packetId: label, usr1: label, message }))
 }
 
 // --- paths/partners.js ---
@@ -3277,6 +3609,121 @@ class Arrival {
   }
 }
 
+// --- members/copies.js ---
+// Leaves it to a server to send each event to the members that it lists.
+//
+// The peer sends each new event to a few random members, and each of them does the same. We drop
+// such a copy only if all of this holds:
+//
+// * The server's roster lists the member, which has this module and reports no lossy line.
+// * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
+//
+// A sender cannot know the second in advance. So it holds its copies back, and sends them if the
+// event returns without that mark, or if no server has got it within HOLD_MS.
+
+const SERVED_HOPS = 15 // the mark
+const RELAYED_HOPS = 2 // what such a copy would have had
+const HOLD_MS = 1800 // the outbox asks for the event within a tick
+const WHOLE_EVENT = -1 // as an index
+
+class Copies {
+  #parts
+  /** @type {WeakMap<Decoded, Entry>} the server that sends each event to its members */
+  #servers = new WeakMap()
+  /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
+  #held = new Map()
+  /** @type {Map<string, number>} how often the servers have sent each event of the last second */
+  #counts = new Map()
+
+  /** @param {Pick<Parts, 'core' | 'entries' | 'rosters' | 'direct' | 'beats' | 'outbox'>} parts */
+  constructor(parts) {
+    this.#parts = parts
+  }
+
+  /** @type {(event: Decoded, entry: Entry) => void} before the peer handles it */
+  read(event, entry) {
+    const isServed = event.hops === SERVED_HOPS
+    if (isServed) event.hops = RELAYED_HOPS
+    if (isServed) this.#servers.set(event, entry)
+    else this.#release(shortenId(event))
+    this.#countCopy(event, isServed)
+  }
+
+  /**
+   * Each identity of a server sends us the event, so a single copy shows a loss.
+   * @type {(event: Decoded, isServed: boolean) => void}
+   */
+  #countCopy(event, isServed) {
+    const { core, rosters } = this.#parts
+    const id = event.packetId.toString('hex')
+    if (this.#counts.has(id)) return void this.#counts.set(id, this.#counts.get(id) + 1)
+    if (!isServed || event.index !== WHOLE_EVENT || core.cache.data.has(id)) return
+    this.#counts.set(id, 1)
+    core._setTimeout(() => {
+      rosters.line.note(this.#counts.get(id) > 1)
+      this.#counts.delete(id)
+    }, TICK_MS)
+  }
+
+  /** @type {Wrapper} */
+  holdOwnCopies = (mcast, packet, ...rest) => {
+    const { core, entries, outbox, rosters } = this.#parts
+    const id = packet.type === PUBLISH && packet.hops === 0 && shortenId(packet)
+    const server = id && outbox.find(id) && !rosters.line.isLossy && findLive(core, entries)
+    if (!server || !rosters.find(server, packet)?.isWhole) return mcast(packet, ...rest)
+    this.#servers.set(packet, server)
+    this.#held.set(id, () => {
+      this.#servers.delete(packet)
+      return mcast(Object.assign(packet, { hops: 0 }), ...rest)
+    })
+    core._setTimeout(() => this.#endHold(id), HOLD_MS)
+    return mcast(packet, ...rest)
+  }
+
+  /** @param {string} id */
+  #endHold(id) {
+    const waiting = this.#parts.outbox.find(id)
+    if (waiting && !waiting.hasArrived) {
+      this.#parts.rosters.forget() // so that further events do not wait
+      this.#release(id)
+    }
+    this.#held.delete(id)
+  }
+
+  /** @param {string} id */
+  #release(id) {
+    if (!this.#parts.core.closing) this.#held.get(id)?.()
+    this.#held.delete(id)
+  }
+
+  /**
+   * It thins out the peer's own choice, so that all others get as many copies as without it.
+   * @type {Wrapper}
+   */
+  skipServed = (getPeers, packet, ...rest) => {
+    const { core, entries, rosters } = this.#parts
+    const chosen = getPeers(packet, ...rest)
+    const server = this.#servers.get(packet)
+    const roster = server && rosters.find(server, packet)
+    if (!roster) return chosen
+    const unserved = chosen.filter(each => !this.#isServed(each, roster))
+    if (packet.hops > 0) return unserved
+    // A line may lose one copy, and the server may have died.
+    const identities = entries.filter(
+      each => each.address === server.address && !isLost(core, each)
+    )
+    return [...new Set([...identities, ...chosen.filter(each => each.indexed), ...unserved])]
+  }
+
+  /** @type {(other: Partner, roster: Roster) => boolean} */
+  #isServed(other, { links, members }) {
+    const { beats, direct } = this.#parts
+    const tag = tagOf(other.peerId)
+    if (other.indexed) return links.has(tag)
+    return members.has(tag) && direct.sendsReceipts(other.peerId) && !beats.wantsCopies(other)
+  }
+}
+
 // --- members/gossip.js ---
 // Keeps joins, events and heartbeats among the members of each room, while a server serves us.
 //
@@ -3736,6 +4183,25 @@ class Members {
     }
   }
 
+  /** @returns {string[]} peer IDs */
+  listPresent() {
+    return [...this.#present.keys()]
+  }
+
+  /** @type {(room: string) => string[]} the peer IDs in a room, whose ID is in base64 */
+  listMet(room) {
+    const bus = this.#peer.subclusters.get(room)
+    return this.listPresent().filter(peerId => this.#present.get(peerId).arrivals.has(bus))
+  }
+
+  /** @type {(peerId: string, silentTicks: number) => void} as a roster or a beat tells it */
+  noteAlive(peerId, silentTicks) {
+    const presence = this.#present.get(peerId)
+    if (!presence || silentTicks > presence.silentTicks) return
+    presence.silentTicks = silentTicks
+    presence.isDirect = true // the next sign comes as soon as a heartbeat would
+  }
+
   /** Runs once a tick. Without a server, a member's silence means nothing. */
   check() {
     const server = findLive(this.#core, this.#entries)
@@ -4058,6 +4524,229 @@ function joinInOwnCluster(core) {
     if (isElsewhere) join(sharedKey)
     return join(sharedKey, room)
   }
+}
+
+// --- members/routine.js ---
+// Replaces the joins of each heartbeat, and the introductions that follow them, with rosters.
+//
+// Any other join, as at the start or after a change of network, leaves at once. So do the room's
+// joins of the next UNSETTLED_HEARTBEATS. After that, a join waits for the rosters, and leaves only
+// if they cannot do its job:
+//
+// * A server takes no polls, has not responded, or has forgotten our membership.
+// * The room is too large for a roster, or a server is linked to one that we do not poll.
+// * A member does not have this module, and needs the introductions as signs of life.
+//
+// We ask for an introduction to each listed member that we have not met, and now and then to each
+// one that might get a direct path.
+
+const UNSETTLED_HEARTBEATS = 4 // a server takes only every second join
+const MEETING_MS = 4000 // by then we have met those that a join has introduced
+const PUNCH_HEARTBEATS = [2, 4, 8, 16] // since a member has no direct path
+const LATER_PUNCH_HEARTBEATS = 30 // and at each multiple of this, beginning with zero
+const WALK_HEARTBEATS_MAX = 5 // the times of a visit must not fall behind by an absence
+const RELISTING_MS = 2000 // after a heartbeat, so that it outlasts a late timer
+
+class Routine {
+  #parts
+  #heartbeats = 0
+  #heartbeatMs = -Infinity
+  #isOnTime = false
+  #refreshed = Promise.resolve()
+  /** @type {Map<string, RoomRoutine>} by room */
+  #rooms = new Map()
+  /** @type {Set<RoomRoutine>} those whose new join awaits a roster */
+  #awaiting = new Set()
+  /** @type {Map<string, number>} by peer ID: the heartbeat since which it has no direct path */
+  #relayedSince = new Map()
+
+  /** @param {Omit<Parts, 'routine'>} parts */
+  constructor(parts) {
+    this.#parts = parts
+  }
+
+  /** @type {Wrapper} the peer joins its rooms next */
+  beginHeartbeat = onInterval => {
+    const { core, rosters } = this.#parts
+    const { keepalive } = core.config
+    // Otherwise the device has slept or been offline, or rc.8 has discovered its NAT anew.
+    this.#isOnTime = Math.abs(steadyMs() - this.#heartbeatMs - keepalive) < keepalive / 2
+    this.#heartbeats += 1
+    this.#heartbeatMs = steadyMs()
+    this.#refreshed = rosters.refresh().then(() => this.#notePaths())
+    return onInterval()
+  }
+
+  #notePaths() {
+    const relayed = this.#parts.members.listPresent().filter(peerId => !this.#isDirect(peerId))
+    const findStart = peerId => this.#relayedSince.get(peerId) ?? this.#heartbeats
+    this.#relayedSince = new Map(relayed.map(peerId => [peerId, findStart(peerId)]))
+  }
+
+  /** @type {Wrapper} */
+  holdJoins = (mcast, packet, ...rest) => {
+    if (packet.type !== JOIN || packet.hops > 0) return mcast(packet, ...rest)
+    const room = this.#openRoom(packet)
+    const isOfHeartbeat = this.#isOnTime && steadyMs() < this.#heartbeatMs + TICK_MS
+    const isRoutine = isOfHeartbeat && room.joinedAt < this.#heartbeats
+    Object.assign(room, { join: packet, joinedAt: this.#heartbeats })
+    if (!isRoutine) {
+      this.#unsettle(room)
+      return mcast(packet, ...rest)
+    }
+    const isHeld = this.#heartbeats > room.unsettledUntil && this.#arePolled()
+    if (isHeld) this.#walkInTurn(room)
+    this.#refreshed.then(() => this.#followRosters(room, isHeld && (() => mcast(packet, ...rest))))
+    return isHeld ? Promise.resolve() : mcast(packet, ...rest)
+  }
+
+  /** @type {(join: Decoded) => RoomRoutine} */
+  #openRoom(join) {
+    const key = keyOfRoom(join)
+    const fresh = { join, joinedAt: this.#heartbeats, unsettledUntil: 0, walksDue: 0 }
+    if (!this.#rooms.has(key)) this.#rooms.set(key, { ...fresh, position: this.#rooms.size })
+    return this.#rooms.get(key)
+  }
+
+  /** @param {RoomRoutine} room a join introduces only some members of a large one */
+  #unsettle(room) {
+    const { core, rosters } = this.#parts
+    const isPlanned = this.#awaiting.size > 0
+    room.unsettledUntil = this.#heartbeats + UNSETTLED_HEARTBEATS
+    this.#awaiting.add(room)
+    if (isPlanned) return
+    core._setTimeout(async () => {
+      const rooms = [...this.#awaiting]
+      this.#awaiting.clear()
+      if (!core.closing) await rosters.refresh()
+      for (const each of rooms) this.#followRosters(each)
+    }, MEETING_MS)
+  }
+
+  /** Whether each server that responds takes polls, including those of addIndexedPeer(). */
+  #arePolled() {
+    const { core, rosters } = this.#parts
+    const polled = rosters.listPolled()
+    const servers = core.peers.filter(each => each.indexed && !isLost(core, each))
+    return polled.length > 0 && servers.every(each => polled.includes(each))
+  }
+
+  /** @type {(room: RoomRoutine, sendJoin?: false | (() => unknown)) => void} if its join is held */
+  #followRosters(room, sendJoin) {
+    const { core, rosters } = this.#parts
+    if (core.closing) return
+    const found = new Map(rosters.listPolled().map(each => [each, rosters.find(each, room.join)]))
+    const met = this.#listMet(room)
+    const asked = new Set()
+    for (const [entry, roster] of found) {
+      if (!roster) continue
+      this.#noteMembers(entry, roster, met)
+      const wanted = this.#listWanted(roster, met).filter(tag => !asked.has(tag))
+      for (const tag of wanted) asked.add(tag)
+      for (const tags of splitInto(wanted, TAGS_PER_LOOKUP)) {
+        this.#send(encodeLookup(room.join, tags), entry)
+      }
+      // The peer chooses the receivers of a join at random.
+      if (sendJoin && !roster.isJoined) this.#send(Packet.encode({ ...room.join, hops: 1 }), entry)
+    }
+    if (!sendJoin) return
+    if (this.#needsJoin(found, met)) sendJoin()
+    else this.#walkAfterNews(room, [...found.values()])
+  }
+
+  /** @type {(data: Promise<Uint8Array>, entry: Entry) => Promise<void>} */
+  async #send(data, entry) {
+    this.#parts.core.send(await data, entry.port, entry.address)
+  }
+
+  /** @type {(room: RoomRoutine) => Map<string, string>} the peer IDs, by tag */
+  #listMet({ join }) {
+    const met = this.#parts.members.listMet(Buffer.from(join.subclusterId).toString('base64'))
+    return new Map(met.map(peerId => [tagOf(peerId), peerId]))
+  }
+
+  /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
+  #needsJoin(found, met) {
+    const servers = [...found.keys()].map(entry => tagOf(entry.peerId))
+    const lacksModule = tag => met.has(tag) && !this.#parts.direct.sendsReceipts(met.get(tag))
+    const suffices = roster =>
+      roster?.isWhole &&
+      [...roster.links].every(tag => servers.includes(tag)) &&
+      ![...roster.members.keys()].some(lacksModule)
+    return found.size === 0 || ![...found.values()].every(suffices)
+  }
+
+  /** @type {(entry: Entry, roster: Roster, met: Map<string, string>) => void} */
+  #noteMembers(entry, roster, met) {
+    const { core, direct, members, relays } = this.#parts
+    const relayed = []
+    for (const [tag, { silentS, isHard }] of roster.members) {
+      const peerId = met.get(tag)
+      if (!peerId || !direct.sendsReceipts(peerId)) continue
+      members.noteAlive(peerId, silentS)
+      relays.addSign(peerId, entry)
+      const partner = core.getPeer(peerId)
+      const mayStayRelayed = isHard || isHardNat(core.natType) || partner?.address === core.address
+      if (partner && mayStayRelayed && !this.#isDirect(peerId)) relayed.push(partner)
+    }
+    // rc.8 would remove these partners, and tell the program. 0.5.4 does so to punch again.
+    const keepListed = () => relayed.forEach(partner => (partner.lastUpdate = Date.now()))
+    if (core.dgram && relayed.length > 0) core._setTimeout(keepListed, RELISTING_MS)
+  }
+
+  /** @type {(roster: Roster, met: Map<string, string>) => string[]} */
+  #listWanted({ members }, met) {
+    const isHard = isHardNat(this.#parts.core.natType)
+    const mayPunch = tag => !(isHard && members.get(tag).isHard)
+    const isWanted = tag => !met.has(tag) || (mayPunch(tag) && this.#isPunchDue(met.get(tag)))
+    return [...members.keys()].filter(isWanted)
+  }
+
+  /** @param {string} peerId */
+  #isPunchDue(peerId) {
+    const heartbeats = this.#heartbeats - this.#relayedSince.get(peerId)
+    return PUNCH_HEARTBEATS.includes(heartbeats) || heartbeats % LATER_PUNCH_HEARTBEATS === 0
+  }
+
+  /** @param {string} peerId */
+  #isDirect(peerId) {
+    const { core, entries, relays } = this.#parts
+    const partner = core.getPeer(peerId)
+    return partner && !partner.proxy && !findAt(entries, partner) && !relays.findLinked(partner)
+  }
+
+  /**
+   * A join would have begun a walk (catchup.js). Idle rooms take turns.
+   * @param {RoomRoutine} room
+   */
+  #walkInTurn(room) {
+    const period = Math.min(this.#rooms.size, WALK_HEARTBEATS_MAX)
+    const isDue = room.walksDue > 0 || (this.#heartbeats + room.position) % period === 0
+    room.walksDue = Math.max(room.walksDue - 1, 0)
+    if (isDue) this.#walk(room)
+  }
+
+  /**
+   * A walk reads one identity, so each one gets its turn after a room's packets have changed.
+   * @type {(room: RoomRoutine, found: Roster[]) => void}
+   */
+  #walkAfterNews(room, found) {
+    const digests = found.map(roster => roster.digest).join()
+    if (digests === room.digests) return
+    Object.assign(room, { digests, walksDue: found.length - 1 })
+    if (room.walkedAt !== this.#heartbeats) this.#walk(room)
+  }
+
+  /** @param {RoomRoutine} room */
+  #walk(room) {
+    room.walkedAt = this.#heartbeats
+    this.#parts.catchUp.begin(room.join)
+  }
+}
+
+/** @param {number} natType */
+function isHardNat(natType) {
+  return NAT.connectionStrategy(natType, natType) === NAT.STRATEGY_PROXY
 }
 
 // --- access/admission.js ---
@@ -7326,6 +8015,9 @@ function listen(core) {
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
+// getPeers, mcast        copies.js       Each member gets each event several times.
+// mcast, onInterval      routine.js      Each heartbeat introduces all members again, in each room.
+// ping                   beats.js        A heartbeat between two members takes four large datagrams.
 // join                   rooms.js        Events of a room in another cluster come only by gossip.
 //                        members.js      A server introduces a member long after it has vanished.
 // stream                 partners.js     rc.8 cannot send to a member that it has removed.
@@ -7421,6 +8113,7 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
   const direct = new DirectMessages({ core, entries, relays, partners })
+  /** @type {Parts} */
   const parts = {
     core,
     entries,
@@ -7438,8 +8131,12 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
     partners,
     direct,
     members: new Members(peer, { core, entries, partners, direct }, signing.key),
+    rosters: new Rosters(core, entries),
     moves
   }
+  parts.beats = new Beats(parts)
+  parts.copies = new Copies(parts)
+  parts.routine = new Routine(parts)
 
   wrapMethods(parts)
   wrapMessages(peer, parts, signing)
@@ -7457,6 +8154,7 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
 function wrapMethods(parts) {
   const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
     parts
+  const { beats, copies, rosters, routine } = parts
   const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
   wrap(
     core,
@@ -7469,12 +8167,14 @@ function wrapMethods(parts) {
     core,
     'mcast',
     skipExpired,
+    routine.holdJoins,
     noteOwnPackets(gossip, confirmations, catchUp),
-    skipHeldEvents(outbox)
+    skipHeldEvents(outbox),
+    copies.holdOwnCopies
   )
   wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
-  wrap(core, 'getPeers', limitReceivers(core, entries, gossip))
-  wrap(core, 'ping', skipStrangers(core, gossip))
+  wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
+  wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
   wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
@@ -7483,11 +8183,18 @@ function wrapMethods(parts) {
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
   wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
-  wrap(core, '_onSync', ...readers, compareCommonRooms(core, gossip))
+  wrap(
+    core,
+    '_onSync',
+    beats.takeBeats,
+    rosters.takeRosters,
+    ...readers,
+    compareCommonRooms(core, gossip)
+  )
   wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
   const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
   wrap(core, '_onConnection', parts.direct.notePunched, ...acceptors)
-  wrap(core, 'onInterval', sortExpiredLast(core))
+  wrap(core, 'onInterval', routine.beginHeartbeat, sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
   wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits)
 }
@@ -7542,6 +8249,7 @@ function readPacket(peer, parts, packet, from) {
     if (entry && !packet.message.isConnection) {
       entry.readPong(packet)
       moves.readPong(entry, packet)
+      parts.rosters.readPong(entry, packet)
     }
     if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
     parts.catchUp.readPong(packet, from)
@@ -7551,6 +8259,7 @@ function readPacket(peer, parts, packet, from) {
     moves.readMessage(packet)
   } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
     moves.noteEvent()
+    if (entry) parts.copies.read(packet, entry)
   } else if (type === JOIN) {
     partners.expireDeadPath(packet)
   }
@@ -7573,6 +8282,7 @@ function startChecks(parts) {
     () => members.check(),
     () => parts.direct.check(),
     () => moves.check(),
+    () => parts.beats.check(),
     () => parts.largeEvents.check(),
     () => parts.largeMessages.check(),
     () => parts.catchUp.check(),
