@@ -200,6 +200,7 @@ class Mishaps:
     sender_closed: list[Span]
     receiver_closed: list[Span]
     cuts: list[Span]  # of either line, or of the way between them
+    sender_asleep: list[Span]
 
     def excuse(self, message: Message) -> bool:
         """Whether the member that the sender had met has gone, or was cut off for long."""
@@ -209,6 +210,14 @@ class Mishaps:
             if until_s - from_s >= GIVEN_UP_S
         ]
         return overlaps(self.receiver_closed + long_cuts, message.met_s - 1, message.settled_s)
+
+    def forestall_outcome(self, message: Message) -> bool:
+        """Whether the sender has closed while it still waited. A sleep stops that wait."""
+        until_s = message.emitted_s + OUTCOME_S
+        for from_s, woken_s in self.sender_asleep:
+            if message.emitted_s <= from_s <= until_s:
+                until_s += woken_s - from_s
+        return overlaps(self.sender_closed, message.emitted_s, until_s)
 
     def hide_hello(self, message: Message) -> bool:
         """Whether the member was gone or cut off after its `#join`."""
@@ -276,9 +285,7 @@ def judge_outcome(message: Message, has_arrived: bool, mishaps: Mishaps) -> str 
         case "confirmed":
             return None if has_arrived else "is confirmed, but lost"
         case None:
-            until_s = message.emitted_s + OUTCOME_S
-            is_cut_short = overlaps(mishaps.sender_closed, message.emitted_s, until_s)
-            return None if is_cut_short else "has no outcome"
+            return None if mishaps.forestall_outcome(message) else "has no outcome"
         case "undelivered":
             return None if mishaps.excuse(message) else "is undelivered to a member that is there"
         case "unconfirmable" if mishaps.hide_hello(message):

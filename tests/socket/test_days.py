@@ -23,10 +23,10 @@ def mark_long(*seeds):
     return [pytest.param(each, marks=pytest.mark.long) for each in seeds]
 
 
-FIXED_DAYS = [2, 15, 100, 132, 133, 138, *mark_long(508)]
+FIXED_DAYS = [2, 15, 100, 132, 133, *mark_long(138, 508)]
 FIXED_AGED_DAYS = [2, *mark_long(3, 1059, 1092, 2046, 5053)]
-# A full disk, noise with a read-only disk, and a small cache with a stalled disk.
-FIXED_WEEKS = [34, 10, 2]
+# A full disk; a small cache and a stalled disk; noise, a read-only disk and a newcomer; a cut link.
+FIXED_WEEKS = [34, 2, 10, 30, *mark_long(19, 25, 49)]
 
 
 def assert_good_day(model, kind, seed):
