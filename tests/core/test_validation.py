@@ -267,7 +267,8 @@ def test_two_nodes_send_back_their_cookies() -> None:
     pair.put(pair.one, [b"1", b"2"])
     pair.advance(2 * KEEP_ALIVE)
     assert pair.caches()[0] == pair.caches()[1] != set()
-    shown = {sync.frame["clock"] for sync in only(pair.traffic, codec.SYNC)}
+    syncs = (item.frame for item in only(pair.traffic, codec.SYNC))
+    shown = {sync["clock"] for sync in syncs if sync["hops"] == 0}  # a copy keeps its own clock
     assert len(shown) == 2
     assert 1 not in shown
     assert {world.count("drop_forged") for world in pair.worlds} == {0}
