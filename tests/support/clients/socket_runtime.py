@@ -74,9 +74,9 @@ def minify(folder):
     (folder / MODULE.name).unlink()
 
 
-def build(namespace, folder, source, is_minified):
+def build(namespace, folder, source, is_minified, identifier=IDENTIFIER):
     """Returns the executable. The wrapper of ssc would first run its installer."""
-    (folder / "socket.ini").write_text(SETTINGS)
+    (folder / "socket.ini").write_text(SETTINGS.replace(IDENTIFIER, identifier))
     (folder / "src").mkdir(exist_ok=True)
     (folder / "src/index.html").write_text(HTML)
     (folder / "src/index.js").write_text(source)

@@ -11,6 +11,9 @@ const PAUSED = 'paused'
 const UNREACHABLE_CAUSES =
   'Check that the server runs, that its firewall admits both UDP ports, that this network has ' +
   'IPv4 and allows UDP, and that the server has not blocked this address. It keeps trying.'
+const LATER_WINDOW_CAUSE =
+  'On Linux, the Socket runtime gives UDP only to its first window, so call connect() there. ' +
+  'On other systems, the cause is the server or the network.'
 
 /** @type {(core: Core, entries: Entry[]) => void} */
 export function superviseDiscovery(core, entries) {
@@ -119,7 +122,11 @@ export function reportFailedStart(core, entries) {
     isDone = true
     const faults = new Set(entries.filter(entry => isSilent(core, entry)).map(describeSilence))
     const found = [...faults].join(', ') || 'NAT discovery does not finish'
-    const text = `the program cannot start (unreachable): ${found}. ${UNREACHABLE_CAUSES}`
+    const isLaterWindow = globalThis.__args?.index > 0
+    const causes = isLaterWindow
+      ? `${LATER_WINDOW_CAUSE} ${UNREACHABLE_CAUSES}`
+      : UNREACHABLE_CAUSES
+    const text = `the program cannot start (unreachable): ${found}. ${causes}`
     reportError(core, text, { code: 'unreachable' })
   }
 }
