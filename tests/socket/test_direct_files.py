@@ -100,7 +100,7 @@ def test_emits_for_a_silent_member_do_not_wait_and_an_overflow_is_reported(model
 def test_silent_members_give_way_when_all_queues_together_are_full(model):
     """Nine queues of 21 MB fit, until the one member that responds gets as much."""
     script = """
-    at(20, async () => {
+    at(30, async () => {
       const file = 'x'.repeat(8_000_000)
       for (const member of room.peers.values()) member.emit('told', 'first')
       await sleep(5)
@@ -113,7 +113,7 @@ def test_silent_members_give_way_when_all_queues_together_are_full(model):
     let witness
     room.on('#join', member => {
       member.on('witness', () => (witness = member))
-      if (device.address === '198.18.100.101') member.emit('witness', 'me')
+      if (device.address === '198.18.101.100') member.emit('witness', 'me')
     })"""
     quits = [disrupt("restart", 15, FOR_EVER_S, member) for member in range(2, 11)]
 
