@@ -7,7 +7,14 @@ import pytest
 
 from tests.support.base.coroutines import asynchronous
 from tests.support.clients.devices import RUNTIME, Device, fetch_entries
-from tests.support.clients.socket_runtime import FIRST_PROGRAM, fill_in_sample, needs_runtime
+from tests.support.clients.manual import blocks
+from tests.support.clients.socket_runtime import (
+    FIRST_PROGRAM,
+    HELLO,
+    PAGE,
+    fill_in_sample,
+    needs_runtime,
+)
 from tests.support.lab.fixtures import laboratory
 from tests.support.lab.nat import NatKind
 from tests.support.lab.scene import Scene
@@ -98,3 +105,35 @@ async def test_a_chat_has_a_lobby_private_rooms_and_pictures(laboratory):
         await ann.wait_for("the lobby has 1 left")
         for device in ann, bob:
             assert len(re.findall("got (the news|a whisper|caf)", device.output)) == 6
+
+
+@asynchronous
+async def test_a_user_with_lasting_keys_gets_a_command_and_a_title(laboratory):
+    headings = "Two users on one device", "Commands", "The latest value"
+    log_in, command, title = (blocks(PAGE, "js", heading)[0] for heading in headings)
+    door = f"""
+    import {{ Buffer }} from 'socket:buffer'
+    import {{ Encryption, sha256 }} from 'socket:network'
+    import {{ connect }} from './socket-relay.js'
+    const clusterId = await sha256('hello', {{ bytes: true }})
+    const OWNER = Buffer.from((await Encryption.createKeyPair('owner')).publicKey).toString('hex')
+    const unlock = door => console.log(`unlocks ${{door}}`)
+    {log_in}
+    const peer = await logIn('ann')
+    const room = await peer.subcluster({{ sharedKey: await Encryption.createSharedKey(SECRET) }})
+    {command}{title}
+    room.on('title', () => console.log(`shows ${{title.text}}`))"""
+    owner = HELLO.replace("createKeyPair()", "createKeyPair('owner')")
+    owner += """
+    peer.on('#ready', () => {
+      room.emit('open', { door: 'front', id: 1, end: Date.now() + 600_000 })
+      room.emit('title', { text: 'news', time: 1 })
+    })"""
+
+    async with Scene() as scene:
+        entries = await start_server(scene)
+        Device(scene).run(STABLE, fill_in_sample(entries, owner))
+        device = Device(scene).run(RUNTIME, fill_in_sample(entries, door))
+
+        await device.wait_for("unlocks front")
+        await device.wait_for("shows news")
