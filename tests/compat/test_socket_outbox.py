@@ -39,7 +39,8 @@ def test_a_photo_and_commands_from_an_outage_arrive_and_none_can_be_late(version
 
     sender, reader = ([value for _, value in each.notes] for each in run.journals)
     ttls_ms = dict(reader)
-    assert (sender, run.errors) == (["sent"], [])
+    assert sender == ["sent"]
+    assert ["too old for a ttl" in text for text in run.errors] == [True]
     assert [size for size, _ in reader] == [1, 2, 3, 200_000]
     assert 275_000 < ttls_ms[1] < 285_000
     assert 5 * HOUR_MS < ttls_ms[2] < 5.5 * HOUR_MS

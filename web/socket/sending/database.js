@@ -58,7 +58,11 @@ export class Database {
   }
 }
 
-/** @type {(mode: IDBTransactionMode, ask: (table: IDBObjectStore) => IDBRequest) => Promise<any>} */
+/**
+ * @param {IDBTransactionMode} mode
+ * @param {(table: IDBObjectStore) => IDBRequest} ask
+ * @returns {Promise<any>}
+ */
 async function transact(mode, ask) {
   const connection = await openDatabase()
   try {

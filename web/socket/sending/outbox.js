@@ -30,7 +30,7 @@ const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
 const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
 const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
-const LATE_EVENT = 'the ttl of a stored event has passed before a server confirmed it.'
+const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not have arrived.'
 const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
 
 export class Outbox {
