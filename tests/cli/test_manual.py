@@ -23,7 +23,10 @@ DOCUMENTS = {
     if path.name != "CHANGELOG.md"
 }
 URL = "http://127.0.0.1:3516"
-FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "srpnode/peer", "web", "web/src")]
+FOLDERS = [
+    ROOT / name
+    for name in (".", "tests", "srpnode", "srpnode/peer", "web", "web/src", "web/socket")
+]
 
 
 def find_commands(text: str) -> Iterator[str]:
