@@ -471,10 +471,11 @@ def test_a_program_gets_the_notice_if_a_full_cache_has_evicted_its_events(model)
 
 
 def test_a_program_that_is_there_gets_no_notice_of_evictions_or_a_lost_cache(model):
+    """A server that has just started would judge the first visit only at the next heartbeat."""
     talk = Population([PHONE] * 2, every_s=0.5, turns_per_publish=1, arrival_s=1, length_s=100)
-    cores = AgedServers(AccessSettings(), {70: RESTART}, 16_384)
+    cores = AgedServers(AccessSettings(), {127: RESTART}, 16_384)
 
-    run = model.run(talk, 1, module=MODULE, habit=AS_ADVISED, cores=cores)
+    run = model.run(replace(talk, uptime_s=60), 1, module=MODULE, habit=AS_ADVISED, cores=cores)
 
     assert list_codes(run) == [[], []]
 
