@@ -34,6 +34,8 @@ typedef struct srp_misdating {
 /* The owner starts the times, which are seconds of the monotonic clock. */
 typedef struct srp_losses {
     srp_loss *place;
+    /* The same without the packets that were fetched from a linked server. It is not saved. */
+    srp_loss *own_place;
     uint32_t anywhere_s;        /* the newest arrival among lost packets of unknown rooms */
     uint32_t noted_from_s;      /* the places know nothing of earlier losses */
     uint32_t unnoted_evicted_s; /* the newest arrival among the packets evicted before that */
@@ -63,12 +65,11 @@ static inline srp_loss *srp_loss_of(const srp_losses *t, const uint8_t *data)
 }
 
 /* Notes that a packet is gone from left_s on. That is no loss if its own ttl has ended by then. */
-static inline void srp_note_loss(srp_losses *t, const uint8_t *data, uint32_t arrived_s,
+static inline void srp_note_loss(srp_loss *loss, const uint8_t *data, uint32_t arrived_s,
                                  uint32_t left_s)
 {
     const uint32_t ttl_ms = srp_get32(data + SRP_TTL_OFFSET);
     const uint32_t deadline_s = arrived_s + ttl_ms / 1000u;
-    srp_loss *loss = srp_loss_of(t, data);
     if (!srp_is_own_ttl(ttl_ms)) {
         srp_raise_time(&loss->lasting_s, SRP_LOSS_EPOCH_S + arrived_s);
     } else if ((int32_t)(deadline_s - left_s) > 0) {

@@ -267,6 +267,24 @@ def test_a_reader_that_stays_gets_the_events_behind_its_cursor():
     assert reader.walk(b) == tags(ids + recent)
 
 
+def test_a_reader_that_stays_gets_retained_events_beside_a_short_cache_ttl():
+    application = Application("board", cluster_id=CLUSTER.hex(), cache_retention="1d")
+    net = Network()
+    a, b = (net.add_server(application, cache_ttl=600) for _ in range(2))
+    net.link_all()
+    net.run(40)
+    reader = regular(net, b)
+    cut(net)
+    ids = post(net, a, 20)
+    net.skip(1200)
+    recent = post(net, b, 1)
+    assert reader.walk(b) == tags(recent)
+
+    mend(net)
+
+    assert reader.walk(b) == tags(ids + recent)
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_reader_that_leaves_amid_its_walk_skips_no_late_event(restarts):
     net, a, b = linked(None, None)
@@ -306,7 +324,9 @@ def test_only_the_readers_of_a_room_that_noise_has_shortened_get_the_notice(fill
     assert (set(noisy.visit(b)) & set(tags(lost)), noisy.is_told) == (set(), True)
 
 
-def test_the_notice_for_what_the_source_has_evicted_outlasts_a_crash():
+def linked_with_disk():
+    """A small server, and one with a single identity and a cache file."""
+
     def read_time():
         return START_MS + net.now_us // 1000, net.now_us + BOOT_US
 
@@ -320,17 +340,109 @@ def test_the_notice_for_what_the_source_has_evicted_outlasts_a_crash():
     b = net.add_server(ports=[3511], make_core=make_saving_core)
     net.link_all()
     net.run(40)
+    return net, a, b, disk
+
+
+def crash(net, server, disk):
+    disk.file.save_all()
+    disk.crash()
+    server.crash()
+    net.run(60)
+
+
+@pytest.mark.parametrize("crashes", [1, 2])
+def test_a_crash_during_the_cut_does_not_hide_what_the_source_has_evicted(crashes):
+    net, a, b, disk = linked_with_disk()
+    post(net, a, 1000)
+    net.run(200)
+    earlier, noisy = regular(net, b, SUB), regular(net, b, NOISY)
+    newcomer = Reader(net)
+    cut(net)
+    post(net, a, 1000, **NOISE)
+    net.run(200)
+    for _ in range(crashes):
+        post(net, b, 1)
+        crash(net, b, disk)
+
+    mend(net)
+
+    for reader in (earlier, newcomer, noisy):
+        reader.visit(b)
+    assert (earlier.is_told, newcomer.is_told, noisy.is_told) == (False, False, True)
+
+
+def is_listing(data):
+    return data[4] == codec.SYNC and codec.decode(data)["usr1"] == b"\7"
+
+
+def test_what_a_small_server_loses_of_our_own_packets_alarms_none_of_our_readers():
+    net, large, small = linked(None, SMALL_BYTES)
+    reader, newcomer = regular(net, large), Reader(net)
+    cut(net)
+    ids = post(net, large, 1000)
+    net.skip(HOUR)
+    net.alter = lambda source, _to, data: (
+        None if source in small.endpoints and is_listing(data) else data
+    )
+    mend(net)  # the small server reads first
+
+    net.alter = lambda _source, _to, data: data
+    net.run(60)
+
+    assert (reader.visit(large), newcomer.visit(large)) == (tags(ids), tags(ids))
+    assert (reader.is_told, newcomer.is_told) == (False, False)
+
+
+def test_a_reader_skips_nothing_while_the_other_server_has_yet_to_find_ours():
+    net, a, b = linked(None, None)
+    post(net, b, 1, **NOISE)
+    reader = regular(net, b)
+    cut(net)
+    ids = post(net, a, 20)
+    net.skip(DAY)
+    for at in b.endpoints:  # as after a restart during the cut
+        a.unlink(at)
+    b.restart()
+    net.skip(HOUR)
+    net.loss = 0
+    net.run(70)
+    assert reader.visit(b) == []
+
+    a.link(b)
+    mend(net)
+
+    assert reader.visit(b) == tags(ids)
+
+
+def test_a_cut_does_not_count_as_time_in_which_the_other_server_has_removed_us():
+    net, a, b = linked(None, None)
+    reader = regular(net, b)
+    for at in b.endpoints:  # as after a restart
+        a.unlink(at)
+    net.run(70)
+    cut(net)
+    ids = post(net, a, 20)
+    net.skip(DAY)
+    net.loss = 0
+    net.run(70)
+    assert reader.visit(b) == []
+
+    a.link(b)
+    mend(net)
+
+    assert reader.visit(b) == tags(ids)
+
+
+def test_the_notice_for_what_the_source_has_evicted_outlasts_a_crash():
+    net, a, b, disk = linked_with_disk()
     noisy = regular(net, b, NOISY)
     cut(net)
     post(net, a, 1000, **NOISE)
     net.run(200)
     post(net, a, 1)
     mend(net)
-    disk.file.save_all()
 
-    disk.crash()
-    b.crash()
-    net.run(60)
+    crash(net, b, disk)
 
     noisy.visit(b)
     assert noisy.is_told

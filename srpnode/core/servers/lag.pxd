@@ -21,8 +21,12 @@ cdef enum:
     LATE_S = 3600               # an older packet may expire before a reader's next walk
 
 cdef inline bint is_unknown(const Link *link) noexcept nogil:
-    """We do not know for how long this link was cut before our start."""
-    return link.peer != 0 and link.stage < links.FETCHED
+    """We do not know for how long this link was cut before our start.
+
+    A source that has restarted too compares summaries until it has found us, and is read then.
+    """
+    cdef bint may_find_us = link.stage > links.FETCHED and link.is_followed
+    return link.peer != 0 and (link.stage < links.FETCHED or may_find_us)
 
 cdef inline uint32_t unread_s(const State *s) noexcept nogil:
     """The age of the oldest packet that some link may yet bring. 0 if all are sound."""
@@ -85,7 +89,7 @@ cdef inline uint32_t hold_read_s(const State *s, uint32_t entry, uint32_t since_
 # --- cursors ---
 
 cdef inline void note_fetched(State *s, uint32_t age_s) noexcept nogil:
-    s.refill.has_late_packets |= age_s > LATE_S
+    s.refill.has_late_packets |= age_s > min(<uint32_t>LATE_S, s.publish.ttl_s // 2)
 
 cdef inline void end_reading(State *s) noexcept nogil:
     """A room's expired packets precede its current ones, so late ones lie behind the cursors."""

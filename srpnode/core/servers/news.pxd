@@ -12,6 +12,7 @@ from libc.stdint cimport int64_t
 
 from srpnode.core cimport state
 from srpnode.core.access cimport verdicts
+from srpnode.core.contact cimport validation
 from srpnode.core.servers cimport links
 from srpnode.core.state cimport Link, Packet, State
 
@@ -29,6 +30,11 @@ cdef inline void note_pong(State *s, Link *link, const Packet *pong) noexcept no
         and (link.unlisted_us == 0 or s.now.us - link.unlisted_us < UNLISTED_US)
     if links.has_news(link):
         state.wake(s, state.REFILL, max(link.due_us, s.now.us))
+
+cdef inline void review_silence(State *s, Link *link) noexcept nogil:
+    """A source cannot validate us during a cut, so its time for that begins anew."""
+    if link.is_followed and not validation.is_responsive(s, links.peer_of(s, link)):
+        link.unlisted_us = 0
 
 cdef inline void note_complete(State *s, Link *link) noexcept nogil:
     """A reading has reached the end, and has skipped no packet."""
