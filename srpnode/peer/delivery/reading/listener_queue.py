@@ -62,6 +62,7 @@ class ListenerQueue:
 
     waiters       are checked when the listeners have ended their work on an event
     received      the number of messages that have entered the backlog
+    missed        the messages up to this number arrived during the catch-up after an absence
     on_progress   is called when has_finished() may have changed
     """
 
@@ -69,6 +70,7 @@ class ListenerQueue:
         self.backlog: deque[Message] = deque()
         self.waiters = Waiters()
         self.received = 0
+        self.missed = 0
         self.on_progress: Callable[[], None] = lambda: None
         self.hints = Hints(room)
         self.handed_over = HandedOver(room.listeners.runner)
@@ -118,10 +120,18 @@ class ListenerQueue:
         must_wait = Listeners.is_busy if self.is_full else Listeners.is_behind
         if any(each and must_wait(each.listeners, message.event_id) for each in receivers):
             return False
+        if self._would_drop_missed(message):
+            return False
         self._bytes -= len(message)
         self.deliver(self.backlog.popleft())
         self.on_progress()
         return True
+
+    def _would_drop_missed(self, message: Message) -> bool:
+        """The events of days arrive within seconds, which would overflow a slow loop."""
+        if self.is_full or self.has_finished(self.missed):
+            return False
+        return self._room.listeners.has_full_loop(message.event_id)
 
     def deliver(self, message: Message) -> None:
         if message.peer_id:

@@ -38,6 +38,8 @@ class Resumption:
 
     def note_reading(self, reading: Reading) -> None:
         room = self._room
+        if self.visit.was_away:
+            self._queue.missed = self._queue.received
         if self.visit.note_reading(reading, self._queue.received, monotonic()):
             room.listeners.warn(MISSED, "events_missed", [])
         room.packer.oldest_tag_s = self.visit.oldest_tag_s

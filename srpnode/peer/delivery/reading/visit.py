@@ -53,6 +53,7 @@ class Visit:
     """The times of one room. No I/O.
 
     oldest_tag_s    a tag from this time on is valid at any age. 0: none is
+    was_away        no node has been read to its end since the start, or since an outage
     """
 
     def __init__(self, saved: Times, save: Callable[[Times], None]) -> None:
@@ -61,12 +62,12 @@ class Visit:
         self._save = save
         self._latest = saved
         self._unsaved: list[Unsaved] = []  # the oldest and the newest
-        self._was_away = True
+        self.was_away = True
         self._has_reported = False
         self._tags_moved_s: float | None = None
 
     def note_offline(self) -> None:
-        self._was_away = True
+        self.was_away = True
 
     def note_reading(self, reading: Reading, received: int, now_s: float) -> bool:
         """Returns whether to tell the application that it has missed events."""
@@ -79,11 +80,11 @@ class Visit:
         if reading.has_more and reading.read_s < latest.read_s:  # the other node was further
             return False
         self._move_oldest_tag(now_s)
-        self._was_away |= reading.read_s - latest.read_s > ABSENCE_S
-        has_gap = self._was_away and 0 < latest.read_s < reading.reach_s
+        self.was_away |= reading.read_s - latest.read_s > ABSENCE_S
+        has_gap = self.was_away and 0 < latest.read_s < reading.reach_s
         is_news = has_gap and not self._has_reported
         self._has_reported = reading.has_more and (self._has_reported or has_gap)
-        self._was_away &= reading.has_more
+        self.was_away &= reading.has_more
         self._latest = Times(reading.since_s, reading.read_s)
         self._unsaved[1:] = [Unsaved(self._latest, received)]
         if self.saved.since_s == 0:
