@@ -6,7 +6,7 @@
 import { readUint, toBytes, toHex } from '../base/bytes.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { KEEP_ALIVE, KEPT_ALIVE } from '../wire/keepalive.js'
-import { SYNC, TTL_MS, decode, withTtl } from '../wire/packet.js'
+import { DEFAULT_TTL_MIN_MS, SYNC, TTL_MS, decode, isDefaultTtl, withTtl } from '../wire/packet.js'
 import { METERED, SERVED } from '../wire/pathwire.js'
 import { decodeSummary, encodeSummary, summarize } from '../wire/summary.js'
 import { STATES } from './lists.js'
@@ -264,7 +264,10 @@ export class Sync {
     const now = this.core.clock.now()
     return (this.core.cache.byId.get(id) ?? []).every(({ datagram, expiresMs }) => {
       if (!this.allowPacket(peer)) return false
-      this.core.send(peer, withTtl(datagram, expiresMs - now))
+      // A node would take the time that is left for the sender's deadline.
+      const keepsDefault = peer.isIndexed && isDefaultTtl(decode(datagram).ttl)
+      const leastMs = keepsDefault ? DEFAULT_TTL_MIN_MS : 0
+      this.core.send(peer, withTtl(datagram, Math.max(expiresMs - now, leastMs)))
       return true
     })
   }

@@ -15,6 +15,7 @@ export const SYNC = 7
 export const QUERY = 8
 
 export const TTL_MS = 21_600_000
+export const DEFAULT_TTL_MIN_MS = 19_800_000 // from 5.5 hours up to TTL_MS, a node sees no deadline
 export const HOPS_MAX = 16
 export const MESSAGE_BYTES_MAX = 1024
 
@@ -155,6 +156,9 @@ export function withTtl(datagram, ttl) {
   new DataView(copy.buffer).setUint32(TTL_AT, Math.max(1, Math.round(ttl)))
   return copy
 }
+
+/** @param {number} ttl  milliseconds */
+export const isDefaultTtl = ttl => ttl >= DEFAULT_TTL_MIN_MS && ttl <= TTL_MS
 
 /**
  * What makes two packets the same: type, index and all fields, but not what relays change.
