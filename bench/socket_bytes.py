@@ -52,7 +52,10 @@ def make_scenes(users: int, minutes: int) -> dict[str, Population]:
     many_rooms = [f"room {number}" for number in range(40)]
     trio = [Member(each.nat, many_rooms) for each in small.members[:3]]
     restarts = [Disruption("restart", user, SETTLING_S, SETTLING_S + 30) for user in range(users)]
-    crowd = Population([Member(SYMMETRIC)] * 200, every_s=600, turns_per_publish=1, arrival_s=1)
+    # These runs are costly, so each phone speaks only once.
+    crowd = dataclasses.replace(
+        small, members=[Member(SYMMETRIC)] * 200, every_s=200, length_s=200, arrival_s=0.5
+    )
     return {
         "idle": settle(small, is_idle=True),
         "active": settle(small),
@@ -66,8 +69,8 @@ def make_scenes(users: int, minutes: int) -> dict[str, Population]:
             small, disruptions=restarts, length_s=SETTLING_S + VISIT_S, metered_s=VISIT_S
         ),
         "aged": settle(small, aged_hours=12),
-        "room-of-100": settle(crowd, members=crowd.members[:100]),
-        "room-of-200": settle(crowd),
+        "room-of-50": dataclasses.replace(crowd, members=crowd.members[:50]),
+        "room-of-200": crowd,
     }
 
 
@@ -79,12 +82,13 @@ def list_delays_ms(run: Run) -> list[float]:
         for at_ms, way, _, text in journal.sent
         if way == "publish"
     }
-    return [
-        at_ms - sent_ms[text]
-        for journal in run.journals
-        for text, at_ms in zip(journal.received, journal.received_ms, strict=True)
-        if text in sent_ms and journal.is_present(sent_ms[text])
-    ]
+    delays_ms = []
+    for journal in run.journals:
+        arrivals = zip(journal.received, journal.received_ms, strict=True)
+        first_ms = dict(reversed(list(arrivals)))  # a restart brings some events again
+        texts = [text for text in first_ms if text in sent_ms and journal.is_present(sent_ms[text])]
+        delays_ms += [first_ms[text] - sent_ms[text] for text in texts]
+    return delays_ms
 
 
 def describe_paths(run: Run) -> str:
