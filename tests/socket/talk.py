@@ -91,6 +91,7 @@ class Message:
     """A direct message to one member."""
 
     text: str
+    peer_id: str  # a program may draw a new one at each start, and then is another member
     emitted_s: float
     met_s: float  # since when the sender has listed that member
     outcome: str | None = None  # of sent()
@@ -106,7 +107,8 @@ class Talk:
     arrivals: list[dict[str, list[float]]] = field(default_factory=list)  # by member and text
     spoilt: list[tuple[int, Event]] = field(default_factory=list)  # with the receiver
     messages: dict[tuple[int, int], list[Message]] = field(default_factory=dict)  # by pair
-    reports_s: dict[tuple[int, int], list[float]] = field(default_factory=dict)  # of `undelivered`
+    # The times of `undelivered`, by the sender and the peer ID that it names.
+    reports_s: dict[tuple[int, str], list[float]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         journals = self.run.journals
@@ -116,7 +118,7 @@ class Talk:
             for _, peer_id in self._list_notes(journal, "start")
         }
         for pair in itertools.permutations(range(len(journals)), 2):
-            self.messages[pair], self.reports_s[pair] = [], []
+            self.messages[pair] = []
         for number in range(len(journals)):
             self._read_sender(number)
         for number in range(len(journals)):
@@ -130,6 +132,9 @@ class Talk:
         rooms = self.run.journals[member].rooms
         return [each for each in self.events if each.sender != member and each.room in rooms]
 
+    def list_peer_ids(self, member: int) -> list[str]:
+        return [peer_id for peer_id, number in self._numbers.items() if number == member]
+
     def _list_notes(self, journal: Journal, kind: str) -> list[tuple]:
         return [
             (self.count_s(ms), *values) for ms, (name, *values) in journal.notes if name == kind
@@ -141,12 +146,12 @@ class Talk:
         for at_s, text, size, ttl_s in self._list_notes(journal, "event"):
             self.events.append(Event(text, sender, rooms[text], at_s, size, ttl_s))
         for at_s, peer_id in self._list_notes(journal, UNDELIVERED):
-            self.reports_s[sender, self._numbers[peer_id]].append(at_s)
+            self.reports_s.setdefault((sender, peer_id), []).append(at_s)
         messages = {}
         for at_s, text, peer_id, outcome in self._list_notes(journal, "outcome"):
             if outcome == "emitted":
                 met_s = self._find_meeting_s(journal, peer_id, at_s)
-                messages[text, peer_id] = Message(text, at_s, met_s)
+                messages[text, peer_id] = Message(text, peer_id, at_s, met_s)
                 self.messages[sender, self._numbers[peer_id]].append(messages[text, peer_id])
             else:
                 messages[text, peer_id].outcome = outcome
@@ -241,7 +246,9 @@ def judge_direct(
         if order[later.text] < order[earlier.text]:
             yield "a direct message is overtaken", earlier.emitted_s
 
-    yield from judge_reports(messages, talk.reports_s[sender, receiver], mishaps)
+    for peer_id in talk.list_peer_ids(receiver):
+        own = [each for each in messages if each.peer_id == peer_id]
+        yield from judge_reports(own, talk.reports_s.get((sender, peer_id), []), mishaps)
 
 
 def judge_reports(
