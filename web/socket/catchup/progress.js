@@ -36,6 +36,8 @@ export class Progress {
   #timesBefore = new WeakMap()
   /** @type {WeakSet<Unfinished>} */
   #judged = new WeakSet()
+  /** @type {WeakMap<Source, number>} how far we had read, if the source still reached that far */
+  #readS = new WeakMap()
   #hasSkipped = false
   #listedMs = -Infinity
 
@@ -112,6 +114,16 @@ export class Progress {
     return readTimeS(times, 'completeS', this.#skewS) < reachS
   }
 
+  /**
+   * A server that has lost its cache numbers the uploaded packets anew. Our cursor may match one of
+   * them by chance, and would hide those before it. Such a server no longer reaches our last page.
+   * @type {(source: Source, listing: Listing) => void}
+   */
+  #dropStaleCursor(source, { completeS, reachS }) {
+    if (this.#readS.get(source) < reachS) this.#places.get(source).cursor = FIRST_CURSOR
+    this.#readS.set(source, completeS >= reachS ? completeS : Infinity)
+  }
+
   noteSkipped() {
     this.#hasSkipped = true
   }
@@ -124,6 +136,7 @@ export class Progress {
     const place = this.#places.get(source)
     const { cursor, hasMore, completeS, sinceS } = listing
     Object.assign(place, { cursor, movedMs: steadyMs() })
+    this.#dropStaleCursor(source, listing)
     place.isProvisional ||= completeS === 0
     if (place.isProvisional) {
       if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
