@@ -2,7 +2,7 @@
 
 import pytest
 
-from srpnode.core import codec
+from srpnode.core import codec, node
 from tests.support.core.world import CLUSTER, SUB, Peer, World, named, only
 
 POLL, ROSTERS = b"\x14", b"\x15"
@@ -65,6 +65,15 @@ def test_a_poll_shows_nothing_of_a_room_that_the_asker_has_not_joined():
 
     assert poll(world, asker, [named("other"), SUB]) == {0: (NO_MEMBER, {}), 1: (0, {})}
     assert poll(world, asker, [named("other")]) == {0: (NO_MEMBER, {})}
+
+
+def test_a_poll_shows_nothing_of_a_room_that_the_operator_has_blocked_since():
+    world = World()
+    asker, _ = enter(world, 2)
+
+    world.node.run_command(node.RULES, bytearray(node.pack_rules(denied=[SUB[:8]])))
+
+    assert poll(world, asker) == {0: (NO_MEMBER, {})}
 
 
 def test_polls_keep_a_membership_that_would_have_ended():
@@ -137,3 +146,25 @@ def test_an_event_that_misses_a_member_is_unmarked_and_returns_to_its_sender():
 
     assert list(hops.values()) == [2] * 4
     assert sender.endpoint in hops
+
+
+def test_no_copy_is_marked_if_a_limit_refuses_one():
+    world = World()
+    sender, alone = enter(world, 2)
+    for port in range(9000, 9004):
+        world.connect(Device("198.18.3.1", port, subcluster=SUB))
+    world.node.set_limits(address_out_bytes_per_second=2000)
+    world.pass_time(2)
+
+    events = [list_hops(world, sender, bytes([number]) * 300) for number in range(3)]
+
+    missed = next(hops for hops in events if sum(at == "198.18.3.1" for at, _ in hops) < 4)
+    assert missed[alone.endpoint] == 2
+
+
+def test_an_event_returns_to_a_sender_whose_membership_a_restart_has_ended():
+    world = World()
+    [sender] = enter(world, 1, subcluster=named("other"))
+    sender.subcluster = SUB
+
+    assert list_hops(world, sender) == {sender.endpoint: 2}

@@ -90,15 +90,19 @@ cdef inline bint allow_receiver(State *s, const Packet *stream) noexcept nogil:
         i += 1
     return False
 
-cdef inline bint is_cluster_allowed(const State *s, const Packet *packet,
-                                    const uint8_t *cluster) noexcept nogil:
-    """Applies the cluster rules. cluster: the packet's ID, padded to 32 bytes"""
-    cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
-    cdef const uint8_t *room = packet.data + u.at if u.len == 32 else NULL
+cdef inline bint is_room_allowed(const State *s, const Packet *packet, const uint8_t *cluster,
+                                 const uint8_t *room) noexcept nogil:
+    """Applies the cluster rules. The IDs have 32 bytes; room may be NULL."""
     cdef uint32_t rule = cluster_rules.find(&s.rules, cluster, room)
     if rule == cluster_rules.NO_RULE:
         return is_allowed_unless_listed(s, packet)
     return s.rules.cluster_allow[rule]
+
+cdef inline bint is_cluster_allowed(const State *s, const Packet *packet,
+                                    const uint8_t *cluster) noexcept nogil:
+    """The same for a packet's own room. cluster: the packet's ID, padded to 32 bytes"""
+    cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
+    return is_room_allowed(s, packet, cluster, packet.data + u.at if u.len == 32 else NULL)
 
 cdef inline bint is_served(const State *s, const Packet *packet) noexcept nogil:
     """Applies the cluster rules and the sender's token, after membership.find_clusters()."""

@@ -17,31 +17,31 @@ cdef inline bint has_module(const srp.Peer *p) noexcept nogil:
     """The busiest peers are our own clients, and the flags are the cheapest test."""
     return not p.flags & (srp.PEER_SENDS_COOKIE | srp.PEER_INDEXED) and p.is_pulling
 
-cdef inline bint is_complete(State *s, const Packet *packet, uint32_t chosen) noexcept nogil:
-    """chosen: the number of members that get the packet"""
-    cdef uint32_t room = srp.find_cluster(&s.peers, packet.subcluster)
-    if room == srp.NONE:
-        return True
-    if packet.sender != NULL and membership.is_member(s, packet.sender, packet.subcluster):
-        chosen += 1
-    return chosen >= s.peers.cluster[room].members
-
-cdef inline uint8_t *copy_for_module(State *s, const Packet *packet,
-                                     uint32_t chosen) noexcept nogil:
-    """Returns the datagram that all members with the module get."""
-    cdef uint8_t *copy = NULL
-    if not s.is_client and is_complete(s, packet, chosen):
-        copy = output.reserve(s)
-    if copy == NULL:
-        return packet.data
-    srp.memcpy(copy, packet.data, packet.frame.size)
-    srp.put32(copy + srp.HOPS_OFFSET, SERVED_HOPS)
-    output.keep(s, packet.frame.size)
+cdef inline uint8_t *copy_for_module(State *s, const Packet *packet) noexcept nogil:
+    """Returns the datagram that all members with the module share, or NULL for the plain one."""
+    cdef uint8_t *copy = NULL if s.is_client else output.reserve(s)
+    if copy != NULL:
+        srp.memcpy(copy, packet.data, packet.frame.size)
+        output.keep(s, packet.frame.size)
     return copy
 
-cdef inline void tell_sender(State *s, const Packet *packet, uint32_t served) noexcept nogil:
-    """served: the number of members for which no limit has refused the packet"""
-    if not s.is_client and packet.sender != NULL and packet.frame.hops == 1 \
-            and has_module(packet.sender) and packet.frame.index <= pulls.RELAYED_FRAGMENTS \
-            and not is_complete(s, packet, served):
-        output.forward(s, packet.sender, packet)
+cdef inline void report(State *s, const Packet *packet, uint8_t *copy,
+                        uint32_t served) noexcept nogil:
+    """Marks the queued copy, or returns the event to its sender.
+
+    served: the number of members for which no limit has refused the packet
+    """
+    cdef srp.Peer *sender = packet.sender
+    cdef bint is_from_module = not s.is_client and sender != NULL and packet.frame.hops == 1 \
+        and has_module(sender) and packet.frame.index <= pulls.RELAYED_FRAGMENTS
+    if copy == NULL and not is_from_module:
+        return
+    cdef uint32_t room = srp.find_cluster(&s.peers, packet.subcluster)
+    cdef bint is_from_member = sender != NULL and membership.is_member(s, sender, packet.subcluster)
+    cdef bint is_complete = room == srp.NONE \
+        or served + is_from_member >= s.peers.cluster[room].members
+    if is_complete and copy != NULL:
+        srp.put32(copy + srp.HOPS_OFFSET, SERVED_HOPS)
+    # After our restart, the sender's roster lists members that we have forgotten, like the sender.
+    if is_from_module and not (is_complete and is_from_member):
+        output.forward(s, sender, packet)
