@@ -1020,6 +1020,8 @@ class Rosters {
     if (!isRosters(packet)) return onSync(packet, port, address)
     if (!findAt(this.#entries, { address, port })) return
     const { token, rosters } = decodeRosters(packet)
+    // It replaces a pong, without which the peer would discover its NAT anew.
+    if (this.#readers.has(token)) this.#core.lastUpdate = Date.now()
     this.#readers.get(token)?.(rosters)
   }
 }
@@ -1889,9 +1891,13 @@ class Beats {
     )
   }
 
-  /** @type {Wrapper} */
+  /**
+   * A partner may have the endpoint of a linked server, which gets no other heartbeat from us.
+   * @type {Wrapper}
+   */
   skipHeartbeats = async (ping, to, withRetry, fields, socket) => {
-    const isReplaced = to && isHeartbeat(fields) && this.#takesBeats(to)
+    const isReplaced =
+      to && isHeartbeat(fields) && this.#takesBeats(to) && !this.#parts.relays.findLinked(to)
     if (!isReplaced) return ping(to, withRetry, fields, socket)
   }
 
@@ -1899,11 +1905,17 @@ class Beats {
   takeBeats = async (onSync, packet, port, address) => {
     const isBeat = packet.usr1.length === 1 && packet.usr1[0] === BEAT_LABEL
     if (!isBeat) return onSync(packet, port, address)
+    const { core, members } = this.#parts
+    // A program may start again at the same endpoint, with another peer ID.
+    const tag = packet.packetId.toString('hex')
+    const named = core.peers.filter(each => tagOf(each.peerId) === tag)
     /** @type {Partner} */
-    const partner = findAt(this.#parts.core.peers, { address, port })
+    const partner = findAt(named, { address, port })
     if (!partner || partner.indexed) return
+    // Without a ping or a pong for one heartbeat, the peer would discover its NAT anew.
+    core.lastUpdate = partner.lastUpdate = Date.now()
     this.#received.set(partner, { heardMs: steadyMs(), wantsCopies: packet.message[0] === 1 })
-    this.#parts.members.noteAlive(partner.peerId, 0)
+    members.noteAlive(partner.peerId, 0)
   }
 
   /** Runs once a tick. All members beat in the same second, which lets a radio rest. */
@@ -1924,7 +1936,7 @@ class Beats {
       if (OVERDUE_PING_TICKS.includes(overdueTicks)) core.ping(partner, false, { message: {} })
     }
     const due = partners.filter(each => this.#told.get(each) !== isLossy)
-    const beat = due.length > 0 && (await encodeBeat(isLossy))
+    const beat = due.length > 0 && (await encodeBeat(core.peerId, isLossy))
     for (const partner of due) {
       this.#told.set(partner, isLossy)
       core.send(beat, partner.port, partner.address)
@@ -1932,11 +1944,11 @@ class Beats {
   }
 }
 
-/** @type {(wantsCopies: boolean) => Promise<Uint8Array>} */
-function encodeBeat(wantsCopies) {
-  const label = [BEAT_LABEL] // an unset packet ID would become a hash of 32 bytes
+/** @type {(peerId: string, wantsCopies: boolean) => Promise<Uint8Array>} */
+function encodeBeat(peerId, wantsCopies) {
+  const packetId = Buffer.from(tagOf(peerId), 'hex')
   const message = [Number(wantsCopies)]
-  return Packet.encode(new Packet({ type: SYNC, packetId: label, usr1: label, message }))
+  return Packet.encode(new Packet({ type: SYNC, packetId, usr1: [BEAT_LABEL], message }))
 }
 
 // --- paths/partners.js ---
@@ -3626,7 +3638,8 @@ class Arrival {
 // * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
 //
 // A sender cannot know the second in advance. So it holds its copies back, and sends them if the
-// event returns without that mark, or if no server has got it within HOLD_MS.
+// event returns without that mark. After HOLD_MS, it also sends them if no server has got the
+// event, or if the roster is no longer valid, as after a restart of the server.
 
 const SERVED_HOPS = 15 // the mark
 const RELAYED_HOPS = 2 // what such a copy would have had
@@ -3683,17 +3696,16 @@ class Copies {
       this.#servers.delete(packet)
       return mcast(Object.assign(packet, { hops: 0 }), ...rest)
     })
-    core._setTimeout(() => this.#endHold(id), HOLD_MS)
+    core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
     return mcast(packet, ...rest)
   }
 
-  /** @param {string} id */
-  #endHold(id) {
-    const waiting = this.#parts.outbox.find(id)
-    if (waiting && !waiting.hasArrived) {
-      this.#parts.rosters.forget() // so that further events do not wait
-      this.#release(id)
-    }
+  /** @type {(id: string, server: Entry, event: Decoded) => void} */
+  #endHold(id, server, event) {
+    const { outbox, rosters } = this.#parts
+    const waiting = outbox.find(id)
+    if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
+    if (!rosters.find(server, event)?.isWhole) this.#release(id)
     this.#held.delete(id)
   }
 
@@ -3965,6 +3977,7 @@ class Members {
   #vanished = new Map() // its keys are peer IDs
   #repaired = new WeakSet()
   #joinedMs = 0
+  #lookedUpMs = new WeakMap() // by presence
 
   /**
    * @param {Bus} peer
@@ -4176,6 +4189,8 @@ class Members {
     const presence = this.#present.get(packet.message?.requesterPeerId)
     const arrival = presence?.arrivals.get(this.#findRoom(packet))
     if (!arrival) return
+    const followsLookup = steadyMs() < this.#lookedUpMs.get(presence) + OWN_JOIN_MS
+    if (followsLookup) return
     const { address, port } = packet.message
     const earlier = arrival.introductions.get(entry)
     arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
@@ -4188,6 +4203,12 @@ class Members {
     } else if (gapMs < REPEATED_JOIN_MS) {
       presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
     }
+  }
+
+  /** @param {string | undefined} peerId its next introduction is no sign of life */
+  noteLookup(peerId) {
+    const presence = this.#present.get(peerId)
+    if (presence?.itsId) this.#lookedUpMs.set(presence, steadyMs())
   }
 
   /** @returns {string[]} peer IDs */
@@ -4358,6 +4379,11 @@ class Moves {
     if (address !== this.#core.address) discoverAgain(this.#core)
     Object.assign(this.#core, { address, port })
     for (const entry of this.#entries) entry.verdict.needsJoin = true
+    // A linked server that lists our old endpoint would not pass our joins on to its members.
+    for (const server of this.#relays.listLinked()) {
+      const message = { natType: this.#core.natType, isConnection: true }
+      this.#core.ping(server, false, { message })
+    }
     this.#relays.forgetSigns()
     this.#useRelay()
   }
@@ -4619,6 +4645,7 @@ class Routine {
   #unsettle(room) {
     const { core, rosters } = this.#parts
     const isPlanned = this.#awaiting.size > 0
+    rosters.forget() // a server may have restarted, and then reaches fewer members
     room.unsettledUntil = this.#heartbeats + UNSETTLED_HEARTBEATS
     this.#awaiting.add(room)
     if (isPlanned) return
@@ -4640,7 +4667,7 @@ class Routine {
 
   /** @type {(room: RoomRoutine, sendJoin?: false | (() => unknown)) => void} if its join is held */
   #followRosters(room, sendJoin) {
-    const { core, rosters } = this.#parts
+    const { core, members, rosters } = this.#parts
     if (core.closing) return
     const found = new Map(rosters.listPolled().map(each => [each, rosters.find(each, room.join)]))
     const met = this.#listMet(room)
@@ -4649,7 +4676,10 @@ class Routine {
       if (!roster) continue
       this.#noteMembers(entry, roster, met)
       const wanted = this.#listWanted(roster, met).filter(tag => !asked.has(tag))
-      for (const tag of wanted) asked.add(tag)
+      for (const tag of wanted) {
+        asked.add(tag)
+        members.noteLookup(met.get(tag))
+      }
       for (const tags of splitInto(wanted, TAGS_PER_LOOKUP)) {
         this.#send(encodeLookup(room.join, tags), entry)
       }
@@ -4666,10 +4696,17 @@ class Routine {
     this.#parts.core.send(await data, entry.port, entry.address)
   }
 
-  /** @type {(room: RoomRoutine) => Map<string, string>} the peer IDs, by tag */
+  /**
+   * Returns the peer IDs, by tag. A tag that two members share has no ID, so the joins go on.
+   * @type {(room: RoomRoutine) => Map<string, string | undefined>}
+   */
   #listMet({ join }) {
-    const met = this.#parts.members.listMet(Buffer.from(join.subclusterId).toString('base64'))
-    return new Map(met.map(peerId => [tagOf(peerId), peerId]))
+    const met = new Map()
+    const room = Buffer.from(join.subclusterId).toString('base64')
+    for (const peerId of this.#parts.members.listMet(room)) {
+      met.set(tagOf(peerId), met.has(tagOf(peerId)) ? undefined : peerId)
+    }
+    return met
   }
 
   /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
@@ -4697,8 +4734,9 @@ class Routine {
       if (partner && mayStayRelayed && !this.#isDirect(peerId)) relayed.push(partner)
     }
     // rc.8 would remove these partners, and tell the program. 0.5.4 does so to punch again.
+    const isRc8 = Boolean(core.dgram)
     const keepListed = () => relayed.forEach(partner => (partner.lastUpdate = Date.now()))
-    if (core.dgram && relayed.length > 0) core._setTimeout(keepListed, RELISTING_MS)
+    if (isRc8 && relayed.length > 0) core._setTimeout(keepListed, RELISTING_MS)
   }
 
   /** @type {(roster: Roster, met: Map<string, string>) => string[]} */

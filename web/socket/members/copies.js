@@ -7,7 +7,8 @@
 // * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
 //
 // A sender cannot know the second in advance. So it holds its copies back, and sends them if the
-// event returns without that mark, or if no server has got it within HOLD_MS.
+// event returns without that mark. After HOLD_MS, it also sends them if no server has got the
+// event, or if the roster is no longer valid, as after a restart of the server.
 
 import { PUBLISH, TICK_MS } from '../base/base.js'
 import { shortenId } from '../base/saved.js'
@@ -69,17 +70,16 @@ export class Copies {
       this.#servers.delete(packet)
       return mcast(Object.assign(packet, { hops: 0 }), ...rest)
     })
-    core._setTimeout(() => this.#endHold(id), HOLD_MS)
+    core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
     return mcast(packet, ...rest)
   }
 
-  /** @param {string} id */
-  #endHold(id) {
-    const waiting = this.#parts.outbox.find(id)
-    if (waiting && !waiting.hasArrived) {
-      this.#parts.rosters.forget() // so that further events do not wait
-      this.#release(id)
-    }
+  /** @type {(id: string, server: Entry, event: Decoded) => void} */
+  #endHold(id, server, event) {
+    const { outbox, rosters } = this.#parts
+    const waiting = outbox.find(id)
+    if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
+    if (!rosters.find(server, event)?.isWhole) this.#release(id)
     this.#held.delete(id)
   }
 

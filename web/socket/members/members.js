@@ -55,6 +55,7 @@ export class Members {
   #vanished = new Map() // its keys are peer IDs
   #repaired = new WeakSet()
   #joinedMs = 0
+  #lookedUpMs = new WeakMap() // by presence
 
   /**
    * @param {Bus} peer
@@ -266,6 +267,8 @@ export class Members {
     const presence = this.#present.get(packet.message?.requesterPeerId)
     const arrival = presence?.arrivals.get(this.#findRoom(packet))
     if (!arrival) return
+    const followsLookup = steadyMs() < this.#lookedUpMs.get(presence) + OWN_JOIN_MS
+    if (followsLookup) return
     const { address, port } = packet.message
     const earlier = arrival.introductions.get(entry)
     arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
@@ -278,6 +281,12 @@ export class Members {
     } else if (gapMs < REPEATED_JOIN_MS) {
       presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
     }
+  }
+
+  /** @param {string | undefined} peerId its next introduction is no sign of life */
+  noteLookup(peerId) {
+    const presence = this.#present.get(peerId)
+    if (presence?.itsId) this.#lookedUpMs.set(presence, steadyMs())
   }
 
   /** @returns {string[]} peer IDs */

@@ -91,6 +91,11 @@ export class Moves {
     if (address !== this.#core.address) discoverAgain(this.#core)
     Object.assign(this.#core, { address, port })
     for (const entry of this.#entries) entry.verdict.needsJoin = true
+    // A linked server that lists our old endpoint would not pass our joins on to its members.
+    for (const server of this.#relays.listLinked()) {
+      const message = { natType: this.#core.natType, isConnection: true }
+      this.#core.ping(server, false, { message })
+    }
     this.#relays.forgetSigns()
     this.#useRelay()
   }

@@ -90,6 +90,7 @@ export class Routine {
   #unsettle(room) {
     const { core, rosters } = this.#parts
     const isPlanned = this.#awaiting.size > 0
+    rosters.forget() // a server may have restarted, and then reaches fewer members
     room.unsettledUntil = this.#heartbeats + UNSETTLED_HEARTBEATS
     this.#awaiting.add(room)
     if (isPlanned) return
@@ -111,7 +112,7 @@ export class Routine {
 
   /** @type {(room: RoomRoutine, sendJoin?: false | (() => unknown)) => void} if its join is held */
   #followRosters(room, sendJoin) {
-    const { core, rosters } = this.#parts
+    const { core, members, rosters } = this.#parts
     if (core.closing) return
     const found = new Map(rosters.listPolled().map(each => [each, rosters.find(each, room.join)]))
     const met = this.#listMet(room)
@@ -120,7 +121,10 @@ export class Routine {
       if (!roster) continue
       this.#noteMembers(entry, roster, met)
       const wanted = this.#listWanted(roster, met).filter(tag => !asked.has(tag))
-      for (const tag of wanted) asked.add(tag)
+      for (const tag of wanted) {
+        asked.add(tag)
+        members.noteLookup(met.get(tag))
+      }
       for (const tags of splitInto(wanted, TAGS_PER_LOOKUP)) {
         this.#send(encodeLookup(room.join, tags), entry)
       }
@@ -137,10 +141,17 @@ export class Routine {
     this.#parts.core.send(await data, entry.port, entry.address)
   }
 
-  /** @type {(room: RoomRoutine) => Map<string, string>} the peer IDs, by tag */
+  /**
+   * Returns the peer IDs, by tag. A tag that two members share has no ID, so the joins go on.
+   * @type {(room: RoomRoutine) => Map<string, string | undefined>}
+   */
   #listMet({ join }) {
-    const met = this.#parts.members.listMet(Buffer.from(join.subclusterId).toString('base64'))
-    return new Map(met.map(peerId => [tagOf(peerId), peerId]))
+    const met = new Map()
+    const room = Buffer.from(join.subclusterId).toString('base64')
+    for (const peerId of this.#parts.members.listMet(room)) {
+      met.set(tagOf(peerId), met.has(tagOf(peerId)) ? undefined : peerId)
+    }
+    return met
   }
 
   /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
@@ -168,8 +179,9 @@ export class Routine {
       if (partner && mayStayRelayed && !this.#isDirect(peerId)) relayed.push(partner)
     }
     // rc.8 would remove these partners, and tell the program. 0.5.4 does so to punch again.
+    const isRc8 = Boolean(core.dgram)
     const keepListed = () => relayed.forEach(partner => (partner.lastUpdate = Date.now()))
-    if (core.dgram && relayed.length > 0) core._setTimeout(keepListed, RELISTING_MS)
+    if (isRc8 && relayed.length > 0) core._setTimeout(keepListed, RELISTING_MS)
   }
 
   /** @type {(roster: Roster, met: Map<string, string>) => string[]} */

@@ -6,8 +6,10 @@
 //
 // A beat also says whether its sender wants the members' copies of events (copies.js).
 
+import { Buffer } from 'socket:buffer'
 import { NAT, Packet } from 'socket:network'
 import { SYNC, TICK_MS, findAt, isHeartbeat, isOnline, steadyMs } from '../base/base.js'
+import { tagOf } from '../servers/polls.js'
 
 const BEAT_LABEL = 22 // in `usr1`
 const BEAT_SHARE = 5 / 6 // of a heartbeat, after which the peer removes a silent partner
@@ -48,9 +50,13 @@ export class Beats {
     )
   }
 
-  /** @type {Wrapper} */
+  /**
+   * A partner may have the endpoint of a linked server, which gets no other heartbeat from us.
+   * @type {Wrapper}
+   */
   skipHeartbeats = async (ping, to, withRetry, fields, socket) => {
-    const isReplaced = to && isHeartbeat(fields) && this.#takesBeats(to)
+    const isReplaced =
+      to && isHeartbeat(fields) && this.#takesBeats(to) && !this.#parts.relays.findLinked(to)
     if (!isReplaced) return ping(to, withRetry, fields, socket)
   }
 
@@ -58,11 +64,17 @@ export class Beats {
   takeBeats = async (onSync, packet, port, address) => {
     const isBeat = packet.usr1.length === 1 && packet.usr1[0] === BEAT_LABEL
     if (!isBeat) return onSync(packet, port, address)
+    const { core, members } = this.#parts
+    // A program may start again at the same endpoint, with another peer ID.
+    const tag = packet.packetId.toString('hex')
+    const named = core.peers.filter(each => tagOf(each.peerId) === tag)
     /** @type {Partner} */
-    const partner = findAt(this.#parts.core.peers, { address, port })
+    const partner = findAt(named, { address, port })
     if (!partner || partner.indexed) return
+    // Without a ping or a pong for one heartbeat, the peer would discover its NAT anew.
+    core.lastUpdate = partner.lastUpdate = Date.now()
     this.#received.set(partner, { heardMs: steadyMs(), wantsCopies: packet.message[0] === 1 })
-    this.#parts.members.noteAlive(partner.peerId, 0)
+    members.noteAlive(partner.peerId, 0)
   }
 
   /** Runs once a tick. All members beat in the same second, which lets a radio rest. */
@@ -83,7 +95,7 @@ export class Beats {
       if (OVERDUE_PING_TICKS.includes(overdueTicks)) core.ping(partner, false, { message: {} })
     }
     const due = partners.filter(each => this.#told.get(each) !== isLossy)
-    const beat = due.length > 0 && (await encodeBeat(isLossy))
+    const beat = due.length > 0 && (await encodeBeat(core.peerId, isLossy))
     for (const partner of due) {
       this.#told.set(partner, isLossy)
       core.send(beat, partner.port, partner.address)
@@ -91,9 +103,9 @@ export class Beats {
   }
 }
 
-/** @type {(wantsCopies: boolean) => Promise<Uint8Array>} */
-function encodeBeat(wantsCopies) {
-  const label = [BEAT_LABEL] // an unset packet ID would become a hash of 32 bytes
+/** @type {(peerId: string, wantsCopies: boolean) => Promise<Uint8Array>} */
+function encodeBeat(peerId, wantsCopies) {
+  const packetId = Buffer.from(tagOf(peerId), 'hex')
   const message = [Number(wantsCopies)]
-  return Packet.encode(new Packet({ type: SYNC, packetId: label, usr1: label, message }))
+  return Packet.encode(new Packet({ type: SYNC, packetId, usr1: [BEAT_LABEL], message }))
 }

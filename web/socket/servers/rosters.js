@@ -120,6 +120,8 @@ export class Rosters {
     if (!isRosters(packet)) return onSync(packet, port, address)
     if (!findAt(this.#entries, { address, port })) return
     const { token, rosters } = decodeRosters(packet)
+    // It replaces a pong, without which the peer would discover its NAT anew.
+    if (this.#readers.has(token)) this.#core.lastUpdate = Date.now()
     this.#readers.get(token)?.(rosters)
   }
 }
