@@ -115,8 +115,9 @@ export class Progress {
   }
 
   /**
-   * A server that has lost its cache numbers the uploaded packets anew. Our cursor may match one of
-   * them by chance, and would hide those before it. Such a server no longer reaches our last page.
+   * A server of 0.19.0 numbers its packets from zero at each start. After a lost cache, our cursor
+   * may match an uploaded one by chance, and would hide those before it. Such a server no longer
+   * reaches our last page.
    * @type {(source: Source, listing: Listing) => void}
    */
   #dropStaleCursor(source, { completeS, reachS }) {
