@@ -60,7 +60,7 @@ def play_absence(
         [replace(PHONE, rooms=bob.rooms, token=bob.token and "return mint('ann', 3600)"), bob],
         closings,
         arrival_s=1,
-        uptime_s=60,  # a server that has just started names no times
+        uptime_s=60,
         is_idle=True,
         length_s=OPENS_S + 10,
         leaps=[Leap(LEAP_S, away_s)],
@@ -471,11 +471,10 @@ def test_a_program_gets_the_notice_if_a_full_cache_has_evicted_its_events(model)
 
 
 def test_a_program_that_is_there_gets_no_notice_of_evictions_or_a_lost_cache(model):
-    """A server that has just started would judge the first visit only at the next heartbeat."""
     talk = Population([PHONE] * 2, every_s=0.5, turns_per_publish=1, arrival_s=1, length_s=100)
     cores = AgedServers(AccessSettings(), {127: RESTART}, 16_384)
 
-    run = model.run(replace(talk, uptime_s=60), 1, module=MODULE, habit=AS_ADVISED, cores=cores)
+    run = model.run(talk, 1, module=MODULE, habit=AS_ADVISED, cores=cores)
 
     assert list_codes(run) == [[], []]
 
