@@ -5630,6 +5630,7 @@ const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not 
 const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
 
 class Outbox {
+  restoredCopies = new RestoredCopies()
   /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
   /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
@@ -5834,6 +5835,7 @@ class Outbox {
     if (this.#listSmall().some(each => each.seemsLost)) this.#oweUnheard()
     if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
     this.#hasUntoldExpiry = false
+    this.restoredCopies.expire()
     this.#ticks += 1
     if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
   }
@@ -5971,6 +5973,7 @@ class Outbox {
       events.add(event)
     }
     for (const each of events) if (isTooLate(each)) this.#expire(each)
+    for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
     const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
     if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
     return events
@@ -6016,6 +6019,47 @@ function noteOwnPackets(gossip, confirmations, catchUp) {
     if (isOwn && packet.type === JOIN) gossip.mark(packet)
     if (isOwn && packet.type === JOIN) catchUp.begin(packet)
     return mcast(packet, ...rest)
+  }
+}
+
+// --- sending/restored.js ---
+// Keeps the datagrams of restored bulky events, so that their sender need not download them.
+//
+// A start without a saved state hands the program its own earlier events too. A walk takes each
+// packet from here when a server lists it (catchup.js), which is often after its confirmation.
+// These are the outbox's own datagrams, so they cost memory only from the confirmation on.
+
+const RESTORED_KEPT_MS = 600_000 // after an event's end; an open room has had a walk by then
+
+class RestoredCopies {
+  /** @type {Map<WaitingEvent, {datagrams: Map<string, Uint8Array>, endedMs?: number}>} */
+  #events = new Map()
+
+  /** @param {WaitingEvent} event */
+  add(event) {
+    const datagrams = this.#events.get(event)?.datagrams ?? new Map()
+    for (const { id, data } of event.packets.values()) datagrams.set(id, data)
+    this.#events.set(event, { datagrams })
+  }
+
+  /** @type {(ids: string[]) => Uint8Array[]} returns each datagram only once */
+  take(ids) {
+    const taken = []
+    for (const { datagrams } of this.#events.values()) {
+      for (const id of ids) {
+        if (datagrams.has(id)) taken.push(datagrams.get(id))
+        datagrams.delete(id)
+      }
+    }
+    return taken
+  }
+
+  /** Runs once a tick. */
+  expire() {
+    for (const [event, kept] of this.#events) {
+      if (event.packets.size === 0) kept.endedMs ??= steadyMs()
+      if (steadyMs() > kept.endedMs + RESTORED_KEPT_MS) this.#events.delete(event)
+    }
   }
 }
 
@@ -6853,6 +6897,7 @@ class CatchUp {
   #eviction
   #visits
   #largeEvents
+  #outbox
   /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
   #sources = new WeakMap()
   /** @type {Map<string, Walk>} by room */
@@ -6868,12 +6913,14 @@ class CatchUp {
    * @param {Eviction} eviction
    * @param {Visits} visits
    * @param {LargeEvents} largeEvents
+   * @param {Outbox} outbox
    */
-  constructor(core, eviction, visits, largeEvents) {
+  constructor(core, eviction, visits, largeEvents, outbox) {
     this.#core = core
     this.#eviction = eviction
     this.#visits = visits
     this.#largeEvents = largeEvents
+    this.#outbox = outbox
   }
 
   /** @param {RoomIds} join our own */
@@ -6981,7 +7028,16 @@ class CatchUp {
     const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
     if (!walk) return
     liftRateLimit(this.#core, from) // we have asked for these packets
+    this.#receiveOwnCopies(listing, from)
     walk.readListing(listing)
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} as if that server had sent them */
+  #receiveOwnCopies({ ids }, { port, address }) {
+    for (const data of this.#outbox.restoredCopies.take(ids)) {
+      const packet = Object.assign(Packet.decode(data), { hops: this.#core.maxHops })
+      this.#core._onPublish(packet, port, address, data)
+    }
   }
 
   /** @returns {Source[]} those that respond, and admit us */
@@ -7209,6 +7265,7 @@ const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
 const OMITS_BULK = 4
+const OMITS_TAGS = 8
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
   /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
@@ -7233,11 +7290,14 @@ function isListing({ usr1 }) {
   return usr1.length === 1 && usr1[0] === LISTING_LABEL
 }
 
-/** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
-function encodeRequest(room, request) {
+/** @type {(room: RoomIds, request: PageRequest, omitsTags: boolean) => Promise<Uint8Array>} */
+function encodeRequest(room, request, omitsTags) {
   const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
   const flags =
-    (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0) | (omitsBulk ? OMITS_BULK : 0)
+    (hasState ? HAS_STATE : 0) |
+    (isFirstVisit ? FIRST_VISIT : 0) |
+    (omitsBulk ? OMITS_BULK : 0) |
+    (omitsTags ? OMITS_TAGS : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
   const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
   const message = Buffer.from(text + toHex(flags, 1), 'hex')
@@ -7431,8 +7491,9 @@ class Progress {
   }
 
   /**
-   * A server that has lost its cache numbers the uploaded packets anew. Our cursor may match one of
-   * them by chance, and would hide those before it. Such a server no longer reaches our last page.
+   * A server of 0.19.0 numbers its packets from zero at each start. After a lost cache, our cursor
+   * may match an uploaded one by chance, and would hide those before it. Such a server no longer
+   * reaches our last page.
    * @type {(source: Source, listing: Listing) => void}
    */
   #dropStaleCursor(source, { completeS, reachS }) {
@@ -7717,6 +7778,7 @@ function selectRecent(rooms) {
 //
 // 1. We request the page, and the server lists the IDs of its packets.
 // 2. We request the same page again, with the packets that we lack, until we have them all.
+//    On a slow line this takes many bursts, so their listings omit the IDs, except for the last.
 // 3. The cursor moves on, and we continue while more follows.
 //
 // So we have had each packet before a cursor, and at most one request is under way.
@@ -7738,7 +7800,7 @@ class Walk {
   #preview = new Preview()
   /** @type {Source | undefined} */
   #source
-  /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
+  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown} | undefined} */
   #request
   #timeouts = 0
   /** @type {Listed[]} the packets that we have requested since the last listing */
@@ -7775,20 +7837,24 @@ class Walk {
     this.#source = sources[(sources.indexOf(this.#source) + 1) % sources.length]
   }
 
-  /** @param {Listed[]} wanted */
-  async #requestPage(wanted = []) {
+  /**
+   * @param {Listed[]} wanted
+   * @param {string[]} [ids] those of the page, if the listing may omit them
+   */
+  async #requestPage(wanted = [], ids) {
     const source = this.#source
     this.#rest()
     if (!source || !isOnline() || this.#core.closing) return
     const token = randomBytes(TOKEN_BYTES).toString('hex')
     const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
     const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
-    this.#request = { token, wanted, sentMs: steadyMs(), timer }
+    this.#request = { token, wanted, ids, sentMs: steadyMs(), timer }
 
     const { server, cookie } = source
     const place = { ...this.#progress.resumeAt(source), ...this.#preview.redirect(source) }
     const request = { token, wanted, cookie, ...place }
-    this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
+    const data = await encodeRequest(this.room, request, Boolean(ids))
+    this.#core.send(data, server.port, server.address)
   }
 
   #rest() {
@@ -7821,22 +7887,28 @@ class Walk {
 
     const countCopies = id => this.#copies.get(id) ?? 0
     for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
-    const unknown = this.#catchUp
-      .listUnknown(listing.ids)
-      .filter(({ id }) => !this.#preview.has(id))
+    const isBrief = Boolean(this.#request.ids) && listing.ids.length === 0
+    const ids = isBrief ? this.#request.ids : listing.ids
+    const unknown = this.#catchUp.listUnknown(ids).filter(({ id }) => !this.#preview.has(id))
     const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
     this.#adjustWindow(unknown)
+    if (lacking.length === 0 && isBrief) return void this.#requestPage() // it may have changed
     if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
     if (lacking.length === 0 && isPreview) this.#finishPreviewPage(listing)
     else if (lacking.length === 0) this.#finishPage(listing, unfinished)
-    else if (!isServerAtLimit) this.#requestBurst(lacking)
+    else if (!isServerAtLimit) this.#requestBurst(lacking, ids)
   }
 
-  /** @param {Listed[]} lacking */
-  #requestBurst(lacking) {
+  /**
+   * If a packet has not come, the page may have changed, so we ask for its IDs again.
+   * @type {(lacking: Listed[], ids: string[]) => void}
+   */
+  #requestBurst(lacking, ids) {
     this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
-    this.#requestPage(this.#burst)
+    const isLast = this.#burst.length === lacking.length
+    const isRepeated = this.#burst.some(({ id }) => this.#copies.has(id))
+    this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)
   }
 
   /** @type {(unknown: Listed[]) => void} */
@@ -8168,7 +8240,7 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
   const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
   const largeEvents = new LargeEvents(core, eviction)
-  const catchUp = new CatchUp(core, eviction, visits, largeEvents)
+  const catchUp = new CatchUp(core, eviction, visits, largeEvents, outbox)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)

@@ -10,7 +10,7 @@ from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.rules import pack_rules
 from tests.core.private import PRIVATE, SHOP, Holder, configure, mint
 from tests.core.syncing import got
-from tests.core.walker import ALL, START, Walker, tags
+from tests.core.walker import ALL, OMITS_TAGS, START, Walker, tags
 from tests.support.core import inside
 from tests.support.core.applications import Host
 from tests.support.core.world import CLUSTER, PROGRAM, SUB, Peer, World, named, only
@@ -180,11 +180,38 @@ def test_a_cursor_skips_nothing_whatever_becomes_of_its_packet(fate):
     assert len(listed) == 3 or fate != "expires"
 
 
+def test_a_cursor_from_before_a_lost_cache_hides_nothing_if_its_packet_is_again_the_second():
+    before, after = Host(), Host(seed=named("the next process"))
+    publish(before, 2)
+    cursor = Walker(before).request().cursor
+    uploaded = publish(after, 3)
+
+    assert Walker(after).walk(1, cursor) == tags(uploaded)
+
+
+def test_a_reader_that_knows_the_page_gets_the_same_response_without_the_ids():
+    host = Host()
+    publish(host, 70)
+    walker = Walker(host)
+    whole = walker.request(wanted=0b110)
+
+    brief = walker.request(wanted=0b110, flags=OMITS_TAGS)
+
+    assert (brief, len(walker.packets)) == (whole._replace(tags=[]), 2)
+
+
 def test_a_server_names_no_time_while_a_link_may_bring_older_packets():
     host = Host()
+    host.node.run_command(node.UNFOUND_SERVER, bytearray([True]))
     assert Walker(host).request().read_s == 0
 
     host.advance(11)
+
+    assert Walker(host).request().read_s != 0
+
+
+def test_a_server_without_links_names_its_time_from_the_start():
+    host = Host()
 
     assert Walker(host).request().read_s == now_s(host)
 

@@ -10,7 +10,7 @@ SOCKET_REQUEST = b"\x08"
 START = bytes(8)
 ALL = 2**64 - 1
 TAG_BYTES = 8
-HAS_STATE, FIRST_VISIT, OMITS_BULK = b"\x01", b"\x02", b"\x04"
+HAS_STATE, FIRST_VISIT, OMITS_BULK, OMITS_TAGS = b"\x01", b"\x02", b"\x04", b"\x08"
 INCOMPLETE = 2**32 - 1  # the reach of a first visit that lacks packets
 
 

@@ -26,6 +26,7 @@ pytestmark = pytest.mark.full
 
 DAY_S = 86_400
 FOR_GOOD_S = 10**6
+LINE_BYTES = 400  # of the datagram
 HOME = Member(PORT)
 SAVER = replace(PHONE, start=FROM_SAVED_STATE)
 SAMPLE = replace(PHONE, start=DRAW_ID + "return connect(options, entries)")
@@ -135,7 +136,7 @@ def test_missed_lines_do_not_wait_behind_the_photos_before_them(model, away_s):
     assert (reader.received, run.errors) == (lines, [])
     assert list_photos(run) == [1_000_000, 1_000_001, "caught up"]
     assert reader.notes[0][0] - reader.received_ms[-1] > 6000
-    assert reader.received_bytes < 3_120_000  # with the lines, and a listing for each short burst
+    assert reader.received_bytes < 1.5 * 2_000_000 + 73 * LINE_BYTES
 
 
 @pytest.mark.parametrize(
@@ -165,6 +166,21 @@ def test_a_reader_who_looks_while_the_sender_has_closed_amid_a_photo_gets_it_lat
     )
 
     assert (list_photos(run), list_codes(run)[1]) == ([200_000], [])
+
+
+@pytest.mark.parametrize("ann", [PHONE, SAMPLE], ids=["kept ID", "new ID"])
+def test_a_restarted_sender_gets_its_own_photo_without_downloading_it(model, ann):
+    habit = """
+    if (isSender && !isFirstStart) {
+      await room.on('photo', value => note(makePhoto(1_000_000).equals(value)))
+    }
+    at(8, () => emitPhoto(1_000_000))"""
+    mishaps = [disrupt("disconnect", 5, 10), disrupt("restart", 12, 5)]
+
+    run = play_photos(model, habit, members=[ann, PHONE], disruptions=mishaps, length_s=60)
+
+    assert (list_photos(run, 0), list_photos(run), run.errors) == ([True], [1_000_000], [])
+    assert run.journals[0].received_bytes < 400_000  # pongs, listings, and the first fragments
 
 
 def test_a_reader_whose_photo_the_server_evicts_meanwhile_gets_the_notice(model):

@@ -184,7 +184,7 @@ export function attachParts(peer, core, entries, credential, { signing, hasState
   const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
   const largeEvents = new LargeEvents(core, eviction)
-  const catchUp = new CatchUp(core, eviction, visits, largeEvents)
+  const catchUp = new CatchUp(core, eviction, visits, largeEvents, outbox)
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)

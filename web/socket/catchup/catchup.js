@@ -7,6 +7,7 @@
 // event begins walks too. This file has what the walks of all rooms share.
 
 import { Buffer } from 'socket:buffer'
+import { Packet } from 'socket:network'
 import { TICK_MS, findAt, reportError, steadyMs } from '../base/base.js'
 import { canOmitBulk, decodeListing, isListing, readSkewS, servesPages } from './pages.js'
 import { Progress } from './progress.js'
@@ -25,6 +26,7 @@ export class CatchUp {
   #eviction
   #visits
   #largeEvents
+  #outbox
   /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
   #sources = new WeakMap()
   /** @type {Map<string, Walk>} by room */
@@ -40,12 +42,14 @@ export class CatchUp {
    * @param {Eviction} eviction
    * @param {Visits} visits
    * @param {LargeEvents} largeEvents
+   * @param {Outbox} outbox
    */
-  constructor(core, eviction, visits, largeEvents) {
+  constructor(core, eviction, visits, largeEvents, outbox) {
     this.#core = core
     this.#eviction = eviction
     this.#visits = visits
     this.#largeEvents = largeEvents
+    this.#outbox = outbox
   }
 
   /** @param {RoomIds} join our own */
@@ -153,7 +157,16 @@ export class CatchUp {
     const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
     if (!walk) return
     liftRateLimit(this.#core, from) // we have asked for these packets
+    this.#receiveOwnCopies(listing, from)
     walk.readListing(listing)
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} as if that server had sent them */
+  #receiveOwnCopies({ ids }, { port, address }) {
+    for (const data of this.#outbox.restoredCopies.take(ids)) {
+      const packet = Object.assign(Packet.decode(data), { hops: this.#core.maxHops })
+      this.#core._onPublish(packet, port, address, data)
+    }
   }
 
   /** @returns {Source[]} those that respond, and admit us */

@@ -15,6 +15,7 @@ const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
 const OMITS_BULK = 4
+const OMITS_TAGS = 8
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
   /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
@@ -39,11 +40,14 @@ export function isListing({ usr1 }) {
   return usr1.length === 1 && usr1[0] === LISTING_LABEL
 }
 
-/** @type {(room: RoomIds, request: PageRequest) => Promise<Uint8Array>} */
-export function encodeRequest(room, request) {
+/** @type {(room: RoomIds, request: PageRequest, omitsTags: boolean) => Promise<Uint8Array>} */
+export function encodeRequest(room, request, omitsTags) {
   const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
   const flags =
-    (hasState ? HAS_STATE : 0) | (isFirstVisit ? FIRST_VISIT : 0) | (omitsBulk ? OMITS_BULK : 0)
+    (hasState ? HAS_STATE : 0) |
+    (isFirstVisit ? FIRST_VISIT : 0) |
+    (omitsBulk ? OMITS_BULK : 0) |
+    (omitsTags ? OMITS_TAGS : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
   const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
   const message = Buffer.from(text + toHex(flags, 1), 'hex')

@@ -2,6 +2,7 @@
 //
 // 1. We request the page, and the server lists the IDs of its packets.
 // 2. We request the same page again, with the packets that we lack, until we have them all.
+//    On a slow line this takes many bursts, so their listings omit the IDs, except for the last.
 // 3. The cursor moves on, and we continue while more follows.
 //
 // So we have had each packet before a cursor, and at most one request is under way.
@@ -28,7 +29,7 @@ export class Walk {
   #preview = new Preview()
   /** @type {Source | undefined} */
   #source
-  /** @type {{token?: string, wanted: Listed[], sentMs: number, timer: unknown} | undefined} */
+  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown} | undefined} */
   #request
   #timeouts = 0
   /** @type {Listed[]} the packets that we have requested since the last listing */
@@ -65,20 +66,24 @@ export class Walk {
     this.#source = sources[(sources.indexOf(this.#source) + 1) % sources.length]
   }
 
-  /** @param {Listed[]} wanted */
-  async #requestPage(wanted = []) {
+  /**
+   * @param {Listed[]} wanted
+   * @param {string[]} [ids] those of the page, if the listing may omit them
+   */
+  async #requestPage(wanted = [], ids) {
     const source = this.#source
     this.#rest()
     if (!source || !isOnline() || this.#core.closing) return
     const token = randomBytes(TOKEN_BYTES).toString('hex')
     const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
     const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
-    this.#request = { token, wanted, sentMs: steadyMs(), timer }
+    this.#request = { token, wanted, ids, sentMs: steadyMs(), timer }
 
     const { server, cookie } = source
     const place = { ...this.#progress.resumeAt(source), ...this.#preview.redirect(source) }
     const request = { token, wanted, cookie, ...place }
-    this.#core.send(await encodeRequest(this.room, request), server.port, server.address)
+    const data = await encodeRequest(this.room, request, Boolean(ids))
+    this.#core.send(data, server.port, server.address)
   }
 
   #rest() {
@@ -111,22 +116,28 @@ export class Walk {
 
     const countCopies = id => this.#copies.get(id) ?? 0
     for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
-    const unknown = this.#catchUp
-      .listUnknown(listing.ids)
-      .filter(({ id }) => !this.#preview.has(id))
+    const isBrief = Boolean(this.#request.ids) && listing.ids.length === 0
+    const ids = isBrief ? this.#request.ids : listing.ids
+    const unknown = this.#catchUp.listUnknown(ids).filter(({ id }) => !this.#preview.has(id))
     const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
     this.#adjustWindow(unknown)
+    if (lacking.length === 0 && isBrief) return void this.#requestPage() // it may have changed
     if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
     if (lacking.length === 0 && isPreview) this.#finishPreviewPage(listing)
     else if (lacking.length === 0) this.#finishPage(listing, unfinished)
-    else if (!isServerAtLimit) this.#requestBurst(lacking)
+    else if (!isServerAtLimit) this.#requestBurst(lacking, ids)
   }
 
-  /** @param {Listed[]} lacking */
-  #requestBurst(lacking) {
+  /**
+   * If a packet has not come, the page may have changed, so we ask for its IDs again.
+   * @type {(lacking: Listed[], ids: string[]) => void}
+   */
+  #requestBurst(lacking, ids) {
     this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
-    this.#requestPage(this.#burst)
+    const isLast = this.#burst.length === lacking.length
+    const isRepeated = this.#burst.some(({ id }) => this.#copies.has(id))
+    this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)
   }
 
   /** @type {(unknown: Listed[]) => void} */

@@ -22,6 +22,7 @@ import { Packet } from 'socket:network'
 import { reportError, setNewest, waitOneTick, warnOnce } from '../base/base.js'
 import { addToSavedState, shortenId } from '../base/saved.js'
 import { makeSendError } from '../messages/sent.js'
+import { RestoredCopies } from './restored.js'
 import { OutboxStorage } from './storage.js'
 import { BULKY_FRAGMENTS, WaitingEvent, findEventId, isTooLate } from './waiting.js'
 
@@ -34,6 +35,7 @@ const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not 
 const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
 
 export class Outbox {
+  restoredCopies = new RestoredCopies()
   /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
   /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
@@ -238,6 +240,7 @@ export class Outbox {
     if (this.#listSmall().some(each => each.seemsLost)) this.#oweUnheard()
     if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
     this.#hasUntoldExpiry = false
+    this.restoredCopies.expire()
     this.#ticks += 1
     if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
   }
@@ -375,6 +378,7 @@ export class Outbox {
       events.add(event)
     }
     for (const each of events) if (isTooLate(each)) this.#expire(each)
+    for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
     const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
     if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
     return events
