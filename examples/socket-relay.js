@@ -5051,6 +5051,7 @@ const PULLS_FRAGMENTS = 1 // in `previousId`: we fetch the rest of a large event
  * We add no cookie, because the server would then stop working around the faults of this peer.
  */
 class Prover {
+  #core
   /** @type {Entry[]} */
   #entries
   #relays
@@ -5064,6 +5065,7 @@ class Prover {
    * @param {TokenSupply} credential
    */
   constructor(core, entries, relays, credential) {
+    this.#core = core
     this.#entries = entries
     this.#relays = relays
     this.#credential = credential
@@ -5086,6 +5088,7 @@ class Prover {
     pong.nextId = Buffer.from([REQUESTS_PAGES])
     pong.previousId = Buffer.from([PULLS_FRAGMENTS])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+    pong.message.cacheSize = countCurrent(this.#core)
     const entry = findAt(this.#entries, to)
     if (entry) this.#lastResponses.set(entry, data)
     const { token } = this.#credential
@@ -5095,6 +5098,16 @@ class Prover {
     const isShipped = entry?.isAsShipped(pong.message.requesterPeerId)
     return addProof(pong, token, isShipped ? undefined : to)
   }
+}
+
+/**
+ * The size of the cache for a pong. A server that has lost its own cache invites uploads while ours
+ * seems larger, so the expired packets that we keep but never offer must not count.
+ * @type {(core: Core) => number}
+ */
+function countCurrent({ cache }) {
+  const isCurrent = ({ timestamp, ttl }) => Date.now() < timestamp + Math.min(ttl, Packet.ttl)
+  return [...cache.data.values()].filter(isCurrent).length
 }
 
 /**

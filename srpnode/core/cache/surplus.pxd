@@ -15,7 +15,7 @@ later, so a lead counts only at the second pong that shows it.
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from srpnode.core cimport srp
-from srpnode.core.cache cimport horizon, retention, uploads
+from srpnode.core.cache cimport deadlines, horizon, retention, uploads
 from srpnode.core.cache.horizon cimport FULL_PACKETS
 from srpnode.core.state cimport ROUNDS, State, Upload
 
@@ -26,11 +26,14 @@ cdef inline void expect(Upload *upload) noexcept nogil:
 
 cdef inline int count_packets(State *s, const srp.Peer *p, uint32_t serial,
                               bint are_retained) noexcept nogil:
-    """Counts the packets of a peer's rooms from a serial number on, up to FULL_PACKETS."""
+    """Counts the packets of a peer's rooms from a serial number on, up to FULL_PACKETS.
+
+    socket-relay.js does not count a packet after its ttl, so neither do we.
+    """
     cdef uint32_t at, m = p.members
     cdef const srp.Share *share
     cdef uint64_t room
-    cdef int count = 0
+    cdef int count = 0, overdue = 0
     while m != srp.NONE:
         room = s.peers.cluster[s.peers.member[m].cluster].key
         m = s.peers.member[m].peer_next
@@ -40,9 +43,10 @@ cdef inline int count_packets(State *s, const srp.Peer *p, uint32_t serial,
         at = share.newest if share != NULL else srp.NONE
         while at != srp.NONE and count < FULL_PACKETS \
                 and <int32_t>(s.cache.entry[at].serial - serial) >= 0:
+            overdue += p.has_outbox and deadlines.is_overdue(s, at)
             at = s.cache.entry[at].room_older
             count += 1
-    return count
+    return count - overdue
 
 cdef inline int count_surplus(State *s, const srp.Peer *p, int packets) noexcept nogil:
     """Version 0.6.0-rc.8 drops retained packets after a minute, and 0.5.4 keeps them."""
