@@ -34,8 +34,7 @@ def test_a_line_from_an_outage_gets_its_mark_and_reaches_a_later_visit(model):
     mishaps = [disrupt("cut", 5, 10), disrupt("restart", 5, 20, member=1)]
     changes = {"disruptions": mishaps, "length_s": 35}
 
-    # Identities that have just started hold caughtUp() back until they have read each other.
-    sender, reader = play_sample(model, "Chat lines", script, uptime_s=60, **changes)
+    sender, reader = play_sample(model, "Chat lines", script, **changes)
 
     assert sender == ["caught up", "sent hello"]
     assert reader == ["caught up", "hello", "caught up"]
