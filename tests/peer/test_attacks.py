@@ -84,7 +84,7 @@ async def test_invented_fragments_and_heads_do_not_spoil_a_message(
         _, late = await member(world, socket_peers=by_reference)
         message = await anext(late.events("news"))
         assert message == data
-        assert message.signed
+        assert message.signed != by_reference  # Socket's own signature does not count
         assert message.verified != by_reference
 
 
@@ -111,7 +111,7 @@ async def test_a_changed_name_sender_or_time_is_not_verified(
         changed = await anext(heard)
         assert changed == data
         assert not changed.verified
-        assert changed.signed == (field != "usr2")
+        assert changed.signed == (field == "previous_id")
         await eventually(lambda: strict.unopened, "its refusal in an ordinary room")
         await aside(enemy.send, packets)
         true = await anext(heard)

@@ -168,7 +168,8 @@ async def test_ttl_is_what_the_event_says(new_world: NewWorld) -> None:
         (long,) = await sub.emit("news", b"long", ttl_s=3600)
         late = await world.peer()
         await late.ready(DEADLINE_S)
-        assert (await late.fetch(long, DEADLINE_S)).frame["ttl"] == 3_600_000
+        left_ms = (await late.fetch(long, DEADLINE_S)).frame["ttl"]  # after its time in the outbox
+        assert 3_600_000 - 1000 * DEADLINE_S < left_ms <= 3_600_000
         async with asyncio.timeout(DEADLINE_S):
             while True:  # it comes to the late one too, and expires there as well
                 try:

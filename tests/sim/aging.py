@@ -4,6 +4,7 @@ from collections import Counter
 
 from srpnode.core import codec, node
 from srpnode.daemon.state.cache_records import unpack
+from srpnode.peer.delivery.publishing.withheld import PacketState, read_states
 from tests.sim.rooms import HEADER_BYTES, PEERS, Internet
 from tests.support.core.disk import Disk, export
 from tests.support.core.world import START_MS, named
@@ -16,7 +17,7 @@ SAVE_US = 60_000_000  # seldom, but before a packet is evicted
 
 
 class Talk:
-    """Each member publishes in turn, and repeats its events until they are confirmed.
+    """Each member publishes in turn, and repeats its events until another peer has them.
 
     every_s   from one event of a room to its next
     """
@@ -70,6 +71,13 @@ class Talk:
                     self.heard[member][codec.decode(event[1])[PACKET_ID]] += 1
                 elif event[0] == "answer":
                     self.outbox.pop(codec.decode(event[1])[PACKET_ID], None)
+                elif event[0] == "states":
+                    self._stop_repeating(event[1])
+
+    def _stop_repeating(self, items):
+        """A client does not send a packet again that a node has, but has not yet saved."""
+        held = tuple(prefix for prefix, state in read_states(items) if state != PacketState.LACKING)
+        self.outbox = {key: each for key, each in self.outbox.items() if not key.startswith(held)}
 
     def _count_bytes(self):
         t = self.internet.world.traffic(PEERS)
