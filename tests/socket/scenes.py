@@ -19,6 +19,8 @@ PRIVATE = AccessSettings(requires_token=True, issuers=(ISSUER,))
 ANN = "return mint('ann', 3600)"
 BOB = "return mint('bob', 3600)"
 PROMPT_MS = 1000
+SETTLED_S = 160  # by then, rosters have replaced the joins and the members' copies
+EVENTS_ONLY = "room.on('#join', member => (member.emit = () => {}))"
 RESTART, NEW_KEYS = "restart", "new keys"
 DRAW_ID = "options.peerId = await Encryption.createId()\n"  # as Socket's sample does at each start
 FORBID_STORAGE = "Object.defineProperty(device, 'storage', { get() { throw new Error('denied') } })"
@@ -92,6 +94,15 @@ def play(model, habit="", *, cores=None, seed=1, module=MODULE, **changes):
 
 def disrupt(kind, at_s, length_s=0, member=0):
     return Disruption(kind, member, at_s, at_s, length_s)
+
+
+def name_own_servers(*members):
+    """Each member names only one of two linked servers."""
+    lists = "entries.slice(0, 2)", "entries.slice(2)"
+    return [
+        replace(member, start=f"return connect(options, {lists[number % 2]})")
+        for number, member in enumerate(members)
+    ]
 
 
 def list_notes(journal):

@@ -6,10 +6,19 @@ import pytest
 
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.conversations import HOME, list_delays_ms
-from tests.socket.scenes import DRAW_ID, PHONE, RESTART, Servers, disrupt, list_notes, play
-from tests.socket.test_direct_mishaps import move, name_own_servers
-from tests.socket.test_traffic import EVENTS_ONLY, SETTLED_S
-from tests.support.lab.model.populations import SYMMETRIC, Outage
+from tests.socket.scenes import (
+    DRAW_ID,
+    EVENTS_ONLY,
+    PHONE,
+    RESTART,
+    SETTLED_S,
+    Servers,
+    disrupt,
+    list_notes,
+    name_own_servers,
+    play,
+)
+from tests.support.lab.model.populations import SYMMETRIC, Disruption, Outage
 
 pytestmark = pytest.mark.full
 
@@ -63,7 +72,8 @@ def test_a_member_leaves_although_another_peer_id_begins_alike(model):
 
 def test_a_member_of_a_linked_server_soon_reaches_one_that_has_moved(model):
     members = name_own_servers(HOME, PHONE)
-    scene = {"servers": 2, "length_s": 80, "disruptions": [move(SYMMETRIC, 50)]}
+    move = Disruption("changeNetwork", 0, 50, 51, nat=SYMMETRIC)
+    scene = {"servers": 2, "length_s": 80, "disruptions": [move]}
 
     run = play(model, members=members, **scene)
 

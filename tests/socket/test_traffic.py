@@ -5,7 +5,17 @@ from statistics import median
 import pytest
 
 from srpnode.core.access_settings import AccessSettings
-from tests.socket.scenes import PHONE, RESTART, Servers, assert_no_loss, disrupt, list_notes, play
+from tests.socket.scenes import (
+    EVENTS_ONLY,
+    PHONE,
+    RESTART,
+    SETTLED_S,
+    Servers,
+    assert_no_loss,
+    disrupt,
+    list_notes,
+    play,
+)
 from tests.support.lab.model.populations import ADDRESS, PORT, Member, Outage
 from tests.support.lab.model.runner import RELEASE, Cores
 
@@ -13,8 +23,6 @@ pytestmark = pytest.mark.full
 
 HOME = Member(PORT)
 ROOM = [HOME, HOME, PHONE, Member(ADDRESS)]
-SETTLED_S = 160  # by then, rosters have replaced the joins and the members' copies
-EVENTS_ONLY = "room.on('#join', member => (member.emit = () => {}))"
 TALK = {"every_s": 10, "turns_per_publish": 1, "length_s": SETTLED_S + 60}
 COUNT_COPIES = f"""
 let copies = 0
