@@ -66,10 +66,9 @@ def test_a_failing_seed_replays() -> None:
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_everybody_gets_everything(seed: int) -> None:
-    """Who stays has every packet in the end; the seed is in the test's name."""
+    """Who stays has every packet in the end. A lost copy waits for the next synchronisation."""
     result = run(seed, peers={"count": 20, "lifetime": "none", "start_over_s": 2, "table": 64})
-    assert len(result["packets_published"]) == 7
-    assert [packet["in_watch_strict"] for packet in result["packets_published"]] == [1.0] * 7
+    assert [packet["delivered"] for packet in result["packets_published"]] == [19] * 7
 
 
 @pytest.mark.parametrize(
