@@ -17,7 +17,7 @@ test-wheels: basic-tools minimal-systems
 
 minimal-systems: wheelhouse $(STAMPS)/newest $(STAMPS)/wheel-arm64 | $(STAMPS)/mmdebstrap
 	$(call install,iproute2 qemu-user-static)
-	packaging/debian-root build/minimal/native trixie $(ARCH) base-files,coreutils,dash,npm,python3-pip --variant=extract
+	packaging/debian-root build/minimal/native trixie $(ARCH) base-files,coreutils,dash,python3-pip --variant=extract
 	packaging/debian-root build/minimal/arm64 bookworm arm64 python3 --variant=extract
 	@rm -rf build/minimal/arm64-packages
 	$(PIP) install --only-binary=:all: --python-version 3.11 --no-warn-conflicts --target build/minimal/arm64-packages \

@@ -24,6 +24,7 @@ def run_isolated(script, folder, **variables):
 
 
 def test_the_first_programs_talk_with_only_python_pip_and_nodejs(tmp_path):
+    """Debian's Node.js is too old, so it comes from conda-forge."""
     root = BUILD / "minimal/native"
     assert [*root.glob("usr/lib/*/libgnutls*"), *root.glob("usr/bin/gcc*")] == []
     script = """
@@ -31,7 +32,9 @@ def test_the_first_programs_talk_with_only_python_pip_and_nodejs(tmp_path):
         mount -t proc proc "$ROOT/proc"
         mount -t tmpfs tmpfs "$ROOT/tmp"
         cp -r "$BUILD/wheelhouse" "$HERE"/*_job.* "$ROOT/tmp"
-        chroot "$ROOT" sh -ec '
+        mkdir "$ROOT/tmp/newest"
+        mount --bind "$BUILD/newest" "$ROOT/tmp/newest"
+        PATH="$PATH:/tmp/newest/bin" chroot "$ROOT" sh -ec '
             # The packages are only unpacked, so nothing has written this file for pip.
             cat /usr/share/ca-certificates/*/* >/etc/ssl/certs/ca-certificates.crt
             cd /tmp
