@@ -2,8 +2,9 @@
 
     python -m tests.hostile.attacks [--seconds S] [--json] [ATTACK…]
 
-Twenty members of one subcluster publish, ping and request pages all the time, and newcomers join.
-Half of the members are at each identity of one `srpnode run`. The attacker is a process of its own.
+Twenty members of one subcluster publish, ping and request pages, rosters and confirmations all the
+time, and newcomers join. Half of the members are at each identity of one `srpnode run`.
+The attacker is a process of its own.
 Everything stays on loopback. The exit status is 1 when a figure misses its bar.
 """
 
@@ -17,12 +18,13 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Final
 
 from srpnode.config.schema import Limits
 from tests.hostile.attack import Crowd
 from tests.hostile.stage import (
+    TOKEN_BYTES,
     Member,
     Stage,
     Subcluster,
@@ -30,13 +32,16 @@ from tests.hostile.stage import (
     connection_ping_of,
     cookie_of,
     join_of,
+    outbox_list_of,
     page_request_of,
     ping_of,
+    poll_of,
     pong_of,
     publish_of,
     stream_of,
 )
 from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
 from tests.support.wire.forge import Endpoint, Forger, Watch
 from tests.support.wire.raw import RawPeer
 from tests.support.wire.reference import Entry
@@ -56,6 +61,9 @@ RESPONSES_MOST: Final = Limits().unvalidated_per_second / 2 * 3 * 250
 FULL_BYTES: Final = 1024  # the longest message
 FLOODED: Final = 8
 QUOTA_PER_S: Final = 17  # publishes that a node takes from one endpoint
+POLLED_ROOMS: Final = 31  # that fit in a message
+LISTED_PACKETS: Final = 128  # that a node takes in one list
+LOOKED_UP: Final = 10  # members in one lookup, each by three bytes of its ID
 
 
 @dataclass(frozen=True)
@@ -91,6 +99,27 @@ def paced(rate: float) -> Iterator[int]:
         else:
             yield count
             count += 1
+
+
+def fill_room(target: Target, subcluster: Subcluster) -> Crowd:
+    """200 members on one address, each with a cookie."""
+    crowd = Crowd([target.own_address] * 200, [target.endpoint])
+    crowd.connect()
+    crowd.say(lambda peer_id, endpoint: join_of(peer_id, endpoint, subcluster))
+    crowd.say(lambda peer_id, _: connection_ping_of(peer_id))
+    return crowd
+
+
+def repeat_requests(crowd: Crowd, request_of: Callable[[str, Endpoint], Packet]) -> None:
+    """Each peer sends its request as fast as it can."""
+    requests = {
+        sock: request_of(crowd.names[sock.fileno()], sock.getsockname()).encode()
+        for sock in crowd.sockets
+    }
+    while True:
+        for sock, request in requests.items():
+            sock.sendto(request, crowd.targets[0])
+        crowd.answer(0.0)
 
 
 # --- attacks: each runs until it is killed --------------------------------------------------------
@@ -140,13 +169,33 @@ def pages_to_one_address(target: Target) -> None:
     crowd.connect()
     crowd.say(lambda *_: publish_of(os.urandom(FULL_BYTES), subcluster))
     crowd.say(lambda peer_id, _: connection_ping_of(peer_id))
-    requests = {
-        peer_id: page_request_of(subcluster, cookie).encode()
-        for peer_id, cookie in crowd.cookies.items()
-    }
-    while True:
-        for sock in crowd.sockets:
-            sock.sendto(requests[crowd.names[sock.fileno()]], target.endpoint)
+    repeat_requests(crowd, lambda peer_id, _: page_request_of(subcluster, crowd.cookies[peer_id]))
+
+
+def rosters_to_one_address(target: Target) -> None:
+    """The members of a large room ask for its roster, many times in each poll."""
+    subcluster = Subcluster.new()
+    crowd = fill_room(target, subcluster)
+    repeat_requests(
+        crowd, lambda peer_id, _: poll_of(subcluster, crowd.cookies[peer_id], POLLED_ROOMS)
+    )
+
+
+def lookups_in_a_large_room(target: Target) -> None:
+    """Its members ask for introductions to ten of them, for which the node searches the room."""
+    subcluster = Subcluster.new()
+    crowd = fill_room(target, subcluster)
+    wanted = b"".join(bytes.fromhex(each)[:3] for each in list(crowd.cookies)[-LOOKED_UP:])
+    repeat_requests(crowd, lambda *peer: replace(join_of(*peer, subcluster), usr4=wanted))
+
+
+def lists_of_unsaved_packets(target: Target) -> None:
+    """Each peer publishes and at once asks for the confirmation, so that the node always syncs."""
+    crowd = fill_room(target, Subcluster.new())
+    for sock in itertools.cycle(crowd.sockets):
+        packet = publish_of(os.urandom(10), Subcluster.new())
+        sock.sendto(packet.encode(), target.endpoint)
+        sock.sendto(outbox_list_of([packet.packet_id] * LISTED_PACKETS).encode(), target.endpoint)
         crowd.answer(0.0)
 
 
@@ -252,6 +301,9 @@ ATTACKS: Final[list[Attack]] = [
     Attack(fan_out_to_one_address),
     Attack(cache_to_one_address),
     Attack(pages_to_one_address),
+    Attack(rosters_to_one_address),
+    Attack(lookups_in_a_large_room),
+    Attack(lists_of_unsaved_packets),
     Attack(busy_address),
     Attack(pings_from_a_known_address, victim_most_bytes_per_s=RESPONSES_MOST),
     Attack(publishes_from_unused_ports),
@@ -272,18 +324,18 @@ class Result:
     packets: float  # parts that arrived, were answered, met somebody
     pings: float
     joins: float
-    pages: float
+    requests: float
     victim_bytes_per_s: int  # from one identity, at the address that got most
     victim_most_bytes_per_s: float
 
     @property
     def is_harmless(self) -> bool:
-        is_served = min(self.packets, self.pings, self.joins, self.pages) >= ENOUGH
+        is_served = min(self.packets, self.pings, self.joins, self.requests) >= ENOUGH
         return is_served and self.victim_bytes_per_s <= self.victim_most_bytes_per_s
 
 
 class Honest:
-    """Peers that publish, ping, request pages and join all the time."""
+    """Peers that publish, ping, send requests and join all the time."""
 
     def __init__(self, stage: Stage) -> None:
         self.stage = stage
@@ -295,7 +347,7 @@ class Honest:
         ]
         self.packets: dict[bytes, Member] = {}  # message: publisher
         self.pings: list[tuple[Member, str]] = []
-        self.page_tokens: set[bytes] = set()
+        self.tokens: set[bytes] = set()  # of the requests
         self.newcomers: list[Member] = []
 
     def live(self, seconds: float) -> None:
@@ -307,17 +359,22 @@ class Honest:
             if tick % PUBLISH_TICKS == 0:
                 member, entry = self.members[tick // PUBLISH_TICKS % MEMBERS]
                 self.packets |= dict.fromkeys(member.publish(entry, 1), member)
-                self._request_page(member, entry)
+                self._send_requests(member, entry)
             if tick % NEWCOMER_TICKS == 0:
                 self.newcomers.append(self.stage.peer(self.subcluster))
             if tick % RETRY_TICKS == 0:
                 self._let_newcomers_join()
             time.sleep(TICK_S)
 
-    def _request_page(self, member: Member, entry: Entry) -> None:
-        request = page_request_of(self.subcluster, cookie_of(member, entry), wants_packets=False)
-        self.page_tokens.add(request.message[:8])
-        member.send(request, entry)
+    def _send_requests(self, member: Member, entry: Entry) -> None:
+        cookie = cookie_of(member, entry)
+        for request in (
+            page_request_of(self.subcluster, cookie, wants_packets=False),
+            poll_of(self.subcluster, cookie),
+            outbox_list_of([os.urandom(32)]),
+        ):
+            self.tokens.add(request.message[:TOKEN_BYTES])
+            member.send(request, entry)
 
     def _let_newcomers_join(self) -> None:
         for peer in self.newcomers[-int(PATIENCE_S / TICK_S / NEWCOMER_TICKS) :]:
@@ -343,13 +400,13 @@ class Honest:
         }
         return sum(ping_id in answered for _, ping_id in self.pings) / len(self.pings)
 
-    def pages_listed(self) -> float:
-        listed = {
-            a.packet.message[:8]
+    def requests_answered(self) -> float:
+        answered = {
+            a.packet.message[:TOKEN_BYTES]
             for member, _ in self.members
             for a in member.arrivals(datagram.SYNC)
         }
-        return len(listed & self.page_tokens) / len(self.page_tokens)
+        return len(answered & self.tokens) / len(self.tokens)
 
     def joins_answered(self) -> float:
         """The last newcomers are not counted: they had less time."""
@@ -389,7 +446,7 @@ def run(attack: Attack, seconds: float) -> Result:
             honest.packets_arrived(),
             honest.pings_answered(),
             honest.joins_answered(),
-            honest.pages_listed(),
+            honest.requests_answered(),
             int(most / took),
             attack.victim_most_bytes_per_s,
         )
@@ -401,7 +458,7 @@ def row(result: Result) -> str:
         f"{result.packets:.1%}",
         f"{result.pings:.1%}",
         f"{result.joins:.1%}",
-        f"{result.pages:.1%}",
+        f"{result.requests:.1%}",
         f"{result.victim_bytes_per_s / 1000:,.0f}",
         "yes" if result.is_harmless else "NO",
     ]
@@ -411,7 +468,7 @@ def row(result: Result) -> str:
 def head() -> str:
     bar = f"≥ {ENOUGH:.0%}"
     victim = f"kB/s at a victim ≤ {VICTIM_MOST / 1000:.0f}, responses ≤ {RESPONSES_MOST / 1000:.0f}"
-    served = " | ".join(f"{name} {bar}" for name in ("packets", "pings", "joins", "pages"))
+    served = " | ".join(f"{name} {bar}" for name in ("packets", "pings", "joins", "requests"))
     return f"| attack | {served} | {victim} | harmless |\n|---|---:|---:|---:|---:|---:|---|"
 
 

@@ -24,6 +24,9 @@ from tests.support.wire.reference import Entry
 MESSAGE_BYTES: Final = 100
 PREFIXES: Final = 250
 UNREAD_MAX: Final = 200  # datagrams; the smallest receive buffer holds them
+TOKEN_BYTES: Final = 4  # that a response repeats from the start of a request
+LIST_LABEL: Final = b"\x09"
+POLL_LABEL: Final = b"\x14"
 
 
 class Subcluster(NamedTuple):
@@ -164,6 +167,18 @@ def page_request_of(subcluster: Subcluster, cookie: int, *, wants_packets: bool 
     wanted = 2**64 - 1 if wants_packets else 0
     message = walks.REQUEST.pack(os.urandom(8), bytes(8), wanted, cookie, 0)
     return Packet(datagram.SYNC, usr1=walks.REQUEST_LABEL, message=message, **subcluster._asdict())
+
+
+def poll_of(subcluster: Subcluster, cookie: int, times: int = 1) -> Packet:
+    """Asks so many times for the roster of a room."""
+    message = os.urandom(TOKEN_BYTES) + cookie.to_bytes(4) + subcluster.subcluster_id * times
+    return Packet(datagram.SYNC, usr1=POLL_LABEL, cluster_id=subcluster.cluster_id, message=message)
+
+
+def outbox_list_of(packet_ids: Iterable[bytes]) -> Packet:
+    """Asks whether these packets are on the node's disk."""
+    items = b"".join(each[:6] + b"\0" for each in packet_ids)
+    return Packet(datagram.SYNC, usr1=LIST_LABEL, message=items)
 
 
 def cookie_of(peer: RawPeer, entry: Entry) -> int:

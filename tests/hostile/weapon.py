@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
-from tests.hostile.stage import Subcluster, cookie_of, page_request_of
+from tests.hostile.stage import Subcluster, cookie_of, outbox_list_of, page_request_of, poll_of
 from tests.support.base.waiting import eventually
 from tests.support.servers import sut
 from tests.support.wire import datagram
@@ -132,6 +132,9 @@ class Scene:
             for entry in self.entries:
                 self.accomplice.send(packet, entry)
         self.stored = itertools.cycle(ids)
+
+    def attackers_cookie(self) -> int:
+        return 0 if self.reference else cookie_of(self.attacker, self.entries[0])
 
     def holders(self) -> dict[str, tuple[str, int]]:
         """Where the node sees each honest peer."""
@@ -251,8 +254,16 @@ def spoofed_cache_request(scene: Scene, victim: Endpoint) -> Shot:
 
 def spoofed_page_request(scene: Scene, victim: Endpoint) -> Shot:
     """Asks for the stored packets as socket-relay.js does, with the attacker's own cookie."""
-    cookie = 0 if scene.reference else cookie_of(scene.attacker, scene.entries[0])
-    return victim, page_request_of(ROOM, cookie)
+    return victim, page_request_of(ROOM, scene.attackers_cookie())
+
+
+def spoofed_poll(scene: Scene, victim: Endpoint) -> Shot:
+    """Asks for a roster, with the attacker's own cookie."""
+    return victim, poll_of(ROOM, scene.attackers_cookie())
+
+
+def spoofed_outbox_list(scene: Scene, victim: Endpoint) -> Shot:
+    return victim, outbox_list_of([os.urandom(32)])
 
 
 def spoofed_stream(scene: Scene, victim: Endpoint) -> Shot:
@@ -385,6 +396,14 @@ def page_request_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
     return spoofed_page_request(scene, victim)
 
 
+def poll_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
+    return spoofed_poll(scene, victim)
+
+
+def outbox_list_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
+    return spoofed_outbox_list(scene, victim)
+
+
 def stream_in_its_name(scene: Scene, victim: Endpoint) -> Shot:
     return spoofed_stream(scene, victim)
 
@@ -405,6 +424,8 @@ SPOOFED: Final[list[Vector]] = [
     spoofed_sync,
     spoofed_cache_request,
     spoofed_page_request,
+    spoofed_poll,
+    spoofed_outbox_list,
     spoofed_stream,
     spoofed_publish,
     spoofed_intro,
@@ -435,6 +456,8 @@ IN_ITS_NAME: Final[dict[Vector, tuple[int, ...]]] = {
     full_summary_in_its_name: (datagram.SYNC, datagram.PUBLISH),
     cache_request_in_its_name: (datagram.SYNC,),
     page_request_in_its_name: (datagram.SYNC, datagram.PUBLISH),
+    poll_in_its_name: (datagram.SYNC,),
+    outbox_list_in_its_name: (datagram.SYNC,),
     stream_in_its_name: (datagram.STREAM,),
     publish_in_its_name: (datagram.PUBLISH,),
 }
@@ -473,6 +496,11 @@ def run(scene: Scene, vectors: list[Vector], packets: int, victims_from: int = 1
     return results
 
 
+def is_routine_summary(packet: Packet, vector: Vector) -> bool:
+    """Each list gets one response, which has a label. A summary without one comes unasked."""
+    return vector is outbox_list_in_its_name and packet.usr1 == datagram.UNSET
+
+
 def run_on_peers(
     scene: Scene, vectors: dict[Vector, tuple[int, ...]], packets: int, victims_from: int = 100
 ) -> list[Result]:
@@ -501,7 +529,7 @@ def run_on_peers(
             came = [
                 (a.source[0] in own, len(a.data))
                 for a in peer.arrivals()[before:]
-                if a.packet.type in vectors[vector]
+                if a.packet.type in vectors[vector] and not is_routine_summary(a.packet, vector)
             ]
             result.node_packets = sum(1 for from_node, _ in came if from_node)
             result.node_bytes = sum(size for from_node, size in came if from_node)
