@@ -4305,9 +4305,8 @@ function findAuthor({ type, message, hops, usr4 }) {
 // most a ping a tick, and a NAT with a new port for each datagram causes no move at all.
 
 const QUIET_TICKS = 2 // a sender pings after this long without a sign that it can be reached
-const STEADY_MESSAGES = 3 // in a row, each within STEADY_GAP_TICKS of the one before
-const STEADY_GAP_TICKS = 4
-const LISTENER_PING_TICKS = [2, 5, 8] // after the last of those messages
+const STEADY_GAP_TICKS = 4 // a conversation is steady if its last two gaps were no longer
+const OVERDUE_PINGS = [1, 4, 7] // a listener pings so many ticks after a steady message was due
 const ACTIVE_TICKS = 60 // after a message in either direction
 const NUDGES = 3 // one a tick, because a restarted server first needs the joins of both ends
 
@@ -4414,16 +4413,17 @@ class Conversation {
   #quietTicks = 0 // since then
   #silentTicks = Infinity // since the last received message
   #idleTicks = Infinity // since the last message in either direction
-  #steadyMessages = 0
+  #gapTicks = [Infinity, Infinity] // between the last three received messages
 
   get isActive() {
     return this.#idleTicks < ACTIVE_TICKS
   }
 
   get needsPing() {
-    const isSteady = this.#steadyMessages >= STEADY_MESSAGES
-    const isWaiting = this.#hasSent || (isSteady && LISTENER_PING_TICKS.includes(this.#silentTicks))
-    return isWaiting && this.#quietTicks >= QUIET_TICKS
+    const paceTicks = Math.max(...this.#gapTicks)
+    const isOverdue =
+      paceTicks <= STEADY_GAP_TICKS && OVERDUE_PINGS.includes(this.#silentTicks - paceTicks)
+    return (this.#hasSent || isOverdue) && this.#quietTicks >= QUIET_TICKS
   }
 
   tick() {
@@ -4438,8 +4438,8 @@ class Conversation {
   }
 
   noteReceived() {
-    if (this.#silentTicks > STEADY_GAP_TICKS) this.#steadyMessages = 0
-    if (this.#silentTicks > 0) this.#steadyMessages += 1 // a burst counts once
+    const isOfBurst = this.#silentTicks === 0
+    if (!isOfBurst) this.#gapTicks = [this.#gapTicks[1], this.#silentTicks]
     this.#silentTicks = this.#idleTicks = 0
     this.notePing()
   }

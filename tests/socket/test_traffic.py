@@ -36,8 +36,8 @@ def measure_megabytes(run):
     return median(journal.bytes_per_day for journal in run.journals) / 1e6
 
 
-def measure_longest_delay_s(run):
-    sent = [each for journal in run.journals for each in journal.sent if each[1] == "publish"]
+def measure_longest_delay_s(run, senders=None):
+    sent = [each for one in senders or run.journals for each in one.sent if each[1] == "publish"]
     sent_ms = {text: at_ms for at_ms, *_, text in sent if at_ms > run.start_ms + 1000 * SETTLED_S}
     arrivals = [dict(zip(each.received, each.received_ms, strict=True)) for each in run.journals]
     return max(at[text] - ms for at in arrivals for text, ms in sent_ms.items()) / 1000
@@ -52,6 +52,19 @@ def test_idle_rooms_cost_little_and_lose_no_member(model, rooms, most_mb):
 
     assert measure_megabytes(run) < most_mb
     assert [(len(each.joins), each.leaves) for each in run.journals] == [(2 * rooms, [])] * 3
+
+
+@pytest.mark.parametrize("every_s", [2, 4])
+def test_a_listener_sends_no_pings_while_events_keep_their_pace(model, every_s):
+    habit = f"""{EVENTS_ONLY}
+    if (device.address !== '198.18.100.100') room.emit = () => {{}}
+    const count = ({{ type, message }}) => type === 1 && message.reflectionId && note('ping')
+    setTimeout(() => peer.on('#send', count), 10_000)
+    setTimeout(() => note('end'), 55_000)"""
+
+    run = play(model, habit, every_s=every_s, turns_per_publish=1, length_s=60)
+
+    assert list_notes(run.journals[1])[0] == "end"
 
 
 def test_only_a_member_with_the_last_release_gets_copies_from_members(model):
@@ -78,6 +91,7 @@ def test_a_sender_sends_its_own_copies_when_the_node_narrows_its_fan_out(model):
     copies = [sum(list_notes(each)[0] for each in run.journals) for run in (narrow, wide)]
     assert copies[0] >= 2 * 6  # of six events
     assert copies[1] == 0
+    assert measure_longest_delay_s(narrow, narrow.journals[:1]) < 0.2
 
 
 def test_events_are_at_most_two_seconds_late_when_the_only_server_fails(model):
