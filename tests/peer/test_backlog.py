@@ -2,6 +2,7 @@
 
 import asyncio
 
+from srpnode.core import codec
 from srpnode.peer.listening import iterator
 from tests.peer.days import DAY, ENTRIES, HOUR, NODE_ADDRESS, live
 
@@ -62,6 +63,30 @@ def test_an_event_that_has_waited_for_a_node_s_address_gets_the_week(tmp_path):
         await days.rest(DAY)
 
         assert (await days.visit()).heard == [b"lasting"]
+
+    live(test, tmp_path)
+
+
+def test_a_large_event_arrives_if_its_upload_resumes_days_later(tmp_path):
+    def lose_the_end(data):
+        is_late = data[4] == codec.PUBLISH and codec.decode(data)["index"] > 10
+        return bytes(len(data)) if is_late else data
+
+    async def test(days):
+        await days.visit()
+        sender = await days.join("sender")
+        days.alter = lose_the_end
+        await sender.emit("said", bytes(20_000))
+        await asyncio.sleep(5)
+        await sender.net.close(0)
+        await days.rest(3 * DAY)
+        days.alter = lambda data: data
+        assert (await days.visit()).heard == []
+
+        await days.visit("sender")
+
+        (message,) = (await days.visit()).heard
+        assert (message, message.verified) == (bytes(20_000), True)
 
     live(test, tmp_path)
 
