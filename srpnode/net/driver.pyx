@@ -192,6 +192,19 @@ cdef class Driver:
             raise ValueError(f"the core has no commands below {mailbox.CORE}")
         return self._post(kind, data, size, timeout_s)
 
+    def command_at_rest(self, uint32_t kind, bytearray data not None):
+        """Like Node.run_command(), but releases the GIL. No other thread may use the core."""
+        cdef Node node = self.loop.node
+        cdef char *at = data
+        cdef uint64_t size = len(data)
+        cdef srp.Now unchanged = srp.Now(mono_us=0, wall_ms=node.state.now.wall_ms)
+        cdef int result
+        with nogil:
+            result = node.command(kind, at, size, unchanged)
+        if result < 0:
+            raise OSError(-result, f"the core refused command {kind}")
+        return result
+
     def set_only_address(self, uint32_t address, double timeout_s=1.0):
         """Tells the loop the machine's only IPv4 address besides 127.0.0.1; 0: there are several.
 

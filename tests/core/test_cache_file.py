@@ -4,6 +4,7 @@ import errno
 import os
 import random
 import shutil
+import tracemalloc
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
@@ -440,6 +441,21 @@ def test_a_rewrite_repairs_damage_from_memory(aged):
 
     assert aged.crash() == ""
     assert aged.held() == ids
+
+
+def test_a_rewrite_takes_no_memory_for_a_copy_of_the_packets():
+    server = Server(cache_bytes=3 * MB)
+    server.publish(2000)
+    server.crash()
+    inode = server.path.stat().st_ino
+
+    tracemalloc.start()
+    server.disk.step()
+    _, peak_bytes = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+
+    assert server.path.stat().st_ino != inode
+    assert peak_bytes < MB < server.path.stat().st_size / 2
 
 
 def test_a_flood_cannot_keep_a_rewrite_from_ending_nor_cost_a_confirmed_packet(monkeypatch):

@@ -10,6 +10,7 @@ import select
 import threading
 import time
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import BinaryIO
 
@@ -37,7 +38,10 @@ class CacheKeeper:
         self._stopped = threading.Event()
 
     def restore(self, config: Config, workers: list[Worker], descriptors: Iterable[int]) -> None:
-        """Fills the caches before their loops start. systemd has passed in the descriptors."""
+        """Fills the caches before their loops start. systemd has passed in the descriptors.
+
+        The node relays nothing meanwhile, so each cache gets a thread.
+        """
         saved = workers if config.cache.on_disk else []
         paths = {each: os.path.join(config.state_dir, each.name + SUFFIX) for each in saved}
         _delete_other_files(config.state_dir, paths.values())
@@ -45,15 +49,16 @@ class CacheKeeper:
             self._files[worker] = CacheFile(path, worker.cache_bytes, worker.run)
             self._locks[worker] = threading.Lock()
         self.follow(config)
-        with handover.inherit(descriptors) as inherited:
-            for worker in workers:
-                _ask_for_time(_measure_bytes(paths.get(worker, "")) + 2 * worker.cache_bytes)
-                packets, problem = self._restore(worker, inherited)
-                if packets or problem:
-                    text = f"{worker.name}: restored {packets} cached packets"
-                    text += f"; {problem}" if problem else ""
-                    level = Level.WARNING if problem else Level.INFO
-                    self._log.write(journal.STATE, text, level=level)
+        file_bytes = sum(map(_measure_bytes, paths.values()))
+        _ask_for_time(file_bytes + 2 * sum(worker.cache_bytes for worker in workers))
+        with handover.inherit(descriptors) as inherited, ThreadPoolExecutor(len(workers)) as pool:
+            results = list(pool.map(lambda worker: self._restore(worker, inherited), workers))
+        for worker, (packets, problem) in zip(workers, results, strict=True):
+            if packets or problem:
+                text = f"{worker.name}: restored {packets} cached packets"
+                text += f"; {problem}" if problem else ""
+                level = Level.WARNING if problem else Level.INFO
+                self._log.write(journal.STATE, text, level=level)
 
     def _restore(self, worker: Worker, inherited: dict[str, BinaryIO]) -> tuple[int, str]:
         """An older release has handed over what is newer than any file."""

@@ -49,18 +49,21 @@ def _join_records(chunks: Iterable[Chunk]) -> Iterator[Chunk]:
     """A quiet node writes a chunk for each packet, and a command for each would be slow.
 
     Records can share a chunk if the two clocks had the same distance when they were written.
+    Their seconds begin apart, so that distance wavers by one.
     """
     parts: list[bytes] = []
-    size = 0
+    size = distance_s = 0
     written = Clocks(0, 0)
     for chunk in chunks:
         kind, (wall_s, boot_s), data = chunk
-        is_alike = wall_s - boot_s == written.wall_s - written.boot_s
+        is_alike = -1 <= wall_s - boot_s - distance_s <= 1
         is_records = kind == chunk_file.RECORDS
         if parts and not (is_records and is_alike and size < COMMAND_BYTES):
             yield Chunk(chunk_file.RECORDS, written, b"".join(parts))
             parts.clear()
             size = 0
+        if not parts:
+            distance_s = wall_s - boot_s
         if is_records:
             parts.append(data)
             size += len(data)

@@ -30,6 +30,7 @@ class Rewrite:
         self.packets = Cursor(ask)
         self.began = began
         self.is_in_last_pass = False
+        self._is_read = False
         self._path = path
         self._most_bytes = most_bytes
         self._records = self._read_all(ask)
@@ -41,16 +42,16 @@ class Rewrite:
         self.is_in_last_pass = True
         yield from self.packets.read_pass()
         yield from ids.read_pass()
+        self._is_read = True
         yield cache_export.read_reach(ask)
 
     def step(self, now: Clocks) -> bool:
         """Writes the next part. Returns whether it was the last."""
-        most = STEP_BYTES // COMMAND_BYTES
-        chunks = [Chunk(chunk_file.RECORDS, now, each) for each in islice(self._records, most)]
-        self.file.append(chunks)
+        part = islice(self._records, STEP_BYTES // COMMAND_BYTES)
+        self.file.append(Chunk(chunk_file.RECORDS, now, records) for records in part)
         if self.file.size > self._most_bytes:
             raise OSError(errno.EFBIG, "the cache changes too fast to be copied")
-        return len(chunks) < most
+        return self._is_read
 
     def replace_old_file(self, *, is_incomplete: bool) -> None:
         self.file.seal(is_incomplete=is_incomplete)
