@@ -93,6 +93,28 @@ class Sequence:
             Liar(f"203.0.113.{10 + i}", 3511, peer_id=named(f"sibling {i}"), cluster=None)
             for i in range(rng.randrange(3))
         )
+        settings = self.draw_settings()
+        self.fanout: int = settings.get("publish_fan_out", 108) + 4
+        self.world = World(siblings=self.siblings, **settings)
+        self.node = self.world.node
+        if self.client:
+            self.node.open_pool(rng.choice([0, 16, 256]))
+        networks = rng.choice([["198.51.100"], ["198.51.100", "198.51.101", "10.0.0", "127.0.0"]])
+        crowd = rng.random() < 0.15  # more than a small table holds
+        count = rng.randrange(70, 140) if crowd else rng.randrange(3, 24)
+        self.peers = [*self.siblings, *(self.draw_peer(i, networks, crowd) for i in range(count))]
+        # By packet ID, the latest datagram that was sent, and so may be in the cache.
+        self.published: dict[bytes, bytes] = {}
+        self.whole: set[bytes] = set()  # every publish ever sent
+        # The same without their hops and ttl, each with its longest ttl.
+        self.sent_once: dict[bytes, int] = {}
+        self.questions: list[bytes] = []
+        for peer in self.peers if crowd else []:
+            self.keep(self.world.send(peer, peer.ping()))
+            self.answer()
+
+    def draw_settings(self) -> dict[str, Any]:
+        rng = self.rng
         settings: dict[str, Any] = {
             "peers": rng.choice([1, 4, 16, 64]),
             "gate_entries": rng.choice([8, 64, 4096]),
@@ -118,40 +140,20 @@ class Sequence:
                 unsent=rng.choice([0, 1, 8]),
                 is_client=True,
             )
-        self.fanout: int = settings.get("publish_fan_out", 108) + 4
-        self.world = World(siblings=self.siblings, **settings)
-        self.node = self.world.node
-        if self.client:
-            self.node.open_pool(rng.choice([0, 16, 256]))
-        networks = rng.choice([["198.51.100"], ["198.51.100", "198.51.101", "10.0.0", "127.0.0"]])
-        self.peers: list[Liar] = [*self.siblings]
-        crowd = rng.random() < 0.15  # more than a small table holds
-        for i in range(rng.randrange(70, 140) if crowd else rng.randrange(3, 24)):
-            self.peers.append(
-                Liar(
-                    f"{rng.choice(networks)}.{i // 2 + 1}",
-                    rng.choice([9000, 9001, 53]) + i % 2,
-                    peer_id=named(f"one of many {i}")
-                    if crowd
-                    else rng.choice([*NAMES, *NAMES, NODE_ID]),
-                    nat_type=rng.choice(NAT_TYPES),
-                    cluster=rng.choice(CLUSTERS),
-                    subcluster=rng.choice([None, *SUBCLUSTERS]),
-                    honest=rng.random() < 0.8,
-                    traits=rng.choice([None, None, 60, rng.randrange(256)]),
-                )
-            )
-        self.published: dict[
-            bytes, bytes
-        ] = {}  # datagrams that may be in the cache, by packetId: the latest sent
-        self.whole: set[bytes] = set()  # every publish ever sent
-        self.sent_once: dict[
-            bytes, int
-        ] = {}  # the same without their hops and ttl, with the longest ttl
-        self.questions: list[bytes] = []
-        for peer in self.peers if crowd else []:
-            self.keep(self.world.send(peer, peer.ping()))
-            self.answer()
+        return settings
+
+    def draw_peer(self, i: int, networks: list[str], crowd: bool) -> Liar:
+        rng = self.rng
+        return Liar(
+            f"{rng.choice(networks)}.{i // 2 + 1}",
+            rng.choice([9000, 9001, 53]) + i % 2,
+            peer_id=named(f"one of many {i}") if crowd else rng.choice([*NAMES, *NAMES, NODE_ID]),
+            nat_type=rng.choice(NAT_TYPES),
+            cluster=rng.choice(CLUSTERS),
+            subcluster=rng.choice([None, *SUBCLUSTERS]),
+            honest=rng.random() < 0.8,
+            traits=rng.choice([None, None, 60, rng.randrange(256)]),
+        )
 
     def limits(self) -> dict[str, Any]:
         """Limits as an operator might set them: usual ones, tight ones, none."""
