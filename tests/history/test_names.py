@@ -271,6 +271,22 @@ async def test_the_index_does_not_outlast_a_log_that_went_backwards(sqlite, smal
     assert await read_cursors(room, 1) == added
 
 
+def test_an_index_ends_with_its_lifetime_or_is_counted_when_it_is_evicted(monkeypatch):
+    evicted = mock.Mock()
+    indexes = name_index.NameIndexes(evicted)
+    first, second, *_ = map(indexes.of, range(name_index.INDEXES_MAX))
+
+    assert indexes.of(0) is first
+    indexes.of("one too many")
+    indexes.expire()
+    assert (indexes.of(0), evicted.call_count) == (first, 1)
+    assert indexes.of(1) is not second
+
+    monkeypatch.setattr(name_index, "LIFETIME_S", 0)
+    indexes.expire()
+    assert indexes.of(0) is not first
+
+
 @pytest.mark.parametrize("names", ["", {}, [7], ["ab"], NAMES * (NAMES_MAX + 1)])
 @staged
 async def test_a_bad_filter_is_refused(sqlite, names):

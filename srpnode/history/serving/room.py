@@ -18,7 +18,7 @@ from srpnode.history.engine import (
     Stored,
 )
 from srpnode.history.scan import find_readable, is_intact, load
-from srpnode.history.serving.name_index import FOUND_MAX, NameIndex
+from srpnode.history.serving.name_index import FOUND_MAX, NameIndex, is_dense
 from srpnode.history.serving.pages import Names, Page, make_last_page, make_page
 from srpnode.history.serving.turns import Turn
 from srpnode.history.serving.witness import Witness
@@ -144,22 +144,16 @@ class RoomLog:
         async with index.lock:
             if position(index.end) > position(bounds.head):  # another reader had newer bounds
                 bounds = await self._engine.bounds(self.room)
-            start = after or bounds.floor
-            found = index.find(names, position(start) + 1)
-            is_known = found and await self._has_cursor(bounds, start)
-            is_known = is_known and await self._has_cursor(bounds, index.end)
-            if not is_known and (not is_in_use or after == index.end):
-                page = await self._read(bounds, after, PAGE_RECORDS)
-                index.add(after, page)
-                return page
+            found = await self._look_up(index, bounds, after, names)
+            if not found and (not is_in_use or after == index.end):
+                return await self._read_into(index, bounds, after)
             end = index.end
-            is_dense = len(found) == FOUND_MAX and found[-1] - found[0] < PAGE_RECORDS
-            is_sparse = is_known and not is_dense
+            is_sparse = found and not is_dense(found, PAGE_RECORDS)
             # Each request adds a page, so the index soon reaches the end of the log.
             if is_sparse and not index.is_full and end != bounds.head:
-                index.add(end, await self._read(bounds, end, PAGE_RECORDS))
-        sparse = await self._read_found(bounds, found, end) if is_sparse else None
-        return sparse or await self._read(bounds, after, PAGE_RECORDS)
+                await self._read_into(index, bounds, end)
+        page = await self._read_found(bounds, found, end) if is_sparse else None
+        return page or await self._read(bounds, after, PAGE_RECORDS)
 
     async def read_news(self, after: str | None, limit: int) -> Page | None:
         """Like read(), for listeners. None unless the page has a record or a gap."""
@@ -254,6 +248,21 @@ class RoomLog:
         records = await self._engine.read(self.room, bounds, rest[:limit]) if rest else []
         cursor = records[-1].cursor if records else bounds.head
         return self._page(records, cursor=cursor, more=cursor != bounds.head, gap=True)
+
+    async def _look_up(
+        self, index: NameIndex, bounds: Bounds, after: str | None, names: Names
+    ) -> list[int]:
+        """The index's positions after a cursor. Empty if the log lacks it, or the index's end."""
+        start = after or bounds.floor
+        found = index.find(names, position(start) + 1)
+        if not found or not await self._has_cursor(bounds, start):
+            return []
+        return found if await self._has_cursor(bounds, index.end) else []
+
+    async def _read_into(self, index: NameIndex, bounds: Bounds, after: str | None) -> Page:
+        page = await self._read(bounds, after, PAGE_RECORDS)
+        index.add(after, page)
+        return page
 
     async def _read_found(self, bounds: Bounds, found: list[int], end: str) -> Page | None:
         """The records that an index has found up to its end. None if one is missing."""

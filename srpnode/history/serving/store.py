@@ -5,7 +5,6 @@ import logging
 import time
 from collections.abc import Callable, Container
 from contextlib import suppress
-from functools import lru_cache
 
 from srpnode.core import logwire
 from srpnode.core.logwire import LogError
@@ -23,7 +22,7 @@ from srpnode.history.engine import (
     Room,
     Stored,
 )
-from srpnode.history.serving.name_index import INDEXES_MAX, NameIndex
+from srpnode.history.serving.name_index import NameIndexes
 from srpnode.history.serving.quota import LOW_PERCENT, Quota
 from srpnode.history.serving.repeats import find_original
 from srpnode.history.serving.requests import Request
@@ -67,6 +66,7 @@ EVENTS = (
     "damaged",
     "bypassed",
     "rewound",
+    "index_evicted",
 )
 FULL = {
     "application": "the application's history is full; the operator can raise history_bytes",
@@ -156,7 +156,7 @@ class Store:
         self.given_up: set[bytes] = set()  # clusters whose history is explicitly off
         self.hosts: Container[str] = ()
         self.rooms: dict[Room, RoomLog] = {}
-        self.index_of = lru_cache(INDEXES_MAX)(lambda _room: NameIndex())
+        self.indexes = NameIndexes(self._count_evicted_index)
         self.buffers = Budget(
             BUFFER_BYTES, half_bytes, "transfers in progress", LARGEST_UPLOAD_BYTES
         )
@@ -224,6 +224,9 @@ class Store:
         """A member has received events by gossip that never reached the log."""
         self.quota_of(room.cluster).bypassed = room.id.hex(), time.monotonic()
         self.events["bypassed"] += min(count, BYPASSED_MAX)
+
+    def _count_evicted_index(self) -> None:
+        self.events["index_evicted"] += 1
 
     def _note_damage(self, room: Room) -> None:
         self.events["damaged"] += 1
@@ -397,6 +400,7 @@ class Store:
     async def poll_forever(self) -> None:
         while True:
             await asyncio.sleep(self.engine.poll_s if self.engine else POLL_S)
+            self.indexes.expire()
             is_due = self.rooms and self.engine and await self.engine.needs_poll()
             for log in self.rooms.values():
                 log.forget_pages()
