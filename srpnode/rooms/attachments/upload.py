@@ -1,5 +1,7 @@
 """Appends the parts of one file to its feed, a few at a time. They are only ever in memory."""
 
+from typing import NamedTuple
+
 from srpnode.core.logwire import PART_BYTES
 from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.log.appender import PARTS_IN_FLIGHT, Appender
@@ -17,6 +19,11 @@ WINDOW_MAX = 16
 QUICK_S = 0.1
 
 
+class Part(NamedTuple):
+    size: int
+    added_s: float
+
+
 class Upload:
     """The appender keeps the parts in order, and repeats them after a lost connection.
 
@@ -29,8 +36,7 @@ class Upload:
         self._server = server
         self._feed = feed
         self._outbox = Outbox()
-        self._sizes: dict[Entry, int] = {}
-        self._added_s: dict[Entry, float] = {}
+        self._parts: dict[Entry, Part] = {}
         self._window = PARTS_IN_FLIGHT
         self._refusal: HistoryError | None = None
         self._waiters = Waiters()
@@ -40,35 +46,34 @@ class Upload:
 
     @property
     def free_parts(self) -> int:
-        return self._window - len(self._sizes)
+        return self._window - len(self._parts)
 
     @property
     def is_stored(self) -> bool:
-        return not self._sizes
+        return not self._parts
 
     @property
     def is_in_flight(self) -> bool:
-        return any(map(self._appender.is_in_flight, self._sizes))
+        return any(map(self._appender.is_in_flight, self._parts))
 
     @property
     def has_left_parts(self) -> bool:
         """Whether the server has a part, or may have."""
-        is_unsure = self.is_in_flight or any(entry.may_be_stored for entry in self._sizes)
+        is_unsure = self.is_in_flight or any(entry.may_be_stored for entry in self._parts)
         return is_unsure or self._outbox.confirmations > 0
 
     def add(self, content: bytes) -> None:
         entry = pack_part(self._feed, self.size, content)
         self.size += len(content)
-        self._sizes[entry] = len(content)
-        self._added_s[entry] = monotonic()
+        self._parts[entry] = Part(len(content), monotonic())
         self._outbox.add(entry)
         self._appender.add(entry)
 
     async def wait_for_progress(self) -> None:
         """Raises NotAcceptedError."""
-        count = len(self._sizes)
+        count = len(self._parts)
         await self._waiters.wait(
-            lambda: self.is_stored or len(self._sizes) < count or self._find_refusal(), None
+            lambda: self.is_stored or len(self._parts) < count or self._find_refusal(), None
         )
         if refusal := self._find_refusal():
             raise refusal
@@ -79,7 +84,7 @@ class Upload:
     def stop(self) -> None:
         """Parts that are in flight can still be stored."""
         self._server.log.watchers.remove(self._follow_log)
-        for entry in self._sizes:
+        for entry in self._parts:
             self._outbox.remove(entry)
         self._appender.resume()  # so that it leaves its line
 
@@ -93,8 +98,9 @@ class Upload:
         if error:
             self._refusal = self._refusal or error
         else:
-            self.stored_bytes += self._sizes.pop(entry)
-            self._resize_window(monotonic() - self._added_s.pop(entry))
+            part = self._parts.pop(entry)
+            self.stored_bytes += part.size
+            self._resize_window(monotonic() - part.added_s)
         self._waiters.check()
 
     def _resize_window(self, delay_s: float) -> None:
