@@ -224,12 +224,12 @@ class Subcluster(Emitter):
         """Publishes an event to all members, also to those that come later. Returns its packetIds.
 
         The event stays in the outbox until history has committed it or, in a room without history,
-        another peer has it; flush() waits for that. emit() waits at most for the event's turn at
+        a node has saved it; flush() waits for that. emit() waits at most for the event's turn at
         the publish rate, so it also returns while offline.
 
         value      bytes, a string, or a value for JSON
-        ttl_s      how long peers keep it, at most and by default six hours. If it is given, it also
-                   limits the time in the outbox, but not in history
+        ttl_s      a deadline of at most six hours, for the outbox and for caches, but not for
+                   history. Without it, a node keeps the event for a week by default
         timeout_s  how long to wait while the outbox is full and nothing is confirmed
         parent     the published message that this event replies to
 

@@ -116,3 +116,22 @@ def test_a_slow_loop_gets_every_missed_event(tmp_path, monkeypatch):
         assert sorted(got) == list(range(71))
 
     live(test, tmp_path)
+
+
+def test_an_abandoned_loop_keeps_no_missed_event_from_other_listeners(tmp_path, monkeypatch):
+    monkeypatch.setattr(iterator, "EVENTS_MAX", 8)
+    monkeypatch.setattr(iterator, "STUCK_S", 60)
+
+    async def test(days):
+        await days.visit()
+        await days.emit(*map(str, range(20)))
+        await days.rest(DAY)
+        bot = await days.join("bot")
+
+        abandoned = bot.events("said")
+        await anext(abandoned)
+        await asyncio.sleep(90)
+
+        assert len(bot.heard) == 20
+
+    live(test, tmp_path)

@@ -41,7 +41,8 @@ const SIGNALLING = ['signal', 'mesh', 'stream'].map(name => eventIdOf(`srpnode.j
 
 /**
  * @typedef {object} PublishOptions
- * @property {number | string} [ttlMs]  how long peers keep it, at most and by default six hours
+ * @property {number | string} [ttlMs]  a deadline of at most six hours; without it, a node keeps
+ *   the event for a week by default
  * @property {Parent | null} [parent]  the event that this one replies to
  */
 

@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { concat, fromHex, toHex } from '../src/base/bytes.js'
 import { START } from '../src/core/cache.js'
+import { Catchup } from '../src/core/catchup.js'
 import { readTimedListing, writeRequest } from '../src/core/pages.js'
 import { Place } from '../src/core/visits.js'
 import { Withheld } from '../src/delivery/publishing/withheld.js'
@@ -39,6 +40,21 @@ for (const row of VECTORS.pages) {
     assert.deepEqual([reading.sinceS, reading.readS, reading.reachS], row.reading)
   })
 }
+
+test('a walk with expired packets waits for a full listener, but not for ever', () => {
+  // The simulated nodes serve no expired packets, so this takes one step of a walk by itself.
+  const core = { clock: { now: () => 0, after() {} }, program: { isBehind: () => false } }
+  const catchup = new Catchup(core)
+  const walk = { hasExpired: true, dueMs: 0 }
+  const waitsAt = now => {
+    catchup.waitForListeners('room', walk, now)
+    return walk.dueMs > now
+  }
+
+  assert.equal(waitsAt(1000), false)
+  core.program.isBehind = () => true
+  assert.deepEqual([2000, 600_000, 602_000].map(waitsAt), [true, true, false])
+})
 
 test('withheld packets cost one list in 30 s, and are sent again if the node goes', () => {
   const internet = new Internet()

@@ -16,6 +16,7 @@ EVENTS_MAX = 1024  # waiting events of one iterator
 RESERVE = 16_384  # more of them, rather than dropping a message that was acknowledged
 BYTES_MAX = 64_000_000  # waiting for one iterator; the reserve doubles it
 ABANDONED_S = 10.0  # a full iterator that is not read for so long stops slowing senders down
+STUCK_S = 600.0  # the same for the events that a room has missed
 
 
 class ReadQueue(Backlog):
@@ -52,6 +53,11 @@ class ReadQueue(Backlog):
     def is_behind(self) -> bool:
         """Whether it is full and still being read."""
         return self.is_full and monotonic() - self._active_s < ABANDONED_S
+
+    @property
+    def is_slow(self) -> bool:
+        """Like is_behind, but with more patience for a loop that has begun."""
+        return self.is_full and self.taken > 0 and monotonic() - self._active_s < STUCK_S
 
     def ask(self, is_bare: bool) -> Job:
         """Ends the calling task's last job. Pass the result to read()."""

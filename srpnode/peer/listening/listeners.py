@@ -179,9 +179,9 @@ class Listeners:
             return True
         return bool(self._iterators) and any(each.is_behind for each in self._readers(event_id))
 
-    def has_full_loop(self, event_id: bytes) -> bool:
-        """Whether a loop that has begun has no room for one more such message, however slow."""
-        return any(each.is_full and each.taken for each in self._readers(event_id))
+    def has_slow_loop(self, event_id: bytes) -> bool:
+        """Whether a loop has no room for one more such message, but may still be at work."""
+        return any(each.is_slow for each in self._readers(event_id))
 
     def is_full(self, event_id: bytes) -> bool:
         """Like is_behind(), but in a lossless room no iterator counts as abandoned."""

@@ -21,6 +21,7 @@ import {
 import { Visit, isExpiredCopy } from './visits.js'
 
 const NODES = 2 // sources of a room, before the peer that is visited
+const STUCK_MS = 600_000 // the longest wait for a listener
 const REQUESTS_MAX = 8 // outstanding, of all rooms
 const FIRST_WINDOW = 32 // packets; it halves if over a quarter is lost, and else grows
 const LEAST_WINDOW = 4
@@ -55,6 +56,7 @@ class Walk {
   /** @type {import('./visits.js').Place | undefined} if its requests name a time */
   place
   hasExpired = false // it has brought packets that only a visit gets
+  unhinderedMs = -Infinity // when the listeners last had room for more
 
   /**
    * @param {Source} source
@@ -353,8 +355,20 @@ export class Catchup {
     if (walk.stage !== 'idle' || !this.isUsable(walk.source.peer) || isOverdue) {
       this.end(id, room, now)
       this.advance(id, room, now)
-    } else if (walk.hasExpired && this.core.program.isBehind?.(id)) {
-      walk.dueMs = now + BUSY_MS // a week of events would overflow the listeners' queues
+    } else this.waitForListeners(id, walk, now)
+  }
+
+  /**
+   * A week of events would overflow the listeners' queues. An abandoned loop must not keep them
+   * from the other listeners for ever.
+   * @param {string} id
+   * @param {Walk} walk
+   * @param {number} now
+   */
+  waitForListeners(id, walk, now) {
+    if (!walk.hasExpired || !this.core.program.isBehind?.(id)) walk.unhinderedMs = now
+    else if (now - walk.unhinderedMs < STUCK_MS) {
+      walk.dueMs = now + BUSY_MS
       this.wake(walk.dueMs)
     }
   }

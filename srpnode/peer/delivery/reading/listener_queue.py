@@ -131,7 +131,7 @@ class ListenerQueue:
         """The events of days arrive within seconds, which would overflow a slow loop."""
         if self.is_full or self.has_finished(self.missed):
             return False
-        return self._room.listeners.has_full_loop(message.event_id)
+        return self._room.listeners.has_slow_loop(message.event_id)
 
     def deliver(self, message: Message) -> None:
         if message.peer_id:
