@@ -2358,8 +2358,8 @@ class Channel {
   /** @type {Set<DirectMessage>} in the order of their emits */
   #waiting = new Set()
   #waitingBytes = 0
-  /** @type {(() => void)[]} */
-  #blockedEmits = []
+  /** @type {Map<DirectMessage, (value?: unknown) => void>} only of waiting messages */
+  #blockedEmits = new Map()
   #ticks = 0
   #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
   #hasReported = false
@@ -2417,6 +2417,8 @@ class Channel {
   /** @param {'undelivered' | 'closed'} outcome of the messages that wait in an open channel */
   end(outcome) {
     const isUnknown = !this.isOpen && outcome === 'undelivered'
+    const closesTooSoon = this.isOpen && outcome === 'closed' && this.#waiting.size > 0
+    if (closesTooSoon) this.#reportLoss()
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
@@ -2459,9 +2461,13 @@ class Channel {
     this.#sender?.flush()
   }
 
-  /** @returns {Promise<void>} resolves when the queue is short, or the member is silent */
-  async awaitRoom() {
-    if (this.#isBlocking) await new Promise(resolve => this.#blockedEmits.push(() => resolve(null)))
+  /**
+   * Resolves when the queue is short, the member is silent, or the message has its outcome.
+   * @type {(message: DirectMessage) => Promise<void>}
+   */
+  async awaitRoom(message) {
+    if (!this.#isBlocking || !this.#waiting.has(message)) return
+    await new Promise(resolve => this.#blockedEmits.set(message, resolve))
   }
 
   /** @type {(packet: Decoded, from: Endpoint) => boolean} whether the member has sent it */
@@ -2561,6 +2567,7 @@ class Channel {
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
     message.settle(outcome)
+    this.#unblockEmit(message)
     this.#unblockEmits()
   }
 
@@ -2587,7 +2594,13 @@ class Channel {
 
   #unblockEmits() {
     if (this.#isBlocking) return
-    for (const unblock of this.#blockedEmits.splice(0)) unblock()
+    for (const message of this.#blockedEmits.keys()) this.#unblockEmit(message)
+  }
+
+  /** @param {DirectMessage} message */
+  #unblockEmit(message) {
+    this.#blockedEmits.get(message)?.()
+    this.#blockedEmits.delete(message)
   }
 }
 
@@ -2697,6 +2710,7 @@ class PathFinder {
 
   /** @param {number} attempt counts from 0 in each stall */
   seekDetour(attempt) {
+    this.#paths.checkOwnEndpoint()
     for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
   }
 
@@ -2917,7 +2931,7 @@ async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
     throw error
   }
   if (!taken) channel.cancel(message, 'undelivered') // the peer knows no way to the member
-  await channel.awaitRoom()
+  await channel.awaitRoom(message)
   return trackDirect(result?.[0] ? result : taken, message.outcome, peerId)
 }
 
@@ -3414,6 +3428,7 @@ function isHeldIn(bits, offset) {
 // never punches towards a member that it lists, although NATs close a path that is not used.
 
 const FURTHER_PUNCHES = 2 // for each direct path that is lost
+const PING_EVERY_MS = 2000 // for all stalled channels together
 
 class Ways {
   #core
@@ -3425,6 +3440,7 @@ class Ways {
   #direct = new Map()
   /** @type {Map<string, number>} by peer ID, since its direct path last worked */
   #punches = new Map()
+  #pingedMs = -Infinity
 
   /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor({ core, entries, relays, partners }) {
@@ -3437,6 +3453,7 @@ class Ways {
   /** @type {(peerId: string) => Paths} */
   bindTo(peerId) {
     return {
+      checkOwnEndpoint: () => this.#checkOwnEndpoint(),
       listDetours: attempt => this.#listDetours(peerId, attempt),
       findUnusedDirect: () => this.#findUnusedDirect(peerId),
       take: way => this.#partners.takePath(peerId, way)
@@ -3490,6 +3507,16 @@ class Ways {
     const direct = this.#direct.get(peerId)
     const socket = direct && findAt([direct], way) ? direct.socket : undefined
     this.#core.send(data, way.port, way.address, socket)
+  }
+
+  /**
+   * A move stalls a channel, and a server's pong reveals it (moves.js). That file pings only after
+   * an emit, which may be long past amid a file.
+   */
+  #checkOwnEndpoint() {
+    if (steadyMs() - this.#pingedMs < PING_EVERY_MS) return
+    this.#pingedMs = steadyMs()
+    findLive(this.#core, this.#entries)?.ping(this.#core)
   }
 
   /** @type {(peerId: string) => Way | undefined} */

@@ -60,6 +60,22 @@ def test_a_file_fills_a_slow_line_with_little_waste_while_events_go_on(model, me
     assert max(delays_ms) < 3000
 
 
+def test_emits_that_nobody_awaits_do_not_pile_up_behind_a_full_queue(model):
+    """The frames need four times the line's rate, and each waiting emit holds one in memory."""
+    script = """
+    if (isSender) device.limitRate(1_000_000, 50)
+    let pending = 0
+    at(10, () => setInterval(async () => {
+      note(['pending', ++pending])
+      await partner.emit('told', 'x'.repeat(50_000), { ttl: 1000 })
+      pending -= 1
+    }, 100))"""
+
+    run = play(model, SCRIPT + script, members=[HOME] * 2, is_idle=True, length_s=14)
+
+    assert 5 < max(count for count, _ in list_noted(run.journals[0], "pending")) <= 11
+
+
 def test_a_file_passes_the_relay_within_its_default_limits(model):
     run = play(model, SCRIPT + SEND_FILE, members=[PHONE] * 2, is_idle=True, length_s=30)
 

@@ -8,11 +8,23 @@ from srpnode.core.access_settings import AccessSettings
 from tests.socket.conversations import (
     HOME,
     NO_EVENTS,
+    SCRIPT,
     assert_promise,
     cut_direct_paths,
     list_delays_ms,
+    list_noted,
 )
-from tests.socket.scenes import ANN, BOB, PHONE, RESTART, Servers, disrupt, list_notes, play
+from tests.socket.scenes import (
+    ANN,
+    BOB,
+    PHONE,
+    RESTART,
+    Servers,
+    disrupt,
+    list_notes,
+    name_own_servers,
+    play,
+)
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Outage
 
 pytestmark = pytest.mark.full
@@ -33,15 +45,6 @@ peer.on('#send', ({ type, index }, _port, address) => {
 
 def move(nat, at_s=20, member=0):
     return Disruption("changeNetwork", member, at_s, at_s + 1, nat=nat)
-
-
-def name_own_servers(*members):
-    """Each member names only one of two linked servers."""
-    lists = "entries.slice(0, 2)", "entries.slice(2)"
-    return [
-        replace(member, start=f"return connect(options, {lists[number % 2]})")
-        for number, member in enumerate(members)
-    ]
 
 
 def restart_server(at_s):
@@ -111,6 +114,23 @@ def test_messages_go_on_within_five_seconds_of_a_move(model, servers, members, m
     run = play(model, NO_EVENTS, every_s=1, length_s=60, **scene)
 
     assert max(list_delays_ms(run)) < 5000
+
+
+@pytest.mark.parametrize("mover", [0, 1], ids=["sender", "receiver"])
+def test_a_file_goes_on_within_five_seconds_of_a_move(model, mover):
+    """The file takes 20 s, so its emit is long past."""
+    script = """
+    if (isSender) device.limitRate(100_000, 500)
+    at(10, () => tell('x'.repeat(200_000)))"""
+    scene = {"members": [PHONE] * 2, "is_idle": True, "length_s": 60}
+
+    runs = [
+        play(model, SCRIPT + script, disruptions=moves, **scene)
+        for moves in ([], [move(SYMMETRIC, 18, mover)])
+    ]
+
+    calm_ms, moved_ms = (list_noted(run.journals[1], "heard")[0][-1] for run in runs)
+    assert moved_ms < calm_ms + 5000
 
 
 def test_a_dead_direct_path_delays_messages_by_under_three_seconds(model):

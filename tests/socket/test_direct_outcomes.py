@@ -111,12 +111,15 @@ def test_the_sender_gives_up_after_two_minutes_without_a_server_and_then_goes_on
     assert (list_heard(receiver), list_codes(run)) == (["later"], [["undelivered"], []])
 
 
-def test_sent_rejects_when_the_peer_closes(model):
-    script = "at(12, () => tell('a')); at(15, () => core.close())"
+@pytest.mark.parametrize(
+    ("emit_s", "outcome", "codes"), [(12, "closed", ["undelivered"]), (5, "confirmed", [])]
+)
+def test_a_peer_that_closes_tells_of_an_unconfirmed_message(model, emit_s, outcome, codes):
+    script = f"at({emit_s}, () => tell('a')); at(15, () => core.close())"
 
     run = act(model, script, disruptions=[QUITS])
 
-    assert (map_outcomes(run.journals[0]), list_codes(run)) == ({"a": "closed"}, [[], []])
+    assert (map_outcomes(run.journals[0]), list_codes(run)) == ({"a": outcome}, [codes, []])
 
 
 @pytest.mark.parametrize("module", [RELEASE, False])

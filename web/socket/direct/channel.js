@@ -51,8 +51,8 @@ export class Channel {
   /** @type {Set<DirectMessage>} in the order of their emits */
   #waiting = new Set()
   #waitingBytes = 0
-  /** @type {(() => void)[]} */
-  #blockedEmits = []
+  /** @type {Map<DirectMessage, (value?: unknown) => void>} only of waiting messages */
+  #blockedEmits = new Map()
   #ticks = 0
   #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
   #hasReported = false
@@ -110,6 +110,8 @@ export class Channel {
   /** @param {'undelivered' | 'closed'} outcome of the messages that wait in an open channel */
   end(outcome) {
     const isUnknown = !this.isOpen && outcome === 'undelivered'
+    const closesTooSoon = this.isOpen && outcome === 'closed' && this.#waiting.size > 0
+    if (closesTooSoon) this.#reportLoss()
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
@@ -152,9 +154,13 @@ export class Channel {
     this.#sender?.flush()
   }
 
-  /** @returns {Promise<void>} resolves when the queue is short, or the member is silent */
-  async awaitRoom() {
-    if (this.#isBlocking) await new Promise(resolve => this.#blockedEmits.push(() => resolve(null)))
+  /**
+   * Resolves when the queue is short, the member is silent, or the message has its outcome.
+   * @type {(message: DirectMessage) => Promise<void>}
+   */
+  async awaitRoom(message) {
+    if (!this.#isBlocking || !this.#waiting.has(message)) return
+    await new Promise(resolve => this.#blockedEmits.set(message, resolve))
   }
 
   /** @type {(packet: Decoded, from: Endpoint) => boolean} whether the member has sent it */
@@ -254,6 +260,7 @@ export class Channel {
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
     message.settle(outcome)
+    this.#unblockEmit(message)
     this.#unblockEmits()
   }
 
@@ -280,6 +287,12 @@ export class Channel {
 
   #unblockEmits() {
     if (this.#isBlocking) return
-    for (const unblock of this.#blockedEmits.splice(0)) unblock()
+    for (const message of this.#blockedEmits.keys()) this.#unblockEmit(message)
+  }
+
+  /** @param {DirectMessage} message */
+  #unblockEmit(message) {
+    this.#blockedEmits.get(message)?.()
+    this.#blockedEmits.delete(message)
   }
 }

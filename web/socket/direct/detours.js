@@ -30,6 +30,7 @@ export class PathFinder {
 
   /** @param {number} attempt counts from 0 in each stall */
   seekDetour(attempt) {
+    this.#paths.checkOwnEndpoint()
     for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
   }
 

@@ -198,7 +198,7 @@ async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
     throw error
   }
   if (!taken) channel.cancel(message, 'undelivered') // the peer knows no way to the member
-  await channel.awaitRoom()
+  await channel.awaitRoom(message)
   return trackDirect(result?.[0] ? result : taken, message.outcome, peerId)
 }
 

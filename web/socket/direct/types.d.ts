@@ -7,6 +7,7 @@ type Route = { clusterId: Uint8Array; usr3: Uint8Array; usr4: Uint8Array }
 type Way = Endpoint & { isDirect?: boolean; socket?: UdpSocket }
 /** See ways.js. */
 type Paths = {
+    checkOwnEndpoint(): void
     listDetours(attempt: number): Way[]
     findUnusedDirect(): Way | undefined
     take(way: Way): void

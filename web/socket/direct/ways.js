@@ -4,10 +4,11 @@
 // never punches towards a member that it lists, although NATs close a path that is not used.
 
 import { NAT } from 'socket:network'
-import { REMEMBERED_MEMBERS, findAt, setNewest } from '../base/base.js'
+import { REMEMBERED_MEMBERS, findAt, setNewest, steadyMs } from '../base/base.js'
 import { findLive, isLost } from '../servers/servers.js'
 
 const FURTHER_PUNCHES = 2 // for each direct path that is lost
+const PING_EVERY_MS = 2000 // for all stalled channels together
 
 export class Ways {
   #core
@@ -19,6 +20,7 @@ export class Ways {
   #direct = new Map()
   /** @type {Map<string, number>} by peer ID, since its direct path last worked */
   #punches = new Map()
+  #pingedMs = -Infinity
 
   /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor({ core, entries, relays, partners }) {
@@ -31,6 +33,7 @@ export class Ways {
   /** @type {(peerId: string) => Paths} */
   bindTo(peerId) {
     return {
+      checkOwnEndpoint: () => this.#checkOwnEndpoint(),
       listDetours: attempt => this.#listDetours(peerId, attempt),
       findUnusedDirect: () => this.#findUnusedDirect(peerId),
       take: way => this.#partners.takePath(peerId, way)
@@ -84,6 +87,16 @@ export class Ways {
     const direct = this.#direct.get(peerId)
     const socket = direct && findAt([direct], way) ? direct.socket : undefined
     this.#core.send(data, way.port, way.address, socket)
+  }
+
+  /**
+   * A move stalls a channel, and a server's pong reveals it (moves.js). That file pings only after
+   * an emit, which may be long past amid a file.
+   */
+  #checkOwnEndpoint() {
+    if (steadyMs() - this.#pingedMs < PING_EVERY_MS) return
+    this.#pingedMs = steadyMs()
+    findLive(this.#core, this.#entries)?.ping(this.#core)
   }
 
   /** @type {(peerId: string) => Way | undefined} */
