@@ -96,6 +96,7 @@ class Message:
     met_s: float  # since when the sender has listed that member
     outcome: str | None = None  # of sent()
     settled_s: float = math.inf
+    reached_s: float = -math.inf  # the emit of the last message that was confirmed before it ended
 
 
 @dataclass
@@ -147,15 +148,18 @@ class Talk:
             self.events.append(Event(text, sender, rooms[text], at_s, size, ttl_s))
         for at_s, peer_id in self._list_notes(journal, UNDELIVERED):
             self.reports_s.setdefault((sender, peer_id), []).append(at_s)
-        messages = {}
+        messages, reached_s = {}, defaultdict(lambda: -math.inf)
         for at_s, text, peer_id, outcome in self._list_notes(journal, "outcome"):
             if outcome == "emitted":
                 met_s = self._find_meeting_s(journal, peer_id, at_s)
                 messages[text, peer_id] = Message(text, peer_id, at_s, met_s)
                 self.messages[sender, self._numbers[peer_id]].append(messages[text, peer_id])
             else:
-                messages[text, peer_id].outcome = outcome
-                messages[text, peer_id].settled_s = at_s
+                message = messages[text, peer_id]
+                message.outcome, message.settled_s = outcome, at_s
+                message.reached_s = reached_s[peer_id]
+                if outcome == "confirmed":
+                    reached_s[peer_id] = message.emitted_s
 
     def _find_meeting_s(self, journal: Journal, peer_id: str, at_s: float) -> float:
         """`room.peers` lists a member some seconds before its `#join`."""
@@ -208,13 +212,14 @@ class Mishaps:
     sender_asleep: list[Span]
 
     def excuse(self, message: Message) -> bool:
-        """Whether the member that the sender had met has gone, or was cut off for long."""
+        """Whether the member has gone, or was cut off for long, since the sender last reached it."""
         long_cuts = [
             (from_s + GIVEN_UP_S, until_s + REUNION_S)
             for from_s, until_s in merge(self.cuts, REUNION_S)
             if until_s - from_s >= GIVEN_UP_S
         ]
-        return overlaps(self.receiver_closed + long_cuts, message.met_s - 1, message.settled_s)
+        since_s = max(message.met_s, message.reached_s) - 1
+        return overlaps(self.receiver_closed + long_cuts, since_s, message.settled_s)
 
     def forestall_outcome(self, message: Message) -> bool:
         """Whether the sender has closed while it still waited. A sleep stops that wait."""
@@ -225,7 +230,9 @@ class Mishaps:
         return overlaps(self.sender_closed, message.emitted_s, until_s)
 
     def hide_hello(self, message: Message) -> bool:
-        """Whether the member was gone or cut off after its `#join`."""
+        """Whether the member was gone or cut off after its `#join`, and has confirmed nothing."""
+        if message.reached_s > message.met_s:
+            return False
         return overlaps(self.receiver_closed + self.cuts, message.met_s - 1, message.settled_s)
 
 
