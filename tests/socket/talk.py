@@ -212,7 +212,7 @@ class Mishaps:
     sender_asleep: list[Span]
 
     def excuse(self, message: Message) -> bool:
-        """Whether the member has gone, or was cut off for long, since the sender last reached it."""
+        """Whether the member has gone, or was cut off for long, since it was last reached."""
         long_cuts = [
             (from_s + GIVEN_UP_S, until_s + REUNION_S)
             for from_s, until_s in merge(self.cuts, REUNION_S)
