@@ -10,6 +10,9 @@ import { readTimedListing, writeRequest } from '../src/core/pages.js'
 import { Place } from '../src/core/visits.js'
 import { Withheld } from '../src/delivery/publishing/withheld.js'
 import { Visit } from '../src/delivery/reading/visit.js'
+import { Encryption } from '../src/wire/crypto.js'
+import { decode, encode } from '../src/wire/packet.js'
+import { Packer } from '../src/wire/packing.js'
 import { Host, Internet, VirtualClock } from '../sim/internet.js'
 
 const VECTORS = JSON.parse(readFileSync(new URL('../../tests/policy/visits.json', import.meta.url)))
@@ -40,6 +43,20 @@ for (const row of VECTORS.pages) {
     assert.deepEqual([reading.sinceS, reading.readS, reading.reachS], row.reading)
   })
 }
+
+test('an old event is verified only if it is from the time of the last visit or later', async () => {
+  const keys = await Encryption.createKeyPair()
+  const createPacker = timeMs =>
+    new Packer(keys.publicKey, keys, keys, { time: () => timeMs, now: () => 0 })
+  const sentS = 1_800_000_000
+  const [packet] = createPacker(1000 * sentS).pack('said', 'old', { clock: 1 })
+  const isVerified = oldestTagS => {
+    const reader = Object.assign(createPacker(1000 * (sentS + 3 * 86_400)), { oldestTagS })
+    return Boolean(reader.unpack(decode(encode(packet)), false)?.verified)
+  }
+
+  assert.deepEqual([sentS, sentS + 1, 0].map(isVerified), [true, false, false])
+})
 
 test('a walk with expired packets waits for a full listener, but not for ever', () => {
   // The simulated nodes serve no expired packets, so this takes one step of a walk by itself.

@@ -1,6 +1,6 @@
 """Remembers how far a room without history was read, so that the next start continues there.
 
-visit.js is its twin, and tests/vectors/visits.json holds both to the same rules. The core reads the
+visit.js is its twin, and tests/policy/visits.json holds both to the same rules. The core reads the
 pages, and reports their times (core/client/visits.pxd). These are seconds of the nodes' wall clock.
 
 Invariants:
