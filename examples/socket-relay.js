@@ -1575,7 +1575,8 @@ class LargeEvents {
   /** Takes the unfinished events out of the cache of a saved state. */
   #restore() {
     const { data } = this.#core.cache
-    const fragments = [...data.values()].filter(each => each.index >= 0 && !this.#isPast(each))
+    const isFragment = each => each.index >= 0 && !each.srpUnread
+    const fragments = [...data.values()].filter(each => isFragment(each) && !this.#isPast(each))
     for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
     for (const [id] of this.#listEntries()) data.delete(id)
   }
@@ -6969,6 +6970,7 @@ class CatchUp {
     const key = nameRoom({ clusterId, subclusterId })
     if (!this.#walks.has(key)) {
       const room = { clusterId, subclusterId }
+      this.#eviction.dropUnread(room)
       this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
     }
     this.#walks.get(key).begin()
@@ -7203,11 +7205,15 @@ function restrictTo(other, core, gossip) {
 // A server or a member may send a dropped packet again, so we remember its ID. The saved state has
 // these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
 // IDs, we no longer ask the servers for packets of that time (visits.js).
+//
+// The peer also caches the events of rooms that the program has not opened, above all in an outage.
+// No handler has got these, so they have the mark `srpUnread`, and never count as known.
 
 const EVICTED_SHARE = 1 / 8
 const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
 
 class Eviction {
+  #core
   #cache
   #ids
   #visits
@@ -7219,6 +7225,7 @@ class Eviction {
    */
   constructor(core, visits, hasState) {
     this.#visits = visits
+    this.#core = core
     this.#cache = core.cache
     // A program that has kept only the `config` of its state expects all events again.
     this.#ids = new Set(hasState ? core.config.srpEvicted : [])
@@ -7244,12 +7251,33 @@ class Eviction {
   /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
   keep(packet) {
     this.makeRoom()
-    startAge(packet)
     this.#cache.data.set(packet.packetId.toString('hex'), packet)
+    this.noteCached(packet)
+  }
+
+  /** @param {Decoded} packet one that has just entered the cache */
+  noteCached(packet) {
+    startAge(packet)
+    if (!findRoomKey(this.#core, packet)) packet.srpUnread = true
+  }
+
+  /** @param {RoomIds} room one that the program has just opened; a walk then fetches its events */
+  dropUnread({ subclusterId }) {
+    for (const packet of this.#cache.data.values()) {
+      const isDue = packet.srpUnread && !Buffer.compare(packet.subclusterId, subclusterId)
+      if (isDue) this.#forget(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that the peer must take for new if it comes again */
+  #forget({ packetId }) {
+    this.#cache.data.delete(packetId.toString('hex'))
+    this.#core.gate.delete(packetId.toString('hex'))
   }
 
   /** @param {Decoded} packet one that leaves the cache, or never enters it */
   remember(packet) {
+    if (packet.srpUnread) return this.#forget(packet)
     this.#ids.add(shortenId(packet))
     if (this.#ids.size <= REMEMBERED_IDS) return
     this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
@@ -7262,7 +7290,7 @@ function evictFirst(eviction) {
   return (insert, id, packet) => {
     eviction.makeRoom()
     const isNew = insert(id, packet)
-    if (isNew) startAge(packet)
+    if (isNew) eviction.noteCached(packet)
     return isNew
   }
 }
@@ -7597,16 +7625,20 @@ function isTail({ parts }) {
 // All windows and users share that storage, but each must get the whole week. So each reader has a
 // key of its own, with the user of its token if it has one:
 //
-//   srpVisits PEER_ID USER              {rooms, lastS, owner, signer}: the times of visits.js, the
-//                                       newest of them, this key, and the public signing key
-//   srpVisits window INDEX SIGNER USER  a copy, if the program has drawn its peer ID in this start
+//   srpVisits PEER_ID SIGNER USER       if the program has kept its peer ID and its signing keys
+//   srpVisits PEER_ID USER              if it has drawn one of them in this start
+//   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
 //   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
+//
+// The value is {rooms, lastS, owner, signer}: the times of visits.js, the newest of them, the
+// second of these keys, and the public signing key.
 //
 // Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
 // ID or key comes back, the program stores it, and the copy must not serve another user.
 
 const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READER_KEY = 'srpVisits '
+const COPY_KEY = `${READER_KEY}window `
 const READERS_MAX = 32
 const DRAWN_IDS_MAX = 1024
 
@@ -7633,19 +7665,21 @@ function nameSigner(publicKey) {
 }
 
 /**
- * The first of the reader's `keys` that has a value tells where to continue. `firstKey` had the
- * copy in the start that drew the signing keys.
+ * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
+ * place of the last one in the start that drew the signing keys.
  * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
  */
 function nameReader(peerId, signingKey, user = '') {
   const index = globalThis.__args?.index
   const signer = nameSigner(signingKey)
   const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
-  const own = makeKey(peerId)
-  if (!drawnIds.has(peerId) || !(index >= 0)) return { signer, keys: [own] }
-  const ofWindow = makeKey(`window ${index}`)
-  if (drawnIds.has(signer)) return { signer, keys: [own, ofWindow] }
-  return { signer, keys: [own, makeKey(`window ${index} ${signer}`)], firstKey: ofWindow }
+  const owner = makeKey(peerId)
+  const needsCopy = drawnIds.has(peerId) && index >= 0
+  const lasting = needsCopy ? `window ${index}` : peerId
+  const keys = needsCopy ? [owner] : []
+  if (drawnIds.has(signer)) return { signer, owner, keys: [...keys, makeKey(lasting)] }
+  const ofSigner = makeKey(`${lasting} ${signer}`)
+  return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
 }
 
 /**
@@ -7654,26 +7688,26 @@ function nameReader(peerId, signingKey, user = '') {
  */
 function loadReader(reader) {
   const { keys } = reader
-  claimFirstCopy(reader)
+  claimFirstVisits(reader)
   const readers = listKeys(READER_KEY).map(parseReader)
   readers.sort((one, other) => other.lastS - one.lastS)
   for (const [rank, { key, lastS, owner }] of readers.entries()) {
     const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
-    const isOurCopy = owner === keys[0]
+    const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
     if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
   }
   return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
 }
 
 /**
- * Moves the window's copy to the signer that has written it. One of 0.19.0 names no signer.
+ * Moves the visits under `firstKey` to the signer that has written them. 0.19.0 names no signer.
  * @param {Reader} reader
  */
-function claimFirstCopy({ keys, signer, firstKey }) {
+function claimFirstVisits({ keys, signer, firstKey }) {
   const text = firstKey && readItem(firstKey)
   if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
   removeItem(firstKey)
-  if (!readItem(keys[1])) writeItem(keys[1], text)
+  if (!readItem(keys.at(-1))) writeItem(keys.at(-1), text)
 }
 
 /** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
@@ -7687,8 +7721,8 @@ function parseReader(key) {
 }
 
 /** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-function storeReader({ keys, signer }, visits) {
-  const text = JSON.stringify({ ...visits, owner: keys[0], signer })
+function storeReader({ keys, owner, signer }, visits) {
+  const text = JSON.stringify({ ...visits, owner, signer })
   // If the storage is full, the next start gets more events again.
   for (const key of keys) writeItem(key, text)
 }

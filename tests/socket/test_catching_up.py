@@ -19,7 +19,7 @@ from tests.socket.scenes import (
     list_notes,
     play,
 )
-from tests.support.lab.model.populations import Leap
+from tests.support.lab.model.populations import PORT, Leap, Member, Outage
 from tests.support.lab.model.runner import RELEASE, Cores
 
 pytestmark = pytest.mark.full
@@ -29,6 +29,7 @@ FOR_GOOD_S = 10**6
 OPENS_S = 30
 STARTS = "device.starts = (device.starts ?? 0) + 1\n"
 CONNECT = "return connect(options, entries)"
+KEEP_KEYS = "options.signingKeys = await Encryption.createKeyPair('bob')\n"
 EVENTS = [f"event {number}" for number in range(15)]
 EMIT = "at(8, () => emitMany('event', 15))\n"
 NOTE_OUTCOME = "const noteOutcome = wait => wait.then(() => note('resolved'), e => note(e.code))\n"
@@ -165,6 +166,30 @@ def test_catching_up_opens_each_event_once(model):
     assert list_notes(run.journals[1]) == [len(EVENTS)]
 
 
+# --- a room that the program opens late
+
+
+@pytest.mark.parametrize("way", ["cached", "evicted", "in a saved state"])
+def test_a_room_that_is_opened_after_an_outage_gets_what_the_peer_has_carried(model, way):
+    """Without a server, Ann gives Bob the events of a room that he has not opened yet."""
+    habit = f"""
+    if ({str(way == "evicted").lower()}) core.cache.maxSize = 4
+    const sharedKey = await Encryption.createSharedKey('second')
+    const second = isSender && (await peer.subcluster({{ sharedKey }}))
+    for (const size of [1, 2, 3000]) at(85, () => second.emit('x', 'x'.repeat(size)))
+    if (!isSender) setTimeout(async () => {{
+      const opened = await peer.subcluster({{ sharedKey }})
+      opened.on('x', value => note(value.length))
+    }}, isFirstStart ? 140_000 : 5000)"""
+    members = [Member(PORT), Member(PORT, start=FROM_SAVED_STATE)]
+    restarts = [disrupt("restart", 135, member=1)] * (way == "in a saved state")
+    scene = {"outages": [Outage(0, 15, 95)], "disruptions": restarts, "length_s": 150}
+
+    run = play(model, SENDER + habit, members=members, is_idle=True, **scene)
+
+    assert sorted(list_notes(run.journals[1])) == [1, 2, 3000]
+
+
 # --- two users of a tablet
 
 
@@ -178,10 +203,11 @@ KEYS = {
 }
 
 
+@pytest.mark.parametrize("peer_id", [DRAW_ID, ""], ids=["new IDs", "one ID"])
 @pytest.mark.parametrize("keys", KEYS.values(), ids=KEYS)
-def test_each_user_with_signing_keys_of_their_own_gets_each_event_once(model, keys):
-    """Each start draws a peer ID. Both users have been there before the events."""
-    bob = replace(PHONE, start=STARTS + DRAW_ID + keys + CONNECT)
+def test_each_user_with_signing_keys_of_their_own_gets_each_event_once(model, keys, peer_id):
+    """Both users have been there before the events."""
+    bob = replace(PHONE, start=STARTS + peer_id + keys + CONNECT)
     habit = "at(14, () => emitMany('event', 15))\nroom.on('said', () => note(device.starts))"
     closings = [disrupt("restart", 20, FOR_GOOD_S), disrupt("restart", 5, 0, member=1)]
     closings += [disrupt("restart", *each, member=1) for each in [(11, 19), (36, 0), (43, 0)]]
@@ -200,9 +226,10 @@ def test_each_user_with_signing_keys_of_their_own_gets_each_event_once(model, ke
         FROM_SAVED_STATE,
         CONNECT,
         DRAW_ID + CONNECT,
-        f"{DRAW_ID}options.signingKeys = await Encryption.createKeyPair('bob')\n{CONNECT}",
+        DRAW_ID + KEEP_KEYS + CONNECT,
+        KEEP_KEYS + CONNECT,
     ],
-    ids=["state", "kept ID", "new ID", "kept keys"],
+    ids=["state", "kept ID", "new ID", "kept keys", "both kept"],
 )
 def test_a_visit_of_the_last_release_counts_after_the_upgrade(model, start):
     bob = replace(PHONE, start=start, module=[RELEASE, RELEASE, MODULE, MODULE])

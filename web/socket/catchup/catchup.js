@@ -58,6 +58,7 @@ export class CatchUp {
     const key = nameRoom({ clusterId, subclusterId })
     if (!this.#walks.has(key)) {
       const room = { clusterId, subclusterId }
+      this.#eviction.dropUnread(room)
       this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
     }
     this.#walks.get(key).begin()

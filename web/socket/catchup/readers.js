@@ -3,10 +3,13 @@
 // All windows and users share that storage, but each must get the whole week. So each reader has a
 // key of its own, with the user of its token if it has one:
 //
-//   srpVisits PEER_ID USER              {rooms, lastS, owner, signer}: the times of visits.js, the
-//                                       newest of them, this key, and the public signing key
-//   srpVisits window INDEX SIGNER USER  a copy, if the program has drawn its peer ID in this start
+//   srpVisits PEER_ID SIGNER USER       if the program has kept its peer ID and its signing keys
+//   srpVisits PEER_ID USER              if it has drawn one of them in this start
+//   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
 //   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
+//
+// The value is {rooms, lastS, owner, signer}: the times of visits.js, the newest of them, the
+// second of these keys, and the public signing key.
 //
 // Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
 // ID or key comes back, the program stores it, and the copy must not serve another user.
@@ -18,6 +21,7 @@ import { listKeys, readItem, removeItem, writeItem } from '../base/items.js'
 
 export const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READER_KEY = 'srpVisits '
+const COPY_KEY = `${READER_KEY}window `
 const READERS_MAX = 32
 const DRAWN_IDS_MAX = 1024
 
@@ -44,19 +48,21 @@ function nameSigner(publicKey) {
 }
 
 /**
- * The first of the reader's `keys` that has a value tells where to continue. `firstKey` had the
- * copy in the start that drew the signing keys.
+ * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
+ * place of the last one in the start that drew the signing keys.
  * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
  */
 export function nameReader(peerId, signingKey, user = '') {
   const index = globalThis.__args?.index
   const signer = nameSigner(signingKey)
   const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
-  const own = makeKey(peerId)
-  if (!drawnIds.has(peerId) || !(index >= 0)) return { signer, keys: [own] }
-  const ofWindow = makeKey(`window ${index}`)
-  if (drawnIds.has(signer)) return { signer, keys: [own, ofWindow] }
-  return { signer, keys: [own, makeKey(`window ${index} ${signer}`)], firstKey: ofWindow }
+  const owner = makeKey(peerId)
+  const needsCopy = drawnIds.has(peerId) && index >= 0
+  const lasting = needsCopy ? `window ${index}` : peerId
+  const keys = needsCopy ? [owner] : []
+  if (drawnIds.has(signer)) return { signer, owner, keys: [...keys, makeKey(lasting)] }
+  const ofSigner = makeKey(`${lasting} ${signer}`)
+  return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
 }
 
 /**
@@ -65,26 +71,26 @@ export function nameReader(peerId, signingKey, user = '') {
  */
 export function loadReader(reader) {
   const { keys } = reader
-  claimFirstCopy(reader)
+  claimFirstVisits(reader)
   const readers = listKeys(READER_KEY).map(parseReader)
   readers.sort((one, other) => other.lastS - one.lastS)
   for (const [rank, { key, lastS, owner }] of readers.entries()) {
     const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
-    const isOurCopy = owner === keys[0]
+    const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
     if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
   }
   return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
 }
 
 /**
- * Moves the window's copy to the signer that has written it. One of 0.19.0 names no signer.
+ * Moves the visits under `firstKey` to the signer that has written them. 0.19.0 names no signer.
  * @param {Reader} reader
  */
-function claimFirstCopy({ keys, signer, firstKey }) {
+function claimFirstVisits({ keys, signer, firstKey }) {
   const text = firstKey && readItem(firstKey)
   if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
   removeItem(firstKey)
-  if (!readItem(keys[1])) writeItem(keys[1], text)
+  if (!readItem(keys.at(-1))) writeItem(keys.at(-1), text)
 }
 
 /** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
@@ -98,8 +104,8 @@ function parseReader(key) {
 }
 
 /** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-export function storeReader({ keys, signer }, visits) {
-  const text = JSON.stringify({ ...visits, owner: keys[0], signer })
+export function storeReader({ keys, owner, signer }, visits) {
+  const text = JSON.stringify({ ...visits, owner, signer })
   // If the storage is full, the next start gets more events again.
   for (const key of keys) writeItem(key, text)
 }

@@ -37,7 +37,8 @@ export class LargeEvents {
   /** Takes the unfinished events out of the cache of a saved state. */
   #restore() {
     const { data } = this.#core.cache
-    const fragments = [...data.values()].filter(each => each.index >= 0 && !this.#isPast(each))
+    const isFragment = each => each.index >= 0 && !each.srpUnread
+    const fragments = [...data.values()].filter(each => isFragment(each) && !this.#isPast(each))
     for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
     for (const [id] of this.#listEntries()) data.delete(id)
   }
