@@ -5650,8 +5650,8 @@ function decodeStates({ message, usr1 }) {
 // what they lack. These rules hold:
 //
 // * An event that waits here is also on the device's storage (storage.js), and in the saved state
-//   as `config.srpOutbox`, unless IndexedDB has it. Any window may send it, and the first
-//   confirmation removes it.
+//   as `config.srpOutbox`. If IndexedDB has it, the state has only its ID, in `config.srpStored`.
+//   Any window may send it, and the first confirmation removes it.
 // * An event leaves only under the token of the user who has emitted it. One that was emitted
 //   without a token belongs to the next user. If a token function has not responded by the next
 //   login, logout or start, as in an outage, its events belong to the last user of the device.
@@ -5667,6 +5667,7 @@ const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
 const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
 const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
+const REPORTED_TTL_MS = 60_000
 const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not have arrived.'
 const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
 
@@ -5689,6 +5690,7 @@ class Outbox {
   #hasUntoldLoss = false
   #hasUntoldExpiry = false
   #lastAddedMs = 0
+  #emits = 0
   #ticks = 0
 
   /**
@@ -5704,7 +5706,9 @@ class Outbox {
     if (credential.user === undefined) this.#adopt()
     else this.#noteUser()
     credential.onUser = () => this.#noteUser()
+    this.#uncacheStored()
     this.#restoreState()
+    addToSavedState(core, 'srpStored', () => this.#storage.listIdsInDatabase())
     addToSavedState(core, 'srpOutbox', () => this.#describeAll())
   }
 
@@ -5739,7 +5743,9 @@ class Outbox {
     const isBulky = packets > BULKY_FRAGMENTS + 1
     const limit = isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS
     if (this.#countPackets(isBulky) + packets > limit) throw makeSendError('outbox_full')
-    const admission = { packets, isBulky, addedMs: this.#drawTime(), user: this.#credential.user }
+    const { user } = this.#credential
+    this.#emits += 1
+    const admission = { packets, isBulky, addedMs: this.#drawTime(), user, serial: this.#emits }
     this.#admitted.add(admission)
     return this.#track(emit(admission)).finally(() => this.#admitted.delete(admission))
   }
@@ -5774,15 +5780,22 @@ class Outbox {
   async add(packets, admission, isCutOff) {
     const event = new WaitingEvent(findEventId(packets[0]), admission.addedMs)
     for (const packet of packets) event.add(packet, await Packet.encode({ ...packet, hops: 1 }))
+    event.serial = admission.serial
     event.user = admission.user || this.#credential.user
     if (event.isBulky || isCutOff() || this.#listSmall().some(each => each.isDelayed)) {
       this.#hold(event)
     }
     this.#admitted.delete(admission)
-    this.#own.set(event.id, event)
-    for (const each of event.packets.values()) this.#packets.set(each.id, each)
+    this.#insert(event)
     await this.#storage.put(event)
     return event
+  }
+
+  /** @param {WaitingEvent} event the peer may have made the packets of later, smaller ones first */
+  #insert(event) {
+    const later = [...this.#own.values()].filter(each => each.serial > event.serial)
+    for (const each of [event, ...later]) setNewest(this.#own, each.id, each, Infinity)
+    for (const each of event.packets.values()) this.#packets.set(each.id, each)
   }
 
   #listSmall() {
@@ -5833,15 +5846,17 @@ class Outbox {
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
   #expire(event) {
-    for (const { data } of event.packets.values()) {
-      const packet = Packet.decode(data)
-      const id = packet.packetId.toString('hex')
-      this.#eviction.remember(packet) // a member may send it back
-      this.#core.cache.data.delete(id)
-      delete this.#core.unpublished[id]
-    }
-    this.#hasUntoldExpiry ||= event.isRestored
+    for (const { data } of event.packets.values()) this.#uncache(Packet.decode(data))
+    this.#hasUntoldExpiry ||= event.reportsExpiry
     this.#end(event, 'expired')
+  }
+
+  /** @param {Decoded} packet */
+  #uncache(packet) {
+    const id = packet.packetId.toString('hex')
+    this.#eviction.remember(packet) // a member may send it back
+    this.#core.cache.data.delete(id)
+    delete this.#core.unpublished[id]
   }
 
   /** @type {(event: WaitingEvent, outcome: Outcome) => void} */
@@ -5959,6 +5974,13 @@ class Outbox {
     reportError(this.#core, text, { code })
   }
 
+  /** Only IndexedDB knows the user of these events, so the cache of a state must not offer them. */
+  #uncacheStored() {
+    const { cache, config } = this.#core
+    const ids = new Set(config.srpStored)
+    for (const each of cache.data.values()) if (ids.has(findEventId(each))) this.#uncache(each)
+  }
+
   /**
    * A program often saves its state just before the confirmation. Hours later, a server might take
    * such a packet for new. If it had no confirmation after all, the storage has it.
@@ -5998,7 +6020,7 @@ class Outbox {
   /** @type {(stored: StoredPacket[]) => Set<WaitingEvent>} */
   #restore(stored) {
     const events = new Set()
-    for (const { data, addedMs, user } of stored) {
+    for (const { data, addedMs, user, isOverdue = true } of stored) {
       const packet = Packet.decode(data)
       if (this.#packets.has(shortenId(packet))) continue
       const id = findEventId(packet)
@@ -6008,7 +6030,8 @@ class Outbox {
       waiting.mayBeKnown = true
       waiting.owe()
       event.isHeld = true
-      event.isRestored = true
+      // A program that keeps emitting always closes before its last position has been confirmed.
+      event.reportsExpiry = isOverdue || event.ttlMs >= REPORTED_TTL_MS
       this.#packets.set(waiting.id, waiting)
       this.#own.set(id, event)
       events.add(event)
@@ -6290,6 +6313,10 @@ class OutboxStorage {
     return this.#committed.has(id)
   }
 
+  listIdsInDatabase() {
+    return [...this.#committed]
+  }
+
   // --- writing ---
 
   /**
@@ -6505,11 +6532,12 @@ function parseJson(text) {
  */
 function parsePacket(key, text) {
   try {
-    const { datagram, addedMs, user } = JSON.parse(text)
+    const { datagram, addedMs, user, isOverdue } = JSON.parse(text)
     const data = Buffer.from(datagram, 'base64')
     const packet = Packet.decode(data)
     if (!key.endsWith(` ${shortenId(packet)}`)) return undefined
-    return { id: findEventId(packet), index: packet.index, ttlMs: packet.ttl, data, addedMs, user }
+    const { index, ttl: ttlMs } = packet
+    return { id: findEventId(packet), index, ttlMs, data, addedMs, user, isOverdue }
   } catch {
     return undefined
   }
@@ -6799,13 +6827,15 @@ class WaitingEvent {
   /** @type {Set<WaitingPacket>} those that may not have gone to the members (sharing.js) */
   unshared = new Set()
   ttlMs = Packet.ttl
+  /** Its number among the emits of this start. */
+  serial = 0
   isBulky = false
   /** Whether a partner has emitted it. */
   isCarried = false
   /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
   isHeld = false
-  /** Whether it comes from a storage or a state, so that no `emit()` has a result for it. */
-  isRestored = false
+  /** Whether `#error` tells if it expires, because no `emit()` has a result for it. */
+  reportsExpiry = false
   /** @type {(outcome: Outcome) => void} */
   settle
   /** @type {Promise<Outcome>} */

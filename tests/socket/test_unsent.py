@@ -86,6 +86,18 @@ def test_a_command_whose_ttl_has_passed_is_not_sent_at_the_next_start(model, sta
     assert list_codes(run) == [["expired"], []]
 
 
+@pytest.mark.parametrize(("ttl_s", "codes"), [(5, []), (60, ["expired"])])
+def test_a_program_that_closes_amid_its_positions_gets_no_error(model, ttl_s, codes):
+    """The last event has left, but has no confirmation yet. Only a command is worth an error."""
+    emit = f"room.emit('said', 'here', {{ ttl: {1000 * ttl_s} }})"
+    habit = f"at(5, () => setInterval(() => {emit}, 250))"
+    closings = [disrupt("restart", 10, 70)]
+
+    run = play(model, SENDER + habit, disruptions=closings, is_idle=True, length_s=85)
+
+    assert list_codes(run) == [codes, []]
+
+
 def test_a_command_whose_ttl_passes_in_an_outage_is_not_sent_by_the_running_program(model):
     habit = """
     at(12, () => room.emit('said', 'command late', { ttl: 10_000 }))

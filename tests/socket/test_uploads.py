@@ -8,6 +8,7 @@ from tests.socket.scenes import (
     ANN,
     FROM_SAVED_STATE,
     PHONE,
+    RESTART,
     SENDER,
     Servers,
     disrupt,
@@ -257,18 +258,23 @@ def test_an_unfit_photo_in_indexeddb_is_deleted_with_a_warning(model, change, wa
     assert warning in run.warnings[0]
 
 
-def test_a_stored_photo_waits_for_its_user(model):
+@pytest.mark.parametrize(
+    "start",
+    ["", FROM_SAVED_STATE.replace("entries)", "entries, { token })")],
+    ids=["no state", "saved state"],
+)
+def test_a_stored_photo_waits_for_its_user(model, start):
+    """After its restart, the server asks Bob for the packets in his cache."""
     habit = """
     at(12, () => emitPhoto(100_000))
     at(14, () => (device.user = 'bob'))
     afterRestart(10, async () => note([...(await unsent(peer)).others]))
     afterRestart(40, () => setToken(peer, () => mint('ann', 3600)))"""
-    as_user = replace(PHONE, token="return mint(device.user ?? 'ann', 3600)")
+    as_user = replace(PHONE, token="return mint(device.user ?? 'ann', 3600)", start=start)
     members = [as_user, replace(PHONE, token=ANN)]
+    cores = Servers(changes={30: RESTART})
 
-    run = send(
-        model, habit, members=members, cores=Servers(), disruptions=CLOSED_OFFLINE, length_s=90
-    )
+    run = send(model, habit, members=members, cores=cores, disruptions=CLOSED_OFFLINE, length_s=90)
 
     assert list_notes_of_all(run) == [[[["ann", 1]]], [100_000]]
     assert run.journals[1].notes[0][0] - run.start_ms > 75_000
@@ -316,3 +322,12 @@ def test_events_keep_their_order_after_an_outage(model, members, outage, length_
     )
 
     assert list_received(run, "value") == [f"value {number}" for number in range(count)]
+
+
+def test_events_that_are_not_awaited_keep_their_order_after_an_outage(model):
+    """The peer needs longer for the packets of the larger one."""
+    habit = "at(12, () => [5000, 10].forEach(emitPhoto))"
+
+    run = send(model, habit, disruptions=[disrupt("disconnect", 5, 15)], length_s=30)
+
+    assert list_notes(run.journals[1]) == [5000, 10]

@@ -86,6 +86,10 @@ export class OutboxStorage {
     return this.#committed.has(id)
   }
 
+  listIdsInDatabase() {
+    return [...this.#committed]
+  }
+
   // --- writing ---
 
   /**
@@ -301,11 +305,12 @@ function parseJson(text) {
  */
 function parsePacket(key, text) {
   try {
-    const { datagram, addedMs, user } = JSON.parse(text)
+    const { datagram, addedMs, user, isOverdue } = JSON.parse(text)
     const data = Buffer.from(datagram, 'base64')
     const packet = Packet.decode(data)
     if (!key.endsWith(` ${shortenId(packet)}`)) return undefined
-    return { id: findEventId(packet), index: packet.index, ttlMs: packet.ttl, data, addedMs, user }
+    const { index, ttl: ttlMs } = packet
+    return { id: findEventId(packet), index, ttlMs, data, addedMs, user, isOverdue }
   } catch {
     return undefined
   }

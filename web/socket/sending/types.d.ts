@@ -7,7 +7,13 @@ type WaitingPacket = import('./waiting.js').WaitingPacket
 type Outcome = 'confirmed' | 'unconfirmed' | 'expired' | 'closed'
 type Unsent = { own: number; others: Map<string, number> }
 /** The room in the outbox for an event whose packets the peer is making. */
-type Admission = { packets: number; isBulky: boolean; addedMs: number; user?: string }
+type Admission = {
+    packets: number
+    isBulky: boolean
+    addedMs: number
+    user?: string
+    serial: number
+}
 /** Packets that we have uploaded, and what the response will repeat. */
 type Batch = { packets: WaitingPacket[]; echo: string; hasLists: boolean; sentMs: number }
 
@@ -19,6 +25,6 @@ type SavedPacket = {
     isCarried?: boolean
     isOverdue: boolean
 }
-type StoredPacket = { data: Uint8Array; addedMs: number; user?: string }
+type StoredPacket = { data: Uint8Array; addedMs: number; user?: string; isOverdue?: boolean }
 type StoredEvent = { id: string; addedMs: number; ttlMs: number; user?: string }
 type Claim = { user?: string; window?: number; seenMs: number }

@@ -18,13 +18,15 @@ export class WaitingEvent {
   /** @type {Set<WaitingPacket>} those that may not have gone to the members (sharing.js) */
   unshared = new Set()
   ttlMs = Packet.ttl
+  /** Its number among the emits of this start. */
+  serial = 0
   isBulky = false
   /** Whether a partner has emitted it. */
   isCarried = false
   /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
   isHeld = false
-  /** Whether it comes from a storage or a state, so that no `emit()` has a result for it. */
-  isRestored = false
+  /** Whether `#error` tells if it expires, because no `emit()` has a result for it. */
+  reportsExpiry = false
   /** @type {(outcome: Outcome) => void} */
   settle
   /** @type {Promise<Outcome>} */
