@@ -14,6 +14,8 @@
 // config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
 // Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
 //   createKeyPair                        the program.
+// sodium's conversion    keys.js         The peer converts a room's key again for each message.
+//   of a public key
 // getMetrics             wiring.js       rc.8 has this method only with its worker.
 // the limit of listeners wiring.js,      Ours, or one for each room, cause a warning about a leak.
 //                        members.js
@@ -58,7 +60,7 @@
 // _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
 //   getState
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
-//   _onPublish
+//   _onPublish                           An event that precedes its room reaches no handler.
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
 // close                  outbox.js,      sent() and caughtUp() would wait for ever.
 //                        catchup.js
