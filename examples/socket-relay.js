@@ -3521,8 +3521,12 @@ class Ways {
 
   /** @type {(peerId: string, at: Endpoint) => void} the peer has connected to the member there */
   noteConnection(peerId, at) {
-    if (!this.#punches.has(peerId) || this.#isRelay(peerId, at)) return
-    const way = { ...at, isDirect: true, socket: this.#partners.find(peerId)?.socket }
+    const partner = this.#partners.find(peerId)
+    // The peer takes the relay after 2 s, and keeps it even if its first punch then succeeds.
+    const isLatePunch = partner?.proxy && !this.#direct.has(peerId)
+    const isPunch = isLatePunch || this.#punches.has(peerId)
+    if (!isPunch || this.#isRelay(peerId, at)) return
+    const way = { ...at, isDirect: true, socket: partner?.socket }
     setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS) // the channel probes a new way soon
   }
 

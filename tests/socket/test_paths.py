@@ -51,6 +51,7 @@ def test_a_punch_that_succeeds_after_the_fallback_loses_nothing_on_a_private_ser
     run = play(model, DELAY_THE_PUNCH, members=members, cores=Servers(), length_s=100)
 
     assert_no_loss(run)
+    assert [len(member.direct) for member in run.journals] == [1, 1]
 
 
 def test_a_late_reply_to_another_punch_does_not_become_a_members_endpoint(model):
