@@ -33,6 +33,11 @@ if (device.isReopened) {
 """
 
 
+def list_unexpected(run):
+    """The server is younger than a recorded visit, so it rightly tells of a gap."""
+    return [text for text in run.errors if "events may be missing" not in text]
+
+
 @pytest.mark.parametrize("path", sorted(FOLDER.glob("*.json")), ids=lambda path: path.stem)
 def test_a_saved_state_sends_its_waiting_events_and_knows_the_old_ones(path):
     """Another member gives the server the events that the program had received."""
@@ -48,7 +53,7 @@ def test_a_saved_state_sends_its_waiting_events_and_knows_the_old_ones(path):
     own, other = (journal.received for journal in run.journals)
     waiting = ["offline"] if release == "0.17.0" else ["dead line", "offline"]
     assert sorted(other) == [*waiting, *(f"old {number}" for number in range(6))]
-    assert (own, run.errors) == ([], [])
+    assert (own, list_unexpected(run)) == ([], [])
 
 
 @pytest.mark.parametrize("source", ["state", "storage"])
@@ -79,4 +84,5 @@ def test_the_outbox_in_local_storage_is_sent(path):
     with Model(path.stem.split("_")[1]) as model:
         run = model.run(population, seed=2, module=True, habit=WATCH_MEMBERS)
 
-    assert (sorted(run.journals[0].received), run.errors) == (["dead line", "offline"], [])
+    assert sorted(run.journals[0].received) == ["dead line", "offline"]
+    assert list_unexpected(run) == []
