@@ -15,6 +15,7 @@ from tests.support.core.socket_users import Users
 
 DAY_S = 86_400
 MINUTE_S = 60
+SETTLING_S = 130  # by then, the module has replaced its joins with polls
 IN_FLIGHT_S = 1
 ORDINARY = {"drop_duplicate", "drop_hops", "drop_events_full"}  # nobody reads the log here
 MISHAPS = "restart", "reboot"
@@ -119,8 +120,8 @@ def main() -> None:
     print_row(*HEADS)
     print("|---" * len(HEADS) + "|")
     users.arrive(users.users, options.arrival)
-    measure(users, "arrival", options.arrival + MINUTE_S)
-    measure(users, "steady", 2 * MINUTE_S)
+    measure(users, "arrival", options.arrival + SETTLING_S)
+    measure(users, "steady", MINUTE_S)
     cache = describe_cache(users)
     for mishap in options.mishaps:
         users.restart_node(keeps_cache=mishap == "restart", keeps_peers=True)

@@ -3,8 +3,11 @@
 Only the traffic with the node is scripted. A user pings both identities and joins three rooms at
 each keep-alive. Once a minute it emits an event, and sends the members of one room a direct
 message, which the node relays if their NATs need that. It caches events, passes them on to the
-node, and responds to summaries as the reference peer does. With the module, it also walks the pages
-of each room that it joins.
+node, and responds to summaries as the reference peer does.
+
+With the module, a user polls both identities and pings one. It joins only in its first two minutes
+and where a roster does not list it, and walks the pages of rooms that have changed. It sends each
+event to both identities, has it confirmed, and passes on none that has the node's mark.
 
 Aged users begin with the events of earlier hours. Like the reference peer, they count all of them
 in their pongs, but summarize and upload only those of the last six hours.
@@ -28,6 +31,7 @@ from srpnode.daemon.state.known_peers import LEAST_PER_SECOND, SPAN_MAX_S
 from srpnode.net.stepper import Stepper
 from tests.support.core.disk import write_cache
 from tests.support.core.old_packets import TTL_S, fill_caches
+from tests.support.core.polls import ROSTERS_LABEL, encode_poll, read_digests
 from tests.support.core.walks import LISTING_LABEL, Walk
 from tests.support.core.world import (
     CLUSTER,
@@ -47,12 +51,19 @@ KEEP_ALIVE_STEPS = 30 * STEPS_PER_S
 MINUTE_STEPS = 60 * STEPS_PER_S
 HEADER_BYTES = 28
 HOPS_MAX = 16
+SERVED_HOPS = 15  # the node's mark
+UNSETTLED_HEARTBEATS = 4
+POLL_TIMEOUT_STEPS = 75
+OUTBOX_LIST_LABEL, OUTBOX_STATES_LABEL = b"\x09", b"\x0a"
+SHORT_ID_BYTES = 6  # in such a list
+RECEIPT_BYTES = 16
 EVENT_BYTES = 380  # with its frame, an event has 560 bytes
 ROOMS = 3
 PORTS = 3511, 3512
 ADDRESS, PORT, SYMMETRIC = 15, 7, 5
 MIXED_NATS = PORT, SYMMETRIC, PORT, SYMMETRIC, ADDRESS, PORT
-MODULE_MARKS = {"usr2": b"\x01", "usr4": b"\x02", "next_id": b"\x01"}  # of its proof.js
+# As in the module's proof.js.
+MODULE_MARKS = {"usr2": b"\x01", "usr4": b"\x02", "next_id": b"\x01", "previous_id": b"\x01"}
 TIMEOUT_STEPS = 40, 60, 90, 135, 200, 300  # of the requests for a page
 OTHER_HASH = "0" * 40  # a user's true summary would differ from the node's in any case
 FULL_PACKETS = 6604
@@ -76,6 +87,9 @@ class User:
         self.walks: list[Walk] = []
         self.cookies = [0] * len(PORTS)
         self.heartbeats = index  # its walks take the identities in turn
+        self.unsettled_until = index + UNSETTLED_HEARTBEATS
+        self.digests: list[dict[int, bytes]] = [{} for _ in PORTS]  # from the last rosters
+        self.walked: dict[Walk, bytes | None] = {}  # the digest at the start of each one
         self.is_present = False
         self.bytes = 0  # to and from the node
 
@@ -110,7 +124,7 @@ class Users:
     """`totals` counts the node's datagrams and their bytes, and `cpu_s` is the cores' time.
 
     aged_hours   the users have talked for so long before, and the node has served them
-    module       they walk pages, and their pongs have the marks of socket-relay.js
+    module       they behave like socket-relay.js
     """
 
     def __init__(
@@ -332,11 +346,41 @@ class Users:
                 self._send(user, identity, data)
 
     def _keep_alive(self, user: User) -> None:
-        self._send_to_both(user, [user.make_heartbeat(), *user.joins])
         self._plan(KEEP_ALIVE_STEPS, self._keep_alive, user)
         user.heartbeats += 1
+        if not self._marks:
+            self._send_to_both(user, [user.make_heartbeat(), *user.joins])
+            return
+        for identity in range(len(PORTS)):
+            if identity == user.heartbeats % len(PORTS) or not all(user.digests):
+                self._send(user, identity, user.make_heartbeat())
+            self._poll(user, identity)
+        self._plan(POLL_TIMEOUT_STEPS, self._repeat_polls, user)
+
+    def _poll(self, user: User, identity: int) -> None:
+        user.digests[identity] = {}
+        self._send(user, identity, encode_poll(user.rooms, user.cookies[identity]))
+
+    def _repeat_polls(self, user: User) -> None:
+        for identity in range(len(PORTS)):
+            if not user.digests[identity]:
+                self._send(user, identity, user.peer.ping())
+                self._poll(user, identity)
+        self._plan(1 if all(user.digests) else POLL_TIMEOUT_STEPS, self._follow_rosters, user)
+
+    def _follow_rosters(self, user: User) -> None:
+        if any(len(digests) < len(user.rooms) for digests in user.digests):
+            user.unsettled_until = user.heartbeats + UNSETTLED_HEARTBEATS
+        is_joining = user.heartbeats <= user.unsettled_until
+        if is_joining:
+            self._send_to_both(user, user.joins)
         for walk in user.walks:
-            if walk.identity == user.heartbeats % len(PORTS) and not walk.token:
+            position = user.rooms.index(walk.room)
+            digest = user.digests[walk.identity].get(position)
+            has_turn = (user.heartbeats + position) % len(user.rooms) == 0
+            is_due = is_joining or has_turn or digest != user.walked.get(walk)
+            if is_due and walk.identity == user.heartbeats % len(PORTS) and not walk.token:
+                user.walked[walk] = digest
                 self._request_page(walk, user)
 
     def _request_page(self, walk: Walk, user: User) -> None:
@@ -362,11 +406,21 @@ class Users:
         self.emitted.append((event, others))
         insort(user.cache, event)
         self._send(user, identity, self.events[event])
+        if self._marks:
+            self._send(user, 1 - identity, self.events[event])
+            self._plan(STEPS_PER_S, partial(self._ask_for_confirmation, event), user)
         for other in others:
             nats = {user.peer.nat_type, other.peer.nat_type}
             if SYMMETRIC in nats and ADDRESS not in nats:
                 self._send(user, identity, user.peer.stream(other.peer.peer_id, text))
+                if self._marks:
+                    receipt = other.peer.stream(user.peer.peer_id, text[:RECEIPT_BYTES])
+                    self._send(other, identity, receipt)
         self._plan(MINUTE_STEPS, self._talk, user)
+
+    def _ask_for_confirmation(self, event: str, user: User) -> None:
+        item = bytes.fromhex(event)[:SHORT_ID_BYTES] + b"\0"
+        self._send(user, 0, codec.encode(codec.SYNC, usr1=OUTBOX_LIST_LABEL, message=item))
 
     # --- how a user responds
 
@@ -388,7 +442,9 @@ class Users:
             frame = codec.decode(data)
             if frame["usr1"] == LISTING_LABEL:
                 self._read_listing(user, frame["message"])
-            else:
+            elif frame["usr1"] == ROSTERS_LABEL:
+                user.digests[identity] |= read_digests(frame["message"])
+            elif frame["usr1"] != OUTBOX_STATES_LABEL:
                 self._respond_to_summary(user, identity, frame["message"])
 
     def _read_listing(self, user: User, message: bytes) -> None:
@@ -416,7 +472,8 @@ class Users:
         event = frame["packet_id"].hex()
         if not user.list_cached(event):
             insort(user.cache, event)
-            if frame["hops"] < HOPS_MAX:
+            is_served = self._marks and frame["hops"] == SERVED_HOPS
+            if frame["hops"] < HOPS_MAX and not is_served:
                 self._send(user, 1 - identity, data)
 
     def _respond_to_summary(self, user: User, identity: int, message: bytes) -> None:
