@@ -82,10 +82,11 @@ def measure_output(users, seconds):
 def test_the_output_for_1000_aged_users_is_normal_three_minutes_after_a_start(module, keeps_cache):
     users = Users(1000, aged_hours=12, module=module, separate_rooms=not module)
     users.arrive(users.users, within_s=30)
-    users.run(90)
+    users.run(160 if module else 90)  # the module joins for two minutes
     normal = measure_output(users, 60)
 
     users.restart_node(keeps_cache=keeps_cache, keeps_peers=True)
     users.run(180)
 
-    assert measure_output(users, 60) < 1.25 * normal
+    # The paced refill of an empty cache adds a third to the little that the module needs.
+    assert measure_output(users, 60) < (1.5 if module and not keeps_cache else 1.25) * normal
