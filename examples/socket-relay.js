@@ -5708,6 +5708,8 @@ class Outbox {
   #packets = new Map()
   /** @type {Map<string, WaitingPacket>} */
   #carried = new Map()
+  /** @type {Set<WaitingEvent>} those of `#own` that have left only through the peer so far */
+  #unheld = new Set()
   /** @type {Set<Admission>} the emits whose packets the peer is still making */
   #admitted = new Set()
   /** @type {Set<Promise<unknown>>} these may add events */
@@ -5720,6 +5722,7 @@ class Outbox {
   #hasUntoldExpiry = false
   #lastAddedMs = 0
   #emits = 0
+  #highestSerial = 0 // in `#own`
   #ticks = 0
 
   /**
@@ -5770,8 +5773,7 @@ class Outbox {
    */
   async admit(packets, emit) {
     const isBulky = packets > BULKY_FRAGMENTS + 1
-    const limit = isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS
-    if (this.#countPackets(isBulky) + packets > limit) throw makeSendError('outbox_full')
+    if (!this.#hasRoom(packets, isBulky)) throw makeSendError('outbox_full')
     const { user } = this.#credential
     this.#emits += 1
     const admission = { packets, isBulky, addedMs: this.#drawTime(), user, serial: this.#emits }
@@ -5779,12 +5781,13 @@ class Outbox {
     return this.#track(emit(admission)).finally(() => this.#admitted.delete(admission))
   }
 
-  /** @param {boolean} isBulky */
-  #countPackets(isBulky) {
-    let count = 0
-    for (const each of this.#admitted) if (each.isBulky === isBulky) count += each.packets
-    for (const each of this.#listOwn()) if (each.isBulky === isBulky) count += each.packets.size
-    return count
+  /** @type {(packets: number, isBulky: boolean) => boolean} */
+  #hasRoom(packets, isBulky) {
+    let free = (isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS) - packets
+    for (const each of this.#admitted) if (each.isBulky === isBulky) free -= each.packets
+    if (this.#packets.size <= free) return true // a loop of emits must not take quadratic time
+    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.packets.size
+    return free >= 0
   }
 
   #drawTime() {
@@ -5811,9 +5814,8 @@ class Outbox {
     for (const packet of packets) event.add(packet, await Packet.encode({ ...packet, hops: 1 }))
     event.serial = admission.serial
     event.user = admission.user || this.#credential.user
-    if (event.isBulky || isCutOff() || this.#listSmall().some(each => each.isDelayed)) {
-      this.#hold(event)
-    }
+    if (event.isBulky || isCutOff() || this.#hasDelayed()) this.#hold(event)
+    else this.#unheld.add(event)
     this.#admitted.delete(admission)
     this.#insert(event)
     await this.#storage.put(event)
@@ -5822,13 +5824,28 @@ class Outbox {
 
   /** @param {WaitingEvent} event the peer may have made the packets of later, smaller ones first */
   #insert(event) {
-    const later = [...this.#own.values()].filter(each => each.serial > event.serial)
+    const isOvertaken = event.serial < this.#highestSerial
+    const later = isOvertaken ? this.#listLater(event) : []
+    this.#highestSerial = Math.max(this.#highestSerial, event.serial)
     for (const each of [event, ...later]) setNewest(this.#own, each.id, each, Infinity)
     for (const each of event.packets.values()) this.#packets.set(each.id, each)
   }
 
-  #listSmall() {
-    return this.#listOwn().filter(each => !each.isBulky)
+  /** @param {WaitingEvent} event */
+  #listLater({ serial }) {
+    return [...this.#own.values()].filter(each => each.serial > serial)
+  }
+
+  /** Whether a small event that left now could overtake another. */
+  #hasDelayed() {
+    for (const each of this.#own.values()) {
+      if (!each.isBulky && this.mayLeave(each) && each.isDelayed) return true
+    }
+    return false
+  }
+
+  #listUnheld() {
+    return [...this.#unheld].filter(each => this.mayLeave(each))
   }
 
   /** @param {WaitingEvent} event */
@@ -5840,7 +5857,10 @@ class Outbox {
 
   /** All of them, or an upload would change their order. */
   #oweUnheard() {
-    for (const each of this.#listSmall()) each.oweUnheard()
+    for (const each of this.#listUnheld()) {
+      each.oweUnheard()
+      this.#unheld.delete(each)
+    }
   }
 
   /** @type {(data: Uint8Array, addedMs?: number) => void} */
@@ -5893,6 +5913,7 @@ class Outbox {
     for (const each of event.packets.values()) this.#remove(each)
     if (event.isCarried) return
     this.#own.delete(event.id)
+    this.#unheld.delete(event)
     this.#storage.removeEvent(event.id)
     event.settle(outcome)
   }
@@ -5917,7 +5938,7 @@ class Outbox {
       if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.#end(event, 'expired')
     }
     for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
-    if (this.#listSmall().some(each => each.seemsLost)) this.#oweUnheard()
+    if (this.#listUnheld().some(each => each.seemsLost)) this.#oweUnheard()
     if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
     this.#hasUntoldExpiry = false
     this.restoredCopies.expire()
