@@ -3697,10 +3697,15 @@ class Arrival {
 // A sender cannot know the second in advance. So it holds its copies back, and sends them if the
 // event returns without that mark. After HOLD_MS, it also sends them if no server has got the
 // event, or if the roster is no longer valid, as after a restart of the server.
+//
+// A member needs up to a heartbeat to notice that it has lost its own way to the server. When it
+// then reports a lossy line, it gets the copies that we have dropped in the last SKIPPED_MS.
 
 const SERVED_HOPS = 15 // the mark
 const RELAYED_HOPS = 2 // what such a copy would have had
 const HOLD_MS = 1800 // the outbox asks for the event within a tick
+const SKIPPED_MS = 40_000
+const SKIPPED_COPIES = 1000 // a member fetches any others from the server
 const WHOLE_EVENT = -1 // as an index
 
 class Copies {
@@ -3711,6 +3716,8 @@ class Copies {
   #held = new Map()
   /** @type {Map<string, number>} how often the servers have sent each event of the last second */
   #counts = new Map()
+  /** @type {{partner: Partner, packetId: string, untilMs: number}[]} oldest first */
+  #skipped = []
 
   /** @param {Pick<Parts, 'core' | 'entries' | 'rosters' | 'direct' | 'beats' | 'outbox'>} parts */
   constructor(parts) {
@@ -3783,12 +3790,34 @@ class Copies {
     const roster = server && rosters.find(server, packet)
     if (!roster) return chosen
     const unserved = chosen.filter(each => !this.#isServed(each, roster))
+    for (const each of chosen) if (!unserved.includes(each)) this.#noteSkipped(each, packet)
     if (packet.hops > 0) return unserved
     // A line may lose one copy, and the server may have died.
     const identities = entries.filter(
       each => each.address === server.address && !isLost(core, each)
     )
     return [...new Set([...identities, ...chosen.filter(each => each.indexed), ...unserved])]
+  }
+
+  /** @type {(partner: Partner, event: Decoded) => void} */
+  #noteSkipped(partner, event) {
+    if (partner.indexed) return
+    const packetId = event.packetId.toString('hex')
+    this.#skipped.push({ partner, packetId, untilMs: steadyMs() + SKIPPED_MS })
+    if (this.#skipped.length > SKIPPED_COPIES) this.#skipped.shift()
+  }
+
+  /** Runs once a tick. */
+  async check() {
+    const { core, beats } = this.#parts
+    const recent = this.#skipped.filter(each => steadyMs() < each.untilMs)
+    const wanted = recent.filter(each => beats.wantsCopies(each.partner))
+    this.#skipped = recent.filter(each => !beats.wantsCopies(each.partner))
+    for (const { partner, packetId } of wanted) {
+      const event = core.cache.get(packetId)
+      const data = event && (await Packet.encode({ ...event, hops: RELAYED_HOPS }))
+      if (data && !core.closing) core.send(data, partner.port, partner.address)
+    }
   }
 
   /** @type {(other: Partner, roster: Roster) => boolean} */
@@ -8573,6 +8602,7 @@ function startChecks(parts) {
     () => parts.direct.check(),
     () => moves.check(),
     () => parts.beats.check(),
+    () => parts.copies.check(),
     () => parts.largeEvents.check(),
     () => parts.largeMessages.check(),
     () => parts.catchUp.check(),

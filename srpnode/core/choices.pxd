@@ -6,7 +6,7 @@ from srpnode.core.contact.validation cimport is_validated
 from srpnode.core.state cimport Choice, State
 
 cdef enum:
-    CHOICE_MAX = 128
+    CHOICE_MAX = 256
 
 cdef inline void add(Choice *choice, srp.Peer *p) noexcept nogil:
     if choice.count < CHOICE_MAX:

@@ -140,12 +140,34 @@ def test_only_the_current_module_is_told_that_an_event_has_reached_all_members()
 
 def test_an_event_that_misses_a_member_is_unmarked_and_returns_to_its_sender():
     world = World(publish_fan_out=3)
-    sender, *_ = enter(world, 5)
+    sender, *_ = enter(world, 6)
 
     hops = list_hops(world, sender)
 
     assert list(hops.values()) == [2] * 4
     assert sender.endpoint in hops
+
+
+@pytest.mark.parametrize(
+    ("kind", "members", "hops"),
+    [(Device, 215, [SERVED_HOPS] * 214), (Device, 216, [2] * 109), (Peer, 215, [2] * 108)],
+    ids=["served whole", "too large", "plain peers"],
+)
+def test_a_room_with_the_module_gets_up_to_twice_the_fan_out(kind, members, hops):
+    world = World()
+    sender, *_ = enter(world, members, kind)
+
+    assert list(list_hops(world, sender).values()) == hops
+
+
+def test_a_member_of_a_crowded_network_displaces_nobody_in_a_small_room():
+    world = World()
+    sender, *_ = enter(world, 7)
+    for host in range(1, 40):
+        world.connect(Device(f"198.19.0.{host}", subcluster=named("other")))
+    world.connect(Device("198.19.0.99", subcluster=SUB))
+
+    assert list(list_hops(world, sender).values()) == [SERVED_HOPS] * 7
 
 
 def test_no_copy_is_marked_if_a_limit_refuses_one():

@@ -23,6 +23,21 @@ from tests.support.lab.model.populations import SYMMETRIC, Disruption, Outage
 pytestmark = pytest.mark.full
 
 CONNECT = "return connect(options, entries)"
+# Only the first member emits. Once all have settled, the second loses its way to the server.
+LOSE_SERVER = f"""
+if (device.address !== '198.18.100.100') room.emit = () => {{}}
+if (device.address === '198.18.101.100') {{
+  const fromMs = Date.now() + {SETTLED_S + 10} * 1000
+  const isServer = address => address.startsWith('198.51.')
+  const isCut = ends => ends.includes(device.address) && ends.some(isServer)
+  for (const host of device.world.hosts.values()) {{
+    const send = host.send.bind(host)
+    host.send = (data, socket, port, address) => {{
+      const isLost = Date.now() > fromMs && isCut([host.address, address])
+      if (!isLost) send(data, socket, port, address)
+    }}
+  }}
+}}"""
 
 
 def test_events_are_at_most_two_seconds_late_after_a_restart_of_the_server(model):
@@ -37,6 +52,18 @@ def test_events_are_at_most_two_seconds_late_after_a_restart_of_the_server(model
     sent_ms = {text: ms for ms, way, _, text in sender.sent[4:] if way == "publish"}
     arrivals = [dict(zip(each.received, each.received_ms, strict=True)) for each in listeners]
     assert max(at[text] - ms for at in arrivals for text, ms in sent_ms.items()) < 2000
+
+
+def test_a_member_that_alone_loses_the_server_gets_the_events_from_its_partners(model):
+    scene = {"every_s": 5, "turns_per_publish": 1, "length_s": SETTLED_S + 70}
+
+    run = play(model, EVENTS_ONLY + LOSE_SERVER, members=[HOME] * 3, **scene)
+
+    sender, listener, _ = run.journals
+    sent_ms = {text: ms for ms, way, _, text in sender.sent[4:] if way == "publish"}
+    arrived_ms = dict(zip(listener.received, listener.received_ms, strict=True))
+    assert set(sent_ms) <= set(arrived_ms)
+    assert 2000 < max(arrived_ms[text] - ms for text, ms in sent_ms.items()) < 35_000
 
 
 def test_an_outage_of_the_server_makes_no_member_start_anew(model):

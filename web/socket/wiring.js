@@ -363,6 +363,7 @@ function startChecks(parts) {
     () => parts.direct.check(),
     () => moves.check(),
     () => parts.beats.check(),
+    () => parts.copies.check(),
     () => parts.largeEvents.check(),
     () => parts.largeMessages.check(),
     () => parts.catchUp.check(),
