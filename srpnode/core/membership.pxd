@@ -31,15 +31,18 @@ cdef inline Subscription *find_subscription(State *s, const uint8_t *cluster,
             return own
     return NULL
 
-cdef inline Subscription *subscription_of(State *s, const Packet *packet) noexcept nogil:
-    """Our subscription to the subcluster of a packet, or NULL."""
+cdef inline Subscription *find_for_packet(State *s, const Packet *packet) noexcept nogil:
     cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
     cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
     cdef uint8_t cluster[32]
-    if s.subscriptions.count == 0 or c.len != s.me.cluster_bytes or u.len != 32:
+    if c.len != s.me.cluster_bytes or u.len != 32:
         return NULL
     srp.pad_id(cluster, packet.data + c.at, c.len)
     return find_subscription(s, cluster, packet.data + u.at)
+
+cdef inline Subscription *subscription_of(State *s, const Packet *packet) noexcept nogil:
+    """Our subscription to the subcluster of a packet, or NULL. A node spares the call."""
+    return find_for_packet(s, packet) if s.subscriptions.count != 0 else NULL
 
 cdef inline void find_clusters(State *s, Packet *packet) noexcept nogil:
     """Sets the hashes of a packet's cluster and subcluster, unless the last packet had the same.
