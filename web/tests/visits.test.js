@@ -58,7 +58,7 @@ test('an old event is verified only if it is from the time of the last visit or 
   assert.deepEqual([sentS, sentS + 1, 0].map(isVerified), [true, false, false])
 })
 
-test('a walk with expired packets waits for a full listener, but not for ever', () => {
+test('a walk with expired packets waits for a full listener while that takes events', () => {
   // The simulated nodes serve no expired packets, so this takes one step of a walk by itself.
   const core = { clock: { now: () => 0, after() {} }, program: { isBehind: () => false } }
   const catchup = new Catchup(core)
@@ -70,7 +70,9 @@ test('a walk with expired packets waits for a full listener, but not for ever', 
 
   assert.equal(waitsAt(1000), false)
   core.program.isBehind = () => true
-  assert.deepEqual([2000, 600_000, 602_000].map(waitsAt), [true, true, false])
+  assert.deepEqual([2000, 600_000].map(waitsAt), [true, true])
+  core.program.countTaken = () => 1
+  assert.deepEqual([602_000, 1_200_000, 1_203_000].map(waitsAt), [true, true, false])
 })
 
 test('withheld packets cost one list in 30 s, and are sent again if the node goes', () => {

@@ -10,6 +10,7 @@ export class Backlog {
   /** @type {{value: any, receipt?: import('./receipt.js').Receipt}[]} */
   items = []
   bytes = 0
+  taken = 0 // by the listener, in all
 
   get size() {
     return this.items.length
@@ -37,6 +38,7 @@ export class Backlog {
   }
 
   shift() {
+    this.taken += 1
     this.bytes -= sizeOf(this.first.value)
     return this.items.shift()
   }

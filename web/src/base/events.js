@@ -285,11 +285,16 @@ export class Emitter {
    */
   get isBehind() {
     if (this.vacancies?.isWaiting) return true
-    for (const { backlog } of this.iterators.keys()) if (backlog.isBehind) return true
+    return this.findLongBacklog() !== undefined
+  }
+
+  /** @internal */
+  findLongBacklog() {
+    for (const { backlog } of this.iterators.keys()) if (backlog.isBehind) return backlog
     for (const listeners of this.callbacks.values()) {
-      for (const { backlog } of listeners.values()) if (backlog.isBehind) return true
+      for (const { backlog } of listeners.values()) if (backlog.isBehind) return backlog
     }
-    return false
+    return undefined
   }
 
   /**

@@ -21,7 +21,7 @@ import {
 import { Visit, isExpiredCopy } from './visits.js'
 
 const NODES = 2 // sources of a room, before the peer that is visited
-const STUCK_MS = 600_000 // the longest wait for a listener
+const STUCK_MS = 600_000 // the longest wait for a listener that takes no event
 const REQUESTS_MAX = 8 // outstanding, of all rooms
 const FIRST_WINDOW = 32 // packets; it halves if over a quarter is lost, and else grows
 const LEAST_WINDOW = 4
@@ -56,7 +56,9 @@ class Walk {
   /** @type {import('./visits.js').Place | undefined} if its requests name a time */
   place
   hasExpired = false // it has brought packets that only a visit gets
-  unhinderedMs = -Infinity // when the listeners last had room for more
+  unhinderedMs = -Infinity // when the listeners last had room for more, or took an event
+  /** @type {number | undefined} events that the listener that is behind had taken by then */
+  taken
 
   /**
    * @param {Source} source
@@ -366,8 +368,12 @@ export class Catchup {
    * @param {number} now
    */
   waitForListeners(id, walk, now) {
-    if (!walk.hasExpired || !this.core.program.isBehind?.(id)) walk.unhinderedMs = now
-    else if (now - walk.unhinderedMs < STUCK_MS) {
+    const { program } = this.core
+    const isHindered = walk.hasExpired && program.isBehind?.(id)
+    const taken = program.countTaken?.(id)
+    if (!isHindered || taken !== walk.taken) walk.unhinderedMs = now
+    walk.taken = taken
+    if (isHindered && now - walk.unhinderedMs < STUCK_MS) {
       walk.dueMs = now + BUSY_MS
       this.wake(walk.dueMs)
     }
