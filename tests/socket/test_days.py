@@ -23,7 +23,7 @@ def mark_long(*seeds):
     return [pytest.param(each, marks=pytest.mark.long) for each in seeds]
 
 
-FIXED_DAYS = [2, 15, 100, 132, 133, *mark_long(138, 508)]
+FIXED_DAYS = [2, 15, *mark_long(100, 132, 133, 138, 508)]
 FIXED_AGED_DAYS = [2, *mark_long(3, 1059, 1092, 2046, 5053)]
 # A full disk; a small cache and a stalled disk; noise, a read-only disk and a newcomer; a cut link.
 FIXED_WEEKS = [34, 2, 10, 30, *mark_long(19, 25, 49)]

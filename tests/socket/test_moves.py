@@ -73,11 +73,11 @@ def assert_recovery(run, role="both", move_s=MOVE_S):
 
 
 def list_cases():
-    """All combinations. The second tier has one in twelve, with each pair of NATs among them."""
+    """All combinations. The second tier has one for each pair of NATs."""
     variants = list(itertools.product(ROLES, [None, SYMMETRIC, PORT], ["public", "private"]))
     for number, nats in enumerate(itertools.product(KINDS, repeat=2)):
         for index, variant in enumerate(variants):
-            is_chosen = (index - 5 * number) % len(variants) in (0, 7)[: 1 + number % 2]
+            is_chosen = (index - 5 * number) % len(variants) == 0
             yield pytest.param(*nats, *variant, marks=() if is_chosen else pytest.mark.long)
 
 
