@@ -88,7 +88,7 @@ def _fan(program: Path, copies: int, out_bytes: int = 0) -> Spec:
 def _ping(program: Path) -> list[Contestant]:
     return [
         Contestant("bare", servers.bare(program, "echo"), "ping", flood=True),
-        Contestant("srpnode", servers.node(), "ping", flood=True),
+        Contestant("srpnode", servers.node(separate_rooms=True), "ping", flood=True),
         Contestant("reference", servers.reference(), "ping", window=16),
     ]
 
@@ -126,7 +126,7 @@ def _stream(program: Path) -> list[Contestant]:
     return [
         Contestant("bare", servers.bare(program, "gso", "--to", last), "stream", options=runs),
         Contestant("bare-single", single, "stream", options=runs),
-        Contestant("srpnode", servers.node(), "stream", options=runs),
+        Contestant("srpnode", servers.node(separate_rooms=True), "stream", options=runs),
         Contestant(
             "reference", servers.reference(), "stream", window=16, options=("--gso-run", "1")
         ),
@@ -175,7 +175,7 @@ def _identities(_program: Path) -> list[Contestant]:
 
 def _stun(_program: Path) -> list[Contestant]:
     coturn = servers.coturn()
-    node = Contestant("srpnode", servers.node(), "ping", flood=True)
+    node = Contestant("srpnode", servers.node(separate_rooms=True), "ping", flood=True)
     return [Contestant("coturn", coturn, "stun", flood=True), node] if coturn else []
 
 
@@ -184,9 +184,8 @@ def _turn(pairs: int, _program: Path) -> list[Contestant]:
     if coturn is None:
         return []
     options = ("--pairs", "--gso-run", "1")
-    node = Contestant(
-        "srpnode", servers.node(), "stream", window=256, endpoints=pairs + 1, options=options
-    )
+    spec = servers.node(separate_rooms=True)
+    node = Contestant("srpnode", spec, "stream", window=256, endpoints=pairs + 1, options=options)
     channel = (*options, "--channel", str(turn.CHANNEL))
     prepare = partial(turn.bind_channels, pairs)
     return [replace(node, label="coturn", spec=coturn, options=channel, prepare=prepare), node]

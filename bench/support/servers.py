@@ -177,14 +177,15 @@ def node(
     cache_bytes: int | None = None,
     peers: int | None = None,
     address: str = "0.0.0.0",
+    separate_rooms: bool = False,
 ) -> Spec:
     """A node with rate limits off, and cache or peer table raised where a row needs it: by
-    configuration only.
+    configuration only. The load's publishes and joins reach nobody with `separate_rooms`.
     """
 
     def command(directory: Path, ports: Sequence[int]) -> list[str]:
         (directory / "srpnode.toml").write_text(
-            config(directory, ports, address, cache_bytes, peers)
+            config(directory, ports, address, cache_bytes, peers, separate_rooms)
         )
         return [*srpnode_command(), "run", "-c", str(directory / "srpnode.toml")]
 
@@ -192,7 +193,12 @@ def node(
 
 
 def config(
-    directory: Path, ports: Sequence[int], address: str, cache_bytes: int | None, peers: int | None
+    directory: Path,
+    ports: Sequence[int],
+    address: str,
+    cache_bytes: int | None,
+    peers: int | None,
+    separate_rooms: bool = False,
 ) -> str:
     """The configuration file that a row's node runs with."""
     lines = [f'state_dir = "{directory}/state"']
@@ -206,7 +212,7 @@ def config(
         lines += [f"probe_port = {port + 1000}", f'advertise = "{ADDRESS}"']
     lines += ["[cache]", f"max_bytes = {cache_bytes or 16_000_000}"]  # the same on every machine
     lines += ["[limits]", *(f"{key} = 0" for key in UNLIMITED)]
-    lines.append("separate_rooms = false")  # the load has no rooms, and needs receivers
+    lines.append(f"separate_rooms = {str(separate_rooms).lower()}")
     if peers is not None:
         lines.append(f"peers = {peers}")
     lines += ["[metrics]", f'listen = "{ADDRESS}:{ports[0] + 2000}"']
