@@ -154,7 +154,7 @@ export class Wiring {
       skipped: id => subclusters.get(id)?.courier.reader.reportSkipped(),
       read: (id, reading) => subclusters.get(id)?.courier.reader.resumption?.noteReading(reading),
       isBehind: id => Boolean(subclusters.get(id)?.isBehind),
-      countTaken: id => subclusters.get(id)?.findLongBacklog()?.taken,
+      countTaken: id => subclusters.get(id)?.countTaken(),
       listed: states => this.publisher.noteStates(states),
       connected: () => this.publisher.work(),
       confirmed: packetId => this.publisher.confirm(packetId),

@@ -285,16 +285,24 @@ export class Emitter {
    */
   get isBehind() {
     if (this.vacancies?.isWaiting) return true
-    return this.findLongBacklog() !== undefined
+    return this.#listLongBacklogs().length > 0
   }
 
-  /** @internal */
-  findLongBacklog() {
-    for (const { backlog } of this.iterators.keys()) if (backlog.isBehind) return backlog
+  /**
+   * The events that the listeners with a long backlog have taken, together.
+   * @internal
+   */
+  countTaken() {
+    return this.#listLongBacklogs().reduce((sum, backlog) => sum + backlog.taken, 0)
+  }
+
+  #listLongBacklogs() {
+    const found = []
+    for (const { backlog } of this.iterators.keys()) if (backlog.isBehind) found.push(backlog)
     for (const listeners of this.callbacks.values()) {
-      for (const { backlog } of listeners.values()) if (backlog.isBehind) return backlog
+      for (const { backlog } of listeners.values()) if (backlog.isBehind) found.push(backlog)
     }
-    return undefined
+    return found
   }
 
   /**

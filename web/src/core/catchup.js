@@ -57,7 +57,7 @@ class Walk {
   place
   hasExpired = false // it has brought packets that only a visit gets
   unhinderedMs = -Infinity // when the listeners last had room for more, or took an event
-  /** @type {number | undefined} events that the listener that is behind had taken by then */
+  /** @type {number | undefined} events that the listeners that are behind had taken by then */
   taken
 
   /**

@@ -113,7 +113,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(subcluster: string, reading: import('./visits.js').Reading) => void} [read]  after
  *   each page of a room that keeps times
  * @property {(subcluster: string) => boolean} [isBehind]  its listeners need no more old events yet
- * @property {(subcluster: string) => number | undefined} [countTaken]  by the listener that is behind
+ * @property {(subcluster: string) => number | undefined} [countTaken]  by listeners that are behind
  * @property {(states: import('./lists.js').Item[]) => void} [listed]  a node's response to a list
  * @property {() => void} [connected]  one more peer takes our packets
  * @property {(packet: Received) => void} received  a packet of a subcluster of ours
