@@ -13,6 +13,8 @@ on the lossy link.
 A second version adds only combinations, so the gates run it with the first case of each test, and
 leave its other cases to `make test-long`. That concerns Socket 0.6.0-rc.8, unless a case names it
 or does not also run with 0.5.4, and each parameter with the mark `second`.
+With the mark `one_version`, the gates leave out its first case too. That suits a test whose result
+depends only on the module and the server.
 
 `make test-relay` selects by component. It runs what `make test` runs in the relay's folders, and
 also the `full` tests of RELAY_FOLDERS that need neither a prepared machine nor a running node.
@@ -34,6 +36,7 @@ MARKS = [
     "main_job: runs real processes in `make test`, although its file is marked `full`",
     "relay: also runs in `make test-relay`, although it is marked `full`",
     "second: a second version, which the gates run only with the first case of each test",
+    "one_version: the peer's version does not decide it, so the gates run only the first",
     "long: runs only with SRPNODE_LONG=1, as in `make test-long`",
 ]
 KINDS_BY_SELECTION = {
@@ -109,7 +112,7 @@ def mark_further_combinations(items: list[pytest.Item]) -> None:
         twin = case.replace(CANDIDATE, STABLE)
         has_twin = twin != case and "rc.8" not in twin and f"{test}[{twin}" in gated
         if has_twin or item.get_closest_marker("second"):
-            if test in tests_with_second:
+            if test in tests_with_second or item.get_closest_marker("one_version"):
                 item.add_marker(pytest.mark.long)
             tests_with_second.add(test)
 

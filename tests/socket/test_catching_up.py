@@ -22,7 +22,7 @@ from tests.socket.scenes import (
 from tests.support.lab.model.populations import PORT, Leap, Member, Outage
 from tests.support.lab.model.runner import RELEASE, Cores
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 DAY_S = 86_400
 FOR_GOOD_S = 10**6

@@ -17,7 +17,7 @@ from tests.socket.scenes import (
 )
 from tests.support.lab.model.populations import Move, Outage
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 HOUR_S = 3600
 

@@ -5,7 +5,7 @@ import pytest
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.scenes import RESTART, SENDER, Servers, disrupt, play
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 
 @pytest.mark.parametrize("missed", ["a", "b", "c"])

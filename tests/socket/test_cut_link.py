@@ -11,7 +11,7 @@ from tests.socket.scenes import FROM_SAVED_STATE, MODULE, PHONE, disrupt, list_c
 from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.populations import Leap, Outage, Population
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 HOUR_S, DAY_S, FOR_GOOD_S = 3600, 86_400, 10**6
 UPTIME_S = 60

@@ -12,7 +12,7 @@ from tests.socket.conversations import (
 )
 from tests.socket.scenes import PHONE, disrupt, list_codes, play
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 FILE_BYTES = 5_000_000
 CHUNK_BYTES = 50_000

@@ -17,7 +17,7 @@ from tests.socket.scenes import PHONE, disrupt, list_codes, play
 from tests.support.lab.model.populations import Outage
 from tests.support.lab.model.runner import RELEASE, Model
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 QUITS = disrupt("restart", 10, FOR_EVER_S, member=1)
 

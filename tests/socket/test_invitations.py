@@ -5,7 +5,7 @@ import pytest
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.scenes import RESTART, SENDER, Servers, play
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 
 @pytest.mark.parametrize(("line", "is_invited"), [("", False), ("room.emit('said', 'kept')", True)])

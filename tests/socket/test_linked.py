@@ -16,7 +16,7 @@ from tests.socket.scenes import (
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member
 from tests.support.lab.model.runner import RELEASE
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 FIRST, SECOND, BOTH = "entries.slice(0, 2)", "entries.slice(2)", "entries"
 ACCESS = {"public": AccessSettings(), "private": PRIVATE}

@@ -11,7 +11,7 @@ from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import Outage
 from tests.support.lab.model.runner import RELEASE
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 GAP_S = 4.5
 TWO_SERVERS = {"servers": 2, "every_s": 0.5}

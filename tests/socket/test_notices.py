@@ -15,7 +15,7 @@ from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.populations import Leap, Population
 from tests.support.lab.model.runner import RELEASE
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 HOUR_S, DAY_S, FOR_GOOD_S = 3600, 86_400, 10**6
 TEN = [str(number) for number in range(10)]

@@ -15,7 +15,7 @@ from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, P
 from tests.support.lab.model.runner import ISSUER, Cores, Model
 from tests.support.wire.reference import VERSIONS
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 APPLICATION = "population"  # the cluster of the model's members
 CODES = {

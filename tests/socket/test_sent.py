@@ -7,7 +7,7 @@ import pytest
 from tests.socket.scenes import ANN, PHONE, SENDER, Servers, disrupt, list_notes, play
 from tests.support.lab.model.populations import PORT, Leap, Member, Outage
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 HOUR_S = 3600
 HOME = Member(PORT)

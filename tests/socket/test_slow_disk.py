@@ -7,7 +7,7 @@ from tests.socket.scenes import MODULE, SENDER, list_notes, list_received, play
 from tests.support.lab.model.runner import RELEASE
 from tests.support.lab.model.watched import Watched, read_type
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 EMIT_TEN = f"""{SENDER}
 at(12, () => emitMany('note', 10))

@@ -23,7 +23,7 @@ from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import SYMMETRIC, Member, Outage, Population
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 VECTORS = json.loads((ROOT / "tests/vectors/access.json").read_text())
 OPTIONAL = replace(PRIVATE, requires_token=False)

@@ -19,7 +19,7 @@ from tests.socket.scenes import (
 )
 from tests.support.lab.model.populations import PORT, Member, Outage
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 DAY_S = 86_400
 TEN = sorted(f"note {number}" for number in range(10))

@@ -19,7 +19,7 @@ from tests.socket.scenes import (
 )
 from tests.support.lab.model.populations import PORT, Leap, Member, Outage
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 MB = 1_000_000
 HOME = Member(PORT)

@@ -28,7 +28,7 @@ from tests.support.lab.model.populations import PORT, Leap, Member, Outage, Popu
 from tests.support.lab.model.runner import RELEASE, Cores, Model
 from tests.support.lab.model.users import make_users
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 HOUR_S = 3600
 DAY_S = 24 * HOUR_S

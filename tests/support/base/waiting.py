@@ -14,9 +14,17 @@ DEADLINE_S: Final = float(
 # For a timeout that a test waits out. What must happen before it expires fits on a busy machine.
 EXPIRING_S: Final = 30
 NAP_S: Final = 0.05
+# After a probe that runs a command, the nap lasts this many times the command's CPU time.
+NAP_PER_COMMAND: Final = 5
+LONGEST_NAP_S: Final = 1.0
 IS_LONG: Final = "SRPNODE_LONG" in os.environ  # some tests then run as long as docs/ promise
 
 T = TypeVar("T")
+
+
+def children_cpu_s() -> float:
+    times = os.times()
+    return times.children_user + times.children_system
 
 
 def eventually(
@@ -25,12 +33,14 @@ def eventually(
     """Calls `probe` until it returns something true and returns that; AssertionError after `deadline_s`."""
     end = time.monotonic() + deadline_s
     while True:
+        before_s = children_cpu_s()
         value = probe()
         if value:
             return value
         if time.monotonic() > end:
             raise AssertionError(f"not within {deadline_s:g} s: {what} (last: {value!r})")
-        time.sleep(nap_s)
+        command_nap_s = min(NAP_PER_COMMAND * (children_cpu_s() - before_s), LONGEST_NAP_S)
+        time.sleep(max(nap_s, command_nap_s))
 
 
 async def eventually_async(

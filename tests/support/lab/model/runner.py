@@ -98,14 +98,14 @@ class Cores:
 class Model:
     """A process with one version of the reference peer. Its runs do not affect each other."""
 
-    def __init__(self, version: str) -> None:
+    def __init__(self, version: str, *node_options: str) -> None:
         self.version = version
         reference_dir()
         ours, theirs = socket.socketpair()
         with ours, theirs:
             self._pipe = ours.makefile("rwb")
             self._process = subprocess.Popen(
-                [node(), *NODE_OPTIONS, MAIN, str(theirs.fileno())],
+                [node(), *NODE_OPTIONS, *node_options, MAIN, str(theirs.fileno())],
                 pass_fds=[theirs.fileno()],
                 env=os.environ | {"SRPNODE_REFERENCE": version},
             )
