@@ -2444,7 +2444,10 @@ class Channel {
   end(outcome) {
     const isUnknown = !this.isOpen && outcome === 'undelivered'
     const closesTooSoon = this.isOpen && outcome === 'closed' && this.#waiting.size > 0
-    if (closesTooSoon) this.#reportLoss()
+    if (closesTooSoon) {
+      this.#sender.sendRest()
+      this.#reportLoss()
+    }
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
@@ -2791,6 +2794,8 @@ class DirectMessages {
   #channels = new Map()
   /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
   #unopened = new Map()
+  /** @type {Set<Promise<void>>} of the packets that are still being encoded */
+  #sends = new Set()
 
   /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor(parts) {
@@ -2833,10 +2838,11 @@ class DirectMessages {
     this.#channels.delete(peerId)
   }
 
-  /** @type {Wrapper} */
+  /** @type {Wrapper} for `close`; the last packets need the socket for a few more microtasks */
   endAll = close => {
     for (const channel of this.#channels.values()) channel.end('closed')
-    return close()
+    if (this.#sends.size === 0) return close()
+    return Promise.allSettled(this.#sends).then(() => close())
   }
 
   /** @type {(peerId: string) => boolean} */
@@ -2906,10 +2912,13 @@ class DirectMessages {
     if (!proxy) this.#ways.noteConnection(peerId, { address, port })
   }
 
-  /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => Promise<void>} */
-  async #send(peerId, packet, to) {
-    const data = await Packet.encode(packet)
-    if (!this.#core.closing) this.#ways.send(peerId, data, to)
+  /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => void} */
+  #send(peerId, packet, to) {
+    const sending = Packet.encode(packet).then(data => {
+      if (!this.#core.closing) this.#ways.send(peerId, data, to)
+    })
+    this.#sends.add(sending)
+    sending.finally(() => this.#sends.delete(sending))
   }
 
   /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */
@@ -3187,18 +3196,20 @@ class Sender {
 
   /** Sends what the window allows. */
   flush() {
-    let flyingBytes = this.#countFlyingBytes()
-    while (flyingBytes < this.#window.bytes) {
-      const part = this.#listParts('lost')[0] ?? this.#numberNextPart()
-      if (!part) break
-      this.#transmit(part)
-      flyingBytes += part.bytes
-    }
+    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
     this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
     this.#restartTimer()
+  }
+
+  /**
+   * Our peer closes, so nothing can wait for the window. An awaited emit leaves at most this much.
+   * The member takes parts beyond the span if they arrive in order.
+   */
+  sendRest() {
+    this.#transmitUpTo(SHORT_QUEUE_BYTES, Infinity)
   }
 
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
@@ -3238,10 +3249,21 @@ class Sender {
     return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
   }
 
-  /** @returns {Part | undefined} */
-  #numberNextPart() {
+  /** @type {(windowBytes: number, spanParts: number) => void} */
+  #transmitUpTo(windowBytes, spanParts) {
+    let flyingBytes = this.#countFlyingBytes()
+    while (flyingBytes < windowBytes) {
+      const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
+      if (!part) break
+      this.#transmit(part)
+      flyingBytes += part.bytes
+    }
+  }
+
+  /** @type {(spanParts: number) => Part | undefined} */
+  #numberNextPart(spanParts) {
     const [message] = this.#unsent
-    if (!message?.packets || this.nextSeq - this.#floor >= SPAN_PARTS) return undefined
+    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
     const packet = message.packets[message.numberedParts]
     message.numberedParts += 1
     const isLast = message.numberedParts === message.packets.length
@@ -6130,7 +6152,7 @@ class Outbox {
 }
 
 // --- sending/outgoing.js ---
-// Wraps the two methods through which the peer sends.
+// Wraps the methods through which the peer sends.
 
 /** @type {(core: Core, prover: Prover) => Wrapper} */
 function proveAndRoute(core, prover) {
@@ -6139,6 +6161,25 @@ function proveAndRoute(core, prover) {
     const proven = prover.prove(data, { address, port })
     if (proven) proven.then(proof => send(proof, port, address, socket))
     else send(data, port, address, socket)
+  }
+}
+
+/**
+ * A timer takes one datagram at a time from the peer's queue. After a close, the runtime would send
+ * the rest from a new port, which no NAT or server knows.
+ * @type {(core: Core) => Wrapper} for `close`
+ */
+function emptySendQueue(core) {
+  return close => {
+    while (core.sendQueue.length > 0) core._dequeue()
+    return close()
+  }
+}
+
+/** @type {(core: Core) => Wrapper} for `send`, which would bind a closed socket again */
+function dropAfterClose(core) {
+  return (send, ...datagram) => {
+    if (!core.closing) send(...datagram)
   }
 }
 
@@ -8326,7 +8367,7 @@ function listen(core) {
 //                        emits.js        One user's event would leave under the next one's token,
 //                                        and a late one with its whole ttl.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
-//                                        that the receiver does not know.
+//                                        that the receiver does not know, or that is closed.
 // mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
@@ -8365,6 +8406,7 @@ function listen(core) {
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
 // close                  outbox.js,      sent() and caughtUp() would wait for ever.
 //                        catchup.js
+//                        outgoing.js     The datagrams that wait in the peer's queue get lost.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
@@ -8480,7 +8522,8 @@ function wrapMethods(parts) {
     'send',
     queuePunchesApart(core),
     releaseEvents(core, entries, outbox),
-    proveAndRoute(core, prover)
+    proveAndRoute(core, prover),
+    dropAfterClose(core)
   )
   wrap(
     core,
@@ -8515,7 +8558,7 @@ function wrapMethods(parts) {
   wrap(core, '_onConnection', parts.direct.notePunched, ...acceptors)
   wrap(core, 'onInterval', routine.beginHeartbeat, sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
-  wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits)
+  wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits, emptySendQueue(core))
 }
 
 /**

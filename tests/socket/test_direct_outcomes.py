@@ -122,6 +122,19 @@ def test_a_peer_that_closes_tells_of_an_unconfirmed_message(model, emit_s, outco
     assert (map_outcomes(run.journals[0]), list_codes(run)) == ({"a": outcome}, [codes, []])
 
 
+@pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
+@pytest.mark.parametrize(("count", "size"), [(40, 10), (500, 10), (1, 100_000)])
+def test_awaited_messages_leave_before_the_peer_closes(model, members, count, size):
+    script = f"""at(15, async () => {{
+      for (let n = 0; n < {count}; n++) await partner.emit('told', String(n).padEnd({size}))
+      core.close()
+    }})"""
+
+    run = act(model, script, members=members, length_s=20)
+
+    assert [int(text) for text in list_heard(run.journals[1])] == list(range(count))
+
+
 @pytest.mark.parametrize("module", [RELEASE, False])
 def test_another_program_gets_each_message_at_once_and_cannot_confirm(model, module):
     script = """

@@ -25,7 +25,7 @@
 //                        emits.js        One user's event would leave under the next one's token,
 //                                        and a late one with its whole ttl.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
-//                                        that the receiver does not know.
+//                                        that the receiver does not know, or that is closed.
 // mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
@@ -64,6 +64,7 @@
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
 // close                  outbox.js,      sent() and caughtUp() would wait for ever.
 //                        catchup.js
+//                        outgoing.js     The datagrams that wait in the peer's queue get lost.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
@@ -147,7 +148,12 @@ import { Moves } from './members/moves.js'
 import { followNames, moveEntry } from './servers/names.js'
 import { noticeOutages } from './servers/outages.js'
 import { Outbox } from './sending/outbox.js'
-import { noteOwnPackets, proveAndRoute } from './sending/outgoing.js'
+import {
+  dropAfterClose,
+  emptySendQueue,
+  noteOwnPackets,
+  proveAndRoute
+} from './sending/outgoing.js'
 import { Partners, sortExpiredLast } from './paths/partners.js'
 import { listenOnPool } from './paths/pool.js'
 import { Prover } from './access/proof.js'
@@ -241,7 +247,8 @@ function wrapMethods(parts) {
     'send',
     queuePunchesApart(core),
     releaseEvents(core, entries, outbox),
-    proveAndRoute(core, prover)
+    proveAndRoute(core, prover),
+    dropAfterClose(core)
   )
   wrap(
     core,
@@ -276,7 +283,7 @@ function wrapMethods(parts) {
   wrap(core, '_onConnection', parts.direct.notePunched, ...acceptors)
   wrap(core, 'onInterval', routine.beginHeartbeat, sortExpiredLast(core))
   wrap(core, 'requestReflection', correctDiscovery(core, entries))
-  wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits)
+  wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits, emptySendQueue(core))
 }
 
 /**

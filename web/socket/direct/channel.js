@@ -111,7 +111,10 @@ export class Channel {
   end(outcome) {
     const isUnknown = !this.isOpen && outcome === 'undelivered'
     const closesTooSoon = this.isOpen && outcome === 'closed' && this.#waiting.size > 0
-    if (closesTooSoon) this.#reportLoss()
+    if (closesTooSoon) {
+      this.#sender.sendRest()
+      this.#reportLoss()
+    }
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)

@@ -32,6 +32,8 @@ export class DirectMessages {
   #channels = new Map()
   /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
   #unopened = new Map()
+  /** @type {Set<Promise<void>>} of the packets that are still being encoded */
+  #sends = new Set()
 
   /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor(parts) {
@@ -74,10 +76,11 @@ export class DirectMessages {
     this.#channels.delete(peerId)
   }
 
-  /** @type {Wrapper} */
+  /** @type {Wrapper} for `close`; the last packets need the socket for a few more microtasks */
   endAll = close => {
     for (const channel of this.#channels.values()) channel.end('closed')
-    return close()
+    if (this.#sends.size === 0) return close()
+    return Promise.allSettled(this.#sends).then(() => close())
   }
 
   /** @type {(peerId: string) => boolean} */
@@ -147,10 +150,13 @@ export class DirectMessages {
     if (!proxy) this.#ways.noteConnection(peerId, { address, port })
   }
 
-  /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => Promise<void>} */
-  async #send(peerId, packet, to) {
-    const data = await Packet.encode(packet)
-    if (!this.#core.closing) this.#ways.send(peerId, data, to)
+  /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => void} */
+  #send(peerId, packet, to) {
+    const sending = Packet.encode(packet).then(data => {
+      if (!this.#core.closing) this.#ways.send(peerId, data, to)
+    })
+    this.#sends.add(sending)
+    sending.finally(() => this.#sends.delete(sending))
   }
 
   /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */

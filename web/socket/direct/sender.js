@@ -15,6 +15,7 @@
 
 import { steadyMs } from '../base/base.js'
 import { CongestionWindow, RoundTrip } from './congestion.js'
+import { SHORT_QUEUE_BYTES } from './queues.js'
 import { KIND, SPAN_PARTS, isHeldIn } from './stamps.js'
 
 const PART_HEADER_BYTES = 300 // on average
@@ -81,18 +82,20 @@ export class Sender {
 
   /** Sends what the window allows. */
   flush() {
-    let flyingBytes = this.#countFlyingBytes()
-    while (flyingBytes < this.#window.bytes) {
-      const part = this.#listParts('lost')[0] ?? this.#numberNextPart()
-      if (!part) break
-      this.#transmit(part)
-      flyingBytes += part.bytes
-    }
+    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
     this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
     this.#restartTimer()
+  }
+
+  /**
+   * Our peer closes, so nothing can wait for the window. An awaited emit leaves at most this much.
+   * The member takes parts beyond the span if they arrive in order.
+   */
+  sendRest() {
+    this.#transmitUpTo(SHORT_QUEUE_BYTES, Infinity)
   }
 
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
@@ -132,10 +135,21 @@ export class Sender {
     return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
   }
 
-  /** @returns {Part | undefined} */
-  #numberNextPart() {
+  /** @type {(windowBytes: number, spanParts: number) => void} */
+  #transmitUpTo(windowBytes, spanParts) {
+    let flyingBytes = this.#countFlyingBytes()
+    while (flyingBytes < windowBytes) {
+      const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
+      if (!part) break
+      this.#transmit(part)
+      flyingBytes += part.bytes
+    }
+  }
+
+  /** @type {(spanParts: number) => Part | undefined} */
+  #numberNextPart(spanParts) {
     const [message] = this.#unsent
-    if (!message?.packets || this.nextSeq - this.#floor >= SPAN_PARTS) return undefined
+    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
     const packet = message.packets[message.numberedParts]
     message.numberedParts += 1
     const isLast = message.numberedParts === message.packets.length

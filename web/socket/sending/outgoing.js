@@ -1,4 +1,4 @@
-// Wraps the two methods through which the peer sends.
+// Wraps the methods through which the peer sends.
 
 import { JOIN, PUBLISH, findAt } from '../base/base.js'
 
@@ -9,6 +9,25 @@ export function proveAndRoute(core, prover) {
     const proven = prover.prove(data, { address, port })
     if (proven) proven.then(proof => send(proof, port, address, socket))
     else send(data, port, address, socket)
+  }
+}
+
+/**
+ * A timer takes one datagram at a time from the peer's queue. After a close, the runtime would send
+ * the rest from a new port, which no NAT or server knows.
+ * @type {(core: Core) => Wrapper} for `close`
+ */
+export function emptySendQueue(core) {
+  return close => {
+    while (core.sendQueue.length > 0) core._dequeue()
+    return close()
+  }
+}
+
+/** @type {(core: Core) => Wrapper} for `send`, which would bind a closed socket again */
+export function dropAfterClose(core) {
+  return (send, ...datagram) => {
+    if (!core.closing) send(...datagram)
   }
 }
 

@@ -294,6 +294,7 @@ class Socket extends EventEmitter {
     }
     this.#program.host.sockets.delete(this.#port)
     this.#program.openSockets.delete(this)
+    this.#port = 0
   }
 }
 
