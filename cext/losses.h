@@ -1,6 +1,6 @@
 /* When each room has last lost a packet, so that only its own members get a notice.
  *
- * The table has a fixed size, so rooms may share a place. A place depends on no secret, and is
+ * The table has a fixed size, so rooms may share a slot. A slot depends on no secret, and is
  * therefore the same after a restart.
  *
  * A packet whose sender has chosen a ttl is missed only until that deadline. Afterwards nobody
@@ -13,9 +13,9 @@
 #include "applications.h"
 #include "wire.h"
 
-enum { SRP_LOSS_BITS = 12, SRP_LOSS_PLACES = 1 << SRP_LOSS_BITS };
+enum { SRP_LOSS_BITS = 12, SRP_LOSS_SLOTS = 1 << SRP_LOSS_BITS };
 
-/* The times of a place count from so many seconds before the machine's start. So 0 is earlier than
+/* The times of a slot count from so many seconds before the machine's start. So 0 is earlier than
  * any packet, and an unused part of the table needs no memory. */
 enum { SRP_LOSS_EPOCH_S = 1 << 29 };
 
@@ -33,11 +33,11 @@ typedef struct srp_misdating {
 
 /* The owner starts the times, which are seconds of the monotonic clock. */
 typedef struct srp_losses {
-    srp_loss *place;
+    srp_loss *slot;
     /* The same without the packets that were fetched from a linked server. It is not saved. */
-    srp_loss *own_place;
+    srp_loss *own_slot;
     uint32_t anywhere_s;        /* the newest arrival among lost packets of unknown rooms */
-    uint32_t noted_from_s;      /* the places know nothing of earlier losses */
+    uint32_t noted_from_s;      /* the slots know nothing of earlier losses */
     uint32_t unnoted_evicted_s; /* the newest arrival among the packets evicted before that */
     srp_misdating misdating;
 } srp_losses;
@@ -55,13 +55,13 @@ static inline const uint8_t *srp_read_id_field(uint8_t id[32], const uint8_t *fi
     return field + 2 + length;
 }
 
-/* The place of the room that a valid datagram names in its first two fields. */
+/* The slot of the room that a valid datagram names in its first two fields. */
 static inline srp_loss *srp_loss_of(const srp_losses *t, const uint8_t *data)
 {
     uint8_t ids[64];
     const uint8_t *room_field = srp_read_id_field(ids, data + SRP_FIELDS_OFFSET);
     srp_read_id_field(ids + 32, room_field);
-    return &t->place[srp_hash_listed_id(ids, sizeof ids, SRP_LOSS_BITS)];
+    return &t->slot[srp_hash_listed_id(ids, sizeof ids, SRP_LOSS_BITS)];
 }
 
 /* Notes that a packet is gone from left_s on. That is no loss if its own ttl has ended by then. */

@@ -6626,10 +6626,10 @@ function isOfOpenWindow(claim) {
   return Math.abs(Date.now() - claim.seenMs) < CLAIM_MS
 }
 
-/** @type {(stored: {addedMs: number} | undefined, place: string) => boolean} warns if not */
-function checkStored(stored, place) {
+/** @type {(stored: {addedMs: number} | undefined, where: string) => boolean} warns if not */
+function checkStored(stored, where) {
   if (!Number.isFinite(stored?.addedMs)) {
-    warnOnce(`an event in ${place} is damaged, and is given up.`)
+    warnOnce(`an event in ${where} is damaged, and is given up.`)
     return false
   }
   const isAged = Date.now() - stored.addedMs > KEPT_DAYS * DAY_MS

@@ -6,7 +6,7 @@ Each pong tells the size of the peer's cache. An upload is due
     when its cache has grown by more packets than have arrived in its rooms, unless it has an
     outbox.
 
-It takes place only if that cache is larger than the peer's rooms here, which is its surplus.
+It happens only if that cache is larger than the peer's rooms here, which is its surplus.
 
 `lead` sums the growth minus the arrivals. A packet that the peer has missed lowers it until the
 repair, so a repair looks like no news. A packet that a partner has passed on may reach us a moment

@@ -19,7 +19,7 @@ cdef enum:
 
 # A srp.Loss with ages in place of times, in network byte order. A future deadline's age wraps.
 ctypedef struct Record:
-    uint8_t place[4]
+    uint8_t slot[4]
     uint8_t lasting_s[4]
     uint8_t brief_s[4]
     uint8_t deadline_s[4]
@@ -33,20 +33,20 @@ cdef inline uint32_t before_now_s(const State *s, uint32_t seconds) noexcept nog
 
 # --- the source ---
 
-cdef inline uint32_t write_records(const State *s, const srp.Loss *table, uint32_t *place,
+cdef inline uint32_t write_records(const State *s, const srp.Loss *table, uint32_t *slot,
                                    Record *out) noexcept nogil:
-    """Advances `place`, and returns the number of records."""
+    """Advances `slot`, and returns the number of records."""
     cdef const srp.Loss *loss
     cdef uint32_t count = 0
-    while place[0] < srp.LOSS_PLACES and count < RECORDS_MAX:
-        loss = &table[place[0]]
+    while slot[0] < srp.LOSS_SLOTS and count < RECORDS_MAX:
+        loss = &table[slot[0]]
         if loss.lasting_s != 0 or loss.brief_s != 0:
-            srp.put32(out[count].place, place[0])
+            srp.put32(out[count].slot, slot[0])
             srp.put32(out[count].lasting_s, before_now_s(s, loss.lasting_s))
             srp.put32(out[count].brief_s, before_now_s(s, loss.brief_s))
             srp.put32(out[count].deadline_s, before_now_s(s, loss.deadline_s))
             count += 1
-        place[0] += 1
+        slot[0] += 1
     return count
 
 # --- the fetcher ---
@@ -73,7 +73,7 @@ cdef inline uint32_t find_parting_s(const State *s, const Link *link) noexcept n
     return srp.LOSS_EPOCH_S + <uint32_t>(link.read_us // state.SECOND_US)
 
 cdef inline void adopt(State *s, const Record *theirs) noexcept nogil:
-    cdef srp.Loss *ours = &s.cache.losses.place[srp.get32(theirs.place) % srp.LOSS_PLACES]
+    cdef srp.Loss *ours = &s.cache.losses.slot[srp.get32(theirs.slot) % srp.LOSS_SLOTS]
     cdef uint32_t parting_s = find_parting_s(s, s.refill.fetch.link)
     cdef uint32_t lasting_s = before_now_s(s, srp.get32(theirs.lasting_s))
     cdef uint32_t brief_s = before_now_s(s, srp.get32(theirs.brief_s))

@@ -61,13 +61,13 @@ cdef inline void take_remotes(State *s, Choice *choice, const srp.Peer *origin) 
 
     origin: an identity whose whole server is left out, or NULL
     """
-    cdef uint32_t i, n = links.count_places(s)
+    cdef uint32_t i, n = links.count_slots(s)
     cdef uint32_t start = state.draw_below(s, n)
     cdef srp.Peer *p
     cdef srp.Peer *first = NULL
     cdef srp.Peer *silent = NULL
     for i in range(n):
-        p = links.peer_in_place(s, (start + i) % n)
+        p = links.peer_in_slot(s, (start + i) % n)
         if p == NULL or is_served_by(s, p, first) or is_served_by(s, p, origin) \
                 or not is_connected(s, p):
             continue
@@ -96,7 +96,7 @@ cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) 
         if not is_reaching_all_servers(sender):
             take_remotes(s, choice, NULL)
         return
-    if links.count_places(s) != 0:
+    if links.count_slots(s) != 0:
         take_remotes(s, choice, sender if is_from_server else NULL)
     for i in range(siblings.count):
         if is_connected(s, siblings.peer[i]):
