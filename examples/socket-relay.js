@@ -763,18 +763,18 @@ function noticeOutages(core, entries) {
 
 const POLL_TOKEN_BYTES = 4
 const ROOMS_PER_POLL = 31
-const TAGS_PER_LOOKUP = 10
+const IDS_PER_LOOKUP = 10
 const POLL_LABEL = 20 // in `usr1`
 const ROSTERS_LABEL = 21
-const TAG_BYTES = 3
+const SHORT_PEER_ID_BYTES = 3
 const RECORD_BYTES = 6
 const TOO_LARGE = 254 // in place of the number of members
 const NO_MEMBER = 255
 const HARD_NAT = 0x80
 
 /** @type {(peerId: string) => string} how a roster names the peer */
-function tagOf(peerId) {
-  return peerId.slice(0, 2 * TAG_BYTES).toLowerCase()
+function shortenPeerId(peerId) {
+  return peerId.slice(0, 2 * SHORT_PEER_ID_BYTES).toLowerCase()
 }
 
 /** @type {(rooms: RoomIds[], token: string, cookie: number) => Promise<Uint8Array>} of one cluster */
@@ -786,10 +786,10 @@ function encodePoll(rooms, token, cookie) {
   return Packet.encode(new Packet({ type: SYNC, clusterId, packetId: label, usr1: label, message }))
 }
 
-/** @type {(join: Decoded, tags: string[]) => Promise<Uint8Array>} it asks for these members only */
-function encodeLookup(join, tags) {
-  const usr4 = Buffer.from(tags.join('').padEnd(2 * TAG_BYTES * TAGS_PER_LOOKUP, tags[0]), 'hex')
-  return Packet.encode({ ...join, hops: 1, usr4 })
+/** @type {(join: Decoded, shortIds: string[]) => Promise<Uint8Array>} for these members only */
+function encodeLookup(join, shortIds) {
+  const digits = shortIds.join('').padEnd(2 * SHORT_PEER_ID_BYTES * IDS_PER_LOOKUP, shortIds[0])
+  return Packet.encode({ ...join, hops: 1, usr4: Buffer.from(digits, 'hex') })
 }
 
 /** @type {(sync: Decoded) => boolean} */
@@ -799,12 +799,12 @@ function isRosters({ usr1 }) {
 
 /** @type {(sync: Decoded) => {token: string, rosters: Map<number, Roster>}} by position in the poll */
 function decodeRosters({ message }) {
-  const readTag = at => message.toString('hex', at, at + TAG_BYTES)
+  const readShortId = at => message.toString('hex', at, at + SHORT_PEER_ID_BYTES)
   const links = new Set()
   const rosters = new Map()
   let at = POLL_TOKEN_BYTES + 1
-  for (let left = message[POLL_TOKEN_BYTES]; left > 0; left--, at += TAG_BYTES) {
-    links.add(readTag(at))
+  for (let left = message[POLL_TOKEN_BYTES]; left > 0; left--, at += SHORT_PEER_ID_BYTES) {
+    links.add(readShortId(at))
   }
   while (at + RECORD_BYTES <= message.length) {
     const count = message[at + 1]
@@ -813,9 +813,9 @@ function decodeRosters({ message }) {
     const [isJoined, isWhole] = [count !== NO_MEMBER, count < TOO_LARGE]
     rosters.set(message[at], { isJoined, isWhole, digest, members, links })
     at += RECORD_BYTES
-    for (let left = isWhole ? count : 0; left > 0; left--, at += TAG_BYTES + 1) {
-      const state = message[at + TAG_BYTES]
-      members.set(readTag(at), { silentS: state & ~HARD_NAT, isHard: state >= HARD_NAT })
+    for (let left = isWhole ? count : 0; left > 0; left--, at += SHORT_PEER_ID_BYTES + 1) {
+      const state = message[at + SHORT_PEER_ID_BYTES]
+      members.set(readShortId(at), { silentS: state & ~HARD_NAT, isHard: state >= HARD_NAT })
     }
   }
   return { token: message.toString('hex', 0, POLL_TOKEN_BYTES), rosters }
@@ -1933,8 +1933,8 @@ class Beats {
     if (!isBeat) return onSync(packet, port, address)
     const { core, members } = this.#parts
     // A program may start again at the same endpoint, with another peer ID.
-    const tag = packet.packetId.toString('hex')
-    const named = core.peers.filter(each => tagOf(each.peerId) === tag)
+    const shortId = packet.packetId.toString('hex')
+    const named = core.peers.filter(each => shortenPeerId(each.peerId) === shortId)
     /** @type {Partner} */
     const partner = findAt(named, { address, port })
     if (!partner || partner.indexed) return
@@ -1972,7 +1972,7 @@ class Beats {
 
 /** @type {(peerId: string, wantsCopies: boolean) => Promise<Uint8Array>} */
 function encodeBeat(peerId, wantsCopies) {
-  const packetId = Buffer.from(tagOf(peerId), 'hex')
+  const packetId = Buffer.from(shortenPeerId(peerId), 'hex')
   const message = [Number(wantsCopies)]
   return Packet.encode(new Packet({ type: SYNC, packetId, usr1: [BEAT_LABEL], message }))
 }
@@ -3845,9 +3845,9 @@ class Copies {
   /** @type {(other: Partner, roster: Roster) => boolean} */
   #isServed(other, { links, members }) {
     const { beats, direct } = this.#parts
-    const tag = tagOf(other.peerId)
-    if (other.indexed) return links.has(tag)
-    return members.has(tag) && direct.sendsReceipts(other.peerId) && !beats.wantsCopies(other)
+    const shortId = shortenPeerId(other.peerId)
+    if (other.indexed) return links.has(shortId)
+    return members.has(shortId) && direct.sendsReceipts(other.peerId) && !beats.wantsCopies(other)
   }
 }
 
@@ -4783,13 +4783,13 @@ class Routine {
     for (const [entry, roster] of found) {
       if (!roster) continue
       this.#noteMembers(entry, roster, met)
-      const wanted = this.#listWanted(roster, met).filter(tag => !asked.has(tag))
-      for (const tag of wanted) {
-        asked.add(tag)
-        members.noteLookup(met.get(tag))
+      const wanted = this.#listWanted(roster, met).filter(shortId => !asked.has(shortId))
+      for (const shortId of wanted) {
+        asked.add(shortId)
+        members.noteLookup(met.get(shortId))
       }
-      for (const tags of splitInto(wanted, TAGS_PER_LOOKUP)) {
-        this.#send(encodeLookup(room.join, tags), entry)
+      for (const shortIds of splitInto(wanted, IDS_PER_LOOKUP)) {
+        this.#send(encodeLookup(room.join, shortIds), entry)
       }
       // The peer chooses the receivers of a join at random.
       if (sendJoin && !roster.isJoined) this.#send(Packet.encode({ ...room.join, hops: 1 }), entry)
@@ -4805,25 +4805,26 @@ class Routine {
   }
 
   /**
-   * Returns the peer IDs, by tag. A tag that two members share has no ID, so the joins go on.
+   * Returns the peer IDs, by short ID. A shared short ID maps to undefined, so the joins go on.
    * @type {(room: RoomRoutine) => Map<string, string | undefined>}
    */
   #listMet({ join }) {
     const met = new Map()
     const room = Buffer.from(join.subclusterId).toString('base64')
     for (const peerId of this.#parts.members.listMet(room)) {
-      met.set(tagOf(peerId), met.has(tagOf(peerId)) ? undefined : peerId)
+      met.set(shortenPeerId(peerId), met.has(shortenPeerId(peerId)) ? undefined : peerId)
     }
     return met
   }
 
   /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
   #needsJoin(found, met) {
-    const servers = [...found.keys()].map(entry => tagOf(entry.peerId))
-    const lacksModule = tag => met.has(tag) && !this.#parts.direct.sendsReceipts(met.get(tag))
+    const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
+    const lacksModule = shortId =>
+      met.has(shortId) && !this.#parts.direct.sendsReceipts(met.get(shortId))
     const suffices = roster =>
       roster?.isWhole &&
-      [...roster.links].every(tag => servers.includes(tag)) &&
+      [...roster.links].every(shortId => servers.includes(shortId)) &&
       ![...roster.members.keys()].some(lacksModule)
     return found.size === 0 || ![...found.values()].every(suffices)
   }
@@ -4832,8 +4833,8 @@ class Routine {
   #noteMembers(entry, roster, met) {
     const { core, direct, members, relays } = this.#parts
     const relayed = []
-    for (const [tag, { silentS, isHard }] of roster.members) {
-      const peerId = met.get(tag)
+    for (const [shortId, { silentS, isHard }] of roster.members) {
+      const peerId = met.get(shortId)
       if (!peerId || !direct.sendsReceipts(peerId)) continue
       members.noteAlive(peerId, silentS)
       relays.addSign(peerId, entry)
@@ -4850,8 +4851,9 @@ class Routine {
   /** @type {(roster: Roster, met: Map<string, string>) => string[]} */
   #listWanted({ members }, met) {
     const isHard = isHardNat(this.#parts.core.natType)
-    const mayPunch = tag => !(isHard && members.get(tag).isHard)
-    const isWanted = tag => !met.has(tag) || (mayPunch(tag) && this.#isPunchDue(met.get(tag)))
+    const mayPunch = shortId => !(isHard && members.get(shortId).isHard)
+    const isWanted = shortId =>
+      !met.has(shortId) || (mayPunch(shortId) && this.#isPunchDue(met.get(shortId)))
     return [...members.keys()].filter(isWanted)
   }
 
@@ -7483,10 +7485,10 @@ const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
 const OMITS_BULK = 4
-const OMITS_TAGS = 8
+const OMITS_IDS = 8
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
-  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
 
 /** @type {(pong: Decoded) => boolean} */
 function servesPages(pong) {
@@ -7508,14 +7510,14 @@ function isListing({ usr1 }) {
   return usr1.length === 1 && usr1[0] === LISTING_LABEL
 }
 
-/** @type {(room: RoomIds, request: PageRequest, omitsTags: boolean) => Promise<Uint8Array>} */
-function encodeRequest(room, request, omitsTags) {
+/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
+function encodeRequest(room, request, omitsIds) {
   const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
   const flags =
     (hasState ? HAS_STATE : 0) |
     (isFirstVisit ? FIRST_VISIT : 0) |
     (omitsBulk ? OMITS_BULK : 0) |
-    (omitsTags ? OMITS_TAGS : 0)
+    (omitsIds ? OMITS_IDS : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
   const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
   const message = Buffer.from(text + toHex(flags, 1), 'hex')
@@ -7531,8 +7533,8 @@ function toHex(value, bytes) {
 function decodeListing({ message }) {
   const fields = LISTING.exec(message?.toString('hex'))?.groups
   if (!fields) return undefined
-  const { token, cursor, more, sent, tags, times } = fields
-  const ids = (tags.match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
+  const { token, cursor, more, sent, listed, times } = fields
+  const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
   const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
   const hasMore = more !== '00'
   return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }

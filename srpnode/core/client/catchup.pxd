@@ -155,11 +155,12 @@ cdef inline void end_walk(State *s, Subscription *own, bint reached_end) noexcep
 
 cdef inline uint64_t find_missing(State *s, const Walk *walk) noexcept nogil:
     cdef uint64_t missing = 0
-    cdef const uint8_t *tag
+    cdef const uint8_t *short_id
     cdef uint32_t i
     for i in range(walk.count):
-        tag = walk.tags + i * srp.TAG_BYTES
-        if not srp.store_knows(&s.cache, tag) and not (walk.has_times and visits.has_had(s, tag)):
+        short_id = walk.short_ids + i * srp.SHORT_ID_BYTES
+        if not srp.store_knows(&s.cache, short_id) \
+                and not (walk.has_times and visits.has_had(s, short_id)):
             missing |= <uint64_t>1 << i
     return missing
 
@@ -199,14 +200,14 @@ cdef inline void take_listing(State *s, Walk *walk, const Packet *packet) noexce
     cdef srp.Span m = packet.frame.field[srp.MESSAGE]
     cdef const uint8_t *body = packet.data + m.at
     if walk.has_times:
-        if m.len < pages.TAGS_AT + sizeof(socket_pages.Times):
+        if m.len < pages.IDS_AT + sizeof(socket_pages.Times):
             state.drop(s, counters.DROP_STALE)
             return
         m.len -= sizeof(socket_pages.Times)
         visits.read_times(walk, body + m.len)
-    walk.count = min((m.len - <uint32_t>pages.TAGS_AT) // srp.TAG_BYTES,
+    walk.count = min((m.len - <uint32_t>pages.IDS_AT) // srp.SHORT_ID_BYTES,
                      <uint32_t>state.PAGE_PACKETS)
-    srp.memcpy(walk.tags, body + pages.TAGS_AT, walk.count * srp.TAG_BYTES)
+    srp.memcpy(walk.short_ids, body + pages.IDS_AT, walk.count * srp.SHORT_ID_BYTES)
     walk.next = pages.get64(body + pages.CURSOR_AT)
     walk.has_more = body[pages.MORE_AT] != 0
     walk.asked &= lowest_bits(~<uint64_t>0, walk.count)
@@ -225,7 +226,7 @@ cdef inline void on_listing(State *s, const Packet *packet) noexcept nogil:
     cdef srp.Span m = packet.frame.field[srp.MESSAGE]
     cdef Walk *walk
     cdef uint32_t i
-    if m.len < pages.TAGS_AT:
+    if m.len < pages.IDS_AT:
         state.drop(s, counters.DROP_STALE)
         return
     for i in range(s.subscriptions.high):

@@ -85,11 +85,11 @@ cdef inline void finish_page(State *s, Subscription *own) noexcept nogil:
 
 # --- expired packets ---
 
-cdef inline uint64_t key_of(const State *s, const uint8_t *tag) noexcept nogil:
-    return srp.hash(&s.key, tag, srp.TAG_BYTES)
+cdef inline uint64_t key_of(const State *s, const uint8_t *short_id) noexcept nogil:
+    return srp.hash(&s.key, short_id, srp.SHORT_ID_BYTES)
 
-cdef inline bint has_had(State *s, const uint8_t *tag) noexcept nogil:
-    return dedup.was_seen(s, &s.dedup.others, key_of(s, tag))
+cdef inline bint has_had(State *s, const uint8_t *short_id) noexcept nogil:
+    return dedup.was_seen(s, &s.dedup.others, key_of(s, short_id))
 
 cdef inline bint take_expired(State *s, Packet *packet) noexcept nogil:
     """Hands a node's copy of an expired packet to the application. False for any other packet."""

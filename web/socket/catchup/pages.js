@@ -15,10 +15,10 @@ const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
 const OMITS_BULK = 4
-const OMITS_TAGS = 8
+const OMITS_IDS = 8
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
-  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<tags>(.{16})*)(?<times>.{24})$/
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
 
 /** @type {(pong: Decoded) => boolean} */
 export function servesPages(pong) {
@@ -40,14 +40,14 @@ export function isListing({ usr1 }) {
   return usr1.length === 1 && usr1[0] === LISTING_LABEL
 }
 
-/** @type {(room: RoomIds, request: PageRequest, omitsTags: boolean) => Promise<Uint8Array>} */
-export function encodeRequest(room, request, omitsTags) {
+/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
+export function encodeRequest(room, request, omitsIds) {
   const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
   const flags =
     (hasState ? HAS_STATE : 0) |
     (isFirstVisit ? FIRST_VISIT : 0) |
     (omitsBulk ? OMITS_BULK : 0) |
-    (omitsTags ? OMITS_TAGS : 0)
+    (omitsIds ? OMITS_IDS : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
   const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
   const message = Buffer.from(text + toHex(flags, 1), 'hex')
@@ -63,8 +63,8 @@ function toHex(value, bytes) {
 export function decodeListing({ message }) {
   const fields = LISTING.exec(message?.toString('hex'))?.groups
   if (!fields) return undefined
-  const { token, cursor, more, sent, tags, times } = fields
-  const ids = (tags.match(/.{16}/g) ?? []).map(tag => tag.slice(0, SHORT_ID_DIGITS))
+  const { token, cursor, more, sent, listed, times } = fields
+  const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
   const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
   const hasMore = more !== '00'
   return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }

@@ -16,7 +16,7 @@
 import { Packet } from 'socket:network'
 import { PUBLISH, TICK_MS, steadyMs } from '../base/base.js'
 import { shortenId } from '../base/saved.js'
-import { tagOf } from '../servers/polls.js'
+import { shortenPeerId } from '../servers/polls.js'
 import { findLive, isLost } from '../servers/servers.js'
 
 const SERVED_HOPS = 15 // the mark
@@ -141,8 +141,8 @@ export class Copies {
   /** @type {(other: Partner, roster: Roster) => boolean} */
   #isServed(other, { links, members }) {
     const { beats, direct } = this.#parts
-    const tag = tagOf(other.peerId)
-    if (other.indexed) return links.has(tag)
-    return members.has(tag) && direct.sendsReceipts(other.peerId) && !beats.wantsCopies(other)
+    const shortId = shortenPeerId(other.peerId)
+    if (other.indexed) return links.has(shortId)
+    return members.has(shortId) && direct.sendsReceipts(other.peerId) && !beats.wantsCopies(other)
   }
 }

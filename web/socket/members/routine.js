@@ -14,7 +14,7 @@
 import { Buffer } from 'socket:buffer'
 import { NAT, Packet } from 'socket:network'
 import { JOIN, TICK_MS, findAt, splitInto, steadyMs } from '../base/base.js'
-import { TAGS_PER_LOOKUP, encodeLookup, tagOf } from '../servers/polls.js'
+import { IDS_PER_LOOKUP, encodeLookup, shortenPeerId } from '../servers/polls.js'
 import { keyOfRoom } from '../servers/rosters.js'
 import { isLost } from '../servers/servers.js'
 
@@ -120,13 +120,13 @@ export class Routine {
     for (const [entry, roster] of found) {
       if (!roster) continue
       this.#noteMembers(entry, roster, met)
-      const wanted = this.#listWanted(roster, met).filter(tag => !asked.has(tag))
-      for (const tag of wanted) {
-        asked.add(tag)
-        members.noteLookup(met.get(tag))
+      const wanted = this.#listWanted(roster, met).filter(shortId => !asked.has(shortId))
+      for (const shortId of wanted) {
+        asked.add(shortId)
+        members.noteLookup(met.get(shortId))
       }
-      for (const tags of splitInto(wanted, TAGS_PER_LOOKUP)) {
-        this.#send(encodeLookup(room.join, tags), entry)
+      for (const shortIds of splitInto(wanted, IDS_PER_LOOKUP)) {
+        this.#send(encodeLookup(room.join, shortIds), entry)
       }
       // The peer chooses the receivers of a join at random.
       if (sendJoin && !roster.isJoined) this.#send(Packet.encode({ ...room.join, hops: 1 }), entry)
@@ -142,25 +142,26 @@ export class Routine {
   }
 
   /**
-   * Returns the peer IDs, by tag. A tag that two members share has no ID, so the joins go on.
+   * Returns the peer IDs, by short ID. A shared short ID maps to undefined, so the joins go on.
    * @type {(room: RoomRoutine) => Map<string, string | undefined>}
    */
   #listMet({ join }) {
     const met = new Map()
     const room = Buffer.from(join.subclusterId).toString('base64')
     for (const peerId of this.#parts.members.listMet(room)) {
-      met.set(tagOf(peerId), met.has(tagOf(peerId)) ? undefined : peerId)
+      met.set(shortenPeerId(peerId), met.has(shortenPeerId(peerId)) ? undefined : peerId)
     }
     return met
   }
 
   /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
   #needsJoin(found, met) {
-    const servers = [...found.keys()].map(entry => tagOf(entry.peerId))
-    const lacksModule = tag => met.has(tag) && !this.#parts.direct.sendsReceipts(met.get(tag))
+    const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
+    const lacksModule = shortId =>
+      met.has(shortId) && !this.#parts.direct.sendsReceipts(met.get(shortId))
     const suffices = roster =>
       roster?.isWhole &&
-      [...roster.links].every(tag => servers.includes(tag)) &&
+      [...roster.links].every(shortId => servers.includes(shortId)) &&
       ![...roster.members.keys()].some(lacksModule)
     return found.size === 0 || ![...found.values()].every(suffices)
   }
@@ -169,8 +170,8 @@ export class Routine {
   #noteMembers(entry, roster, met) {
     const { core, direct, members, relays } = this.#parts
     const relayed = []
-    for (const [tag, { silentS, isHard }] of roster.members) {
-      const peerId = met.get(tag)
+    for (const [shortId, { silentS, isHard }] of roster.members) {
+      const peerId = met.get(shortId)
       if (!peerId || !direct.sendsReceipts(peerId)) continue
       members.noteAlive(peerId, silentS)
       relays.addSign(peerId, entry)
@@ -187,8 +188,9 @@ export class Routine {
   /** @type {(roster: Roster, met: Map<string, string>) => string[]} */
   #listWanted({ members }, met) {
     const isHard = isHardNat(this.#parts.core.natType)
-    const mayPunch = tag => !(isHard && members.get(tag).isHard)
-    const isWanted = tag => !met.has(tag) || (mayPunch(tag) && this.#isPunchDue(met.get(tag)))
+    const mayPunch = shortId => !(isHard && members.get(shortId).isHard)
+    const isWanted = shortId =>
+      !met.has(shortId) || (mayPunch(shortId) && this.#isPunchDue(met.get(shortId)))
     return [...members.keys()].filter(isWanted)
   }
 

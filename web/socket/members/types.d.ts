@@ -1,4 +1,4 @@
-/** What one entry knows of a room. Peers appear by their tags (servers/polls.js). */
+/** What one entry knows of a room. Peers appear by their short IDs (servers/polls.js). */
 type Roster = {
     isJoined: boolean // it lists us
     isWhole: boolean // it also lists the others

@@ -9,7 +9,7 @@
 import { Buffer } from 'socket:buffer'
 import { NAT, Packet } from 'socket:network'
 import { SYNC, TICK_MS, findAt, isHeartbeat, isOnline, steadyMs } from '../base/base.js'
-import { tagOf } from '../servers/polls.js'
+import { shortenPeerId } from '../servers/polls.js'
 
 const BEAT_LABEL = 22 // in `usr1`
 const BEAT_SHARE = 5 / 6 // of a heartbeat, after which the peer removes a silent partner
@@ -66,8 +66,8 @@ export class Beats {
     if (!isBeat) return onSync(packet, port, address)
     const { core, members } = this.#parts
     // A program may start again at the same endpoint, with another peer ID.
-    const tag = packet.packetId.toString('hex')
-    const named = core.peers.filter(each => tagOf(each.peerId) === tag)
+    const shortId = packet.packetId.toString('hex')
+    const named = core.peers.filter(each => shortenPeerId(each.peerId) === shortId)
     /** @type {Partner} */
     const partner = findAt(named, { address, port })
     if (!partner || partner.indexed) return
@@ -105,7 +105,7 @@ export class Beats {
 
 /** @type {(peerId: string, wantsCopies: boolean) => Promise<Uint8Array>} */
 function encodeBeat(peerId, wantsCopies) {
-  const packetId = Buffer.from(tagOf(peerId), 'hex')
+  const packetId = Buffer.from(shortenPeerId(peerId), 'hex')
   const message = [Number(wantsCopies)]
   return Packet.encode(new Packet({ type: SYNC, packetId, usr1: [BEAT_LABEL], message }))
 }
