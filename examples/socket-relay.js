@@ -1233,7 +1233,7 @@ class Verdict {
     this.isInDoubt = Boolean(shown) && !this.#believed
   }
 
-  /** A stalled line delivers many echoes at once, before we could answer any with our proof. */
+  /** After a pause, the line delivers many echoes at once, before we can answer with our proof. */
   #countEcho() {
     if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
     this.#refusals += 1
@@ -5423,7 +5423,7 @@ function takeConfirmations(confirmations) {
 }
 
 // --- sending/database.js ---
-// A table of large values in IndexedDB, which may be missing, forbidden, full or stalled.
+// A table of large values in IndexedDB, which may be missing, forbidden, full or unresponsive.
 
 const DATABASE = 'srpOutbox'
 const TABLE = 'events'
@@ -5470,11 +5470,11 @@ class Database {
    */
   async #run(mode, ask) {
     let timer
-    const stall = new Promise(
+    const timeout = new Promise(
       (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
     )
     try {
-      return await Promise.race([transact(mode, ask), stall])
+      return await Promise.race([transact(mode, ask), timeout])
     } catch {
       return undefined
     } finally {
@@ -7617,7 +7617,7 @@ class Preview {
 const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
 const ABSENCE_MS = 180_000 // without a listing
-const STALLED_MS = 60_000 // an event without a new fragment
+const IDLE_EVENT_MS = 60_000 // an event without a new fragment
 const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
 
 class Progress {
@@ -7697,7 +7697,7 @@ class Progress {
    * @type {(event: Unfinished, reachS: number) => boolean}
    */
   #judgeLost(event, reachS) {
-    if (this.#judged.has(event) || Date.now() - event.grownMs < STALLED_MS) return false
+    if (this.#judged.has(event) || Date.now() - event.grownMs < IDLE_EVENT_MS) return false
     const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
     // Without a head, these are otherwise the last fragments of an event from an earlier visit.
     if (isLost || !hasHead(event)) this.#judged.add(event)

@@ -21,7 +21,7 @@ import { readTimeS } from './visits.js'
 const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
 const ABSENCE_MS = 180_000 // without a listing
-const STALLED_MS = 60_000 // an event without a new fragment
+const IDLE_EVENT_MS = 60_000 // an event without a new fragment
 const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
 
 export class Progress {
@@ -101,7 +101,7 @@ export class Progress {
    * @type {(event: Unfinished, reachS: number) => boolean}
    */
   #judgeLost(event, reachS) {
-    if (this.#judged.has(event) || Date.now() - event.grownMs < STALLED_MS) return false
+    if (this.#judged.has(event) || Date.now() - event.grownMs < IDLE_EVENT_MS) return false
     const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
     // Without a head, these are otherwise the last fragments of an event from an earlier visit.
     if (isLost || !hasHead(event)) this.#judged.add(event)

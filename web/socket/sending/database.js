@@ -1,4 +1,4 @@
-// A table of large values in IndexedDB, which may be missing, forbidden, full or stalled.
+// A table of large values in IndexedDB, which may be missing, forbidden, full or unresponsive.
 
 const DATABASE = 'srpOutbox'
 const TABLE = 'events'
@@ -45,11 +45,11 @@ export class Database {
    */
   async #run(mode, ask) {
     let timer
-    const stall = new Promise(
+    const timeout = new Promise(
       (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
     )
     try {
-      return await Promise.race([transact(mode, ask), stall])
+      return await Promise.race([transact(mode, ask), timeout])
     } catch {
       return undefined
     } finally {

@@ -99,7 +99,7 @@ export class Verdict {
     this.isInDoubt = Boolean(shown) && !this.#believed
   }
 
-  /** A stalled line delivers many echoes at once, before we could answer any with our proof. */
+  /** After a pause, the line delivers many echoes at once, before we can answer with our proof. */
   #countEcho() {
     if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
     this.#refusals += 1
