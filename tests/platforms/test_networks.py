@@ -19,9 +19,15 @@ from tests.support.lab.world import LAN_ROUTER
 pytestmark = [pytest.mark.full, root("the NAT laboratory")]
 
 HTTP_PORT = 3516
-ONLY_HTTP = f"""table ip only_http {{ chain pass {{ type filter hook forward priority 0;
-iifname "lan" tcp dport != {HTTP_PORT} reject with tcp reset; }}; }}
-"""
+
+
+def reject_tcp(site, ports):
+    """Replaces the earlier rule."""
+    rules = f"""table ip ports; delete table ip ports
+    table ip ports {{ chain pass {{ type filter hook forward priority 0;
+    iifname "lan" tcp dport {ports} reject with tcp reset; }}; }}
+    """
+    site.edge.run("nft", "-f", "-", stdin=rules)
 
 
 async def start_server(scene):
@@ -52,6 +58,7 @@ async def travel(python):
         scene.world.namespaces.link(laptop, "wifi", office.edge, "guest")
         office.edge.ip("link set guest master lan")
         block_udp(office)
+        reject_tcp(office, HTTP_PORT)  # after one lost SYN, a WebSocket would open first
         partner = await scene.talker(scene.site().hosts[0], url)
         options = json.dumps({"peers": url, "timeout_s": DEADLINE_S})
         argv = [*python, "-P", ROOT / "tests/support/lab/talker.py", options]
@@ -68,7 +75,7 @@ async def travel(python):
         await await_messages([partner, traveller])
         assert f":{HTTP_PORT}" not in busiest_connection(laptop)
 
-        office.edge.run("nft", "-f", "-", stdin=ONLY_HTTP)
+        reject_tcp(office, f"!= {HTTP_PORT}")
         await eventually_async(lambda: f":{HTTP_PORT}" in busiest_connection(laptop), "a WebSocket")
         await await_messages([partner, traveller])
 
