@@ -40,6 +40,17 @@ room.on('#join', async member => {{
   console.log(`is confirmed after ${{Date.now() - startMs}} ms`)
 }})
 """
+FAREWELL = """
+room.on('#join', async member => {
+  await relay.sent(member.emit('greeting', 'hello'))
+  for (let number = 0; number < 200; number++) await member.emit('number', `${number}`)
+  peer.close()
+})
+"""
+COUNT = """
+let count = 0
+room.on('number', () => console.log(`has ${++count} messages`))
+"""
 
 
 @pytest.mark.parametrize(
@@ -62,3 +73,17 @@ async def test_two_programs_exchange_a_thousand_messages_and_a_picture(laborator
             assert f"has the numbers {MESSAGES}" in receiver.output
             assert receiver.output.count(f"has the picture {digest} cat.jpg true") == 1
             assert "undelivered" not in sender.output
+
+
+@asynchronous
+async def test_awaited_messages_leave_before_the_peer_closes(laboratory):
+    async with Scene() as scene:
+        lossless = scene.world.site("server", NatKind.NONE)
+        entries = await fetch_entries(scene, await scene.server(lossless))
+        home = {"kind": NatKind.PORT_RESTRICTED, "link": LINE.but(loss=0)}
+        ann, bob = (Device(scene, user, **home) for user in ("ann", "bob"))
+
+        bob.start(STABLE, entries, after=COUNT, pause_ms=SLOW_PACE_MS)
+        ann.start(RUNTIME, entries, after=FAREWELL, pause_ms=SLOW_PACE_MS)
+
+        await bob.wait_for("has 200 messages")
