@@ -20,6 +20,7 @@
  *                       --port (20000)
  *   --cluster-size N    (20) endpoints share a cluster
  *   --clusters N        (1) that publishes name; they have no members
+ *   --rooms             the endpoints of each cluster join one room, and publish there
  *   --mixed             publishes of 200 to 1400 bytes, else of 1421
  *   --window N          (1024) closed loop: at most N datagrams wait for an answer
  *   --rate N            open loop: N datagrams a second; --flood: as fast as possible
@@ -115,6 +116,10 @@ static double prepare(load *l)
                 send_connection_ping(l, i);
         for (; next < l->endpoint_count && next - l->known_count < window; next++)
             send_connection_ping(l, next);
+        if (!receive(l, 4)) usleep(50);
+    }
+    for (unsigned i = 0; l->rooms && i < l->endpoint_count && !ended; i++) {
+        send_room_join(l, i);
         if (!receive(l, 4)) usleep(50);
     }
     for (int quiet = 0; quiet < 20 && !ended; quiet++) { /* syncs and late pongs run out */
@@ -317,6 +322,10 @@ static void parse(load *l, int argc, char **argv)
         }
         if (!strcmp(name, "--mixed")) {
             l->mixed = true;
+            continue;
+        }
+        if (!strcmp(name, "--rooms")) {
+            l->rooms = true;
             continue;
         }
         if (!strcmp(name, "--pairs")) {

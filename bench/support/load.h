@@ -71,7 +71,7 @@ typedef struct snapshot { /* taken where the measured time begins and ends */
 
 typedef struct load {
     enum workload workload;
-    bool srp, known, flood, mixed, pairs;
+    bool srp, known, flood, mixed, pairs, rooms;
     unsigned channel;
     unsigned sockets, addresses, cluster_size, clusters, window, gso_run, nap_us;
     double seconds, warm_seconds, rate;
@@ -142,6 +142,7 @@ static inline void address_text(uint32_t address, char out[INET_ADDRSTRLEN])
 void build_templates(load *l); /* for the workload; again when it changes */
 void send_batch(load *l, unsigned count);
 void send_connection_ping(load *l, unsigned index);
+void send_room_join(load *l, unsigned index); /* for --rooms */
 void answer_ping(load *l, unsigned index, const struct sockaddr_in *from, const uint8_t *data,
                  size_t len);
 

@@ -51,7 +51,7 @@ def machine() -> dict[str, Any]:
         "date": datetime.now(UTC).isoformat(timespec="seconds"),
         "commit": done.stdout.strip(),
         "raised": [f"limits.{key} = 0 (unlimited)" for key in UNLIMITED]
-        + ["limits.separate_rooms = false, except for pings and streams"],
+        + ["limits.separate_rooms = false, except for pings, streams and publish-members"],
     }
 
 

@@ -16,6 +16,7 @@ TURN_PAIRS = 100
 ROOM_BYTES = 1_000_000_000  # more than four seconds of publishing fill
 FILL_16_MB = 16_000  # full packets: more than 16 MB hold
 FILL_1_GB = 900_000
+ROOMS_OF_4 = "--rooms", "--cluster-size", "4"
 INTRODUCTIONS = 6  # datagrams: the first in a room is introduced to three peers of its cluster
 
 
@@ -116,6 +117,14 @@ def _publish_full(program: Path) -> list[Contestant]:
         Contestant("bare", _fan(program, 3), "publish", 3),
         Contestant("srpnode", servers.node(), "publish", 3, options=fill),
         Contestant("reference", servers.reference(cache_full=True), "publish", 6, window=16),
+    ]
+
+
+def _publish_rooms(program: Path) -> list[Contestant]:
+    node = servers.node(separate_rooms=True)
+    return [
+        Contestant("bare", _fan(program, 3), "publish", 3),
+        Contestant("srpnode", node, "publish", 3, options=(*ROOMS_OF_4, "--fill", str(FILL_16_MB))),
     ]
 
 
@@ -273,6 +282,12 @@ ROWS = (
             Bar("srpnode", "reference", "speed", at_least=200),
         ),
         latency=True,
+    ),
+    Row(
+        "publish-members",
+        "publish to the other members of a room of 4, with separate rooms and a full cache",
+        _publish_rooms,
+        (Bar("srpnode", "bare", "per cpu", at_least=0.85),),
     ),
     Row(
         "stream",

@@ -198,6 +198,13 @@ void build_templates(load *l)
     }
 }
 
+/* The ID begins with the number, by which an introduction finds its join again. */
+static void subcluster_of(uint64_t number, uint8_t out[ID_BYTES])
+{
+    id_of(number, 12, out);
+    memcpy(out, &number, sizeof number);
+}
+
 /* A join as the reference writes it: its key names cluster and subcluster in base64, which here
  * carries the number. */
 static size_t write_join(const load *l, unsigned index, uint64_t number, uint8_t *out)
@@ -205,8 +212,7 @@ static size_t write_join(const load *l, unsigned index, uint64_t number, uint8_t
     char message[512], address[INET_ADDRSTRLEN], text[65];
     uint8_t cluster[ID_BYTES], subcluster[ID_BYTES];
     endpoint_cluster(l, index, cluster);
-    id_of(number, 12, subcluster);
-    memcpy(subcluster, &number, sizeof number);
+    subcluster_of(number, subcluster);
     hex_of(subcluster, ID_BYTES, text);
     address_text(endpoint_address(l, index), address);
     int n = snprintf(message, sizeof message,
@@ -219,6 +225,13 @@ static size_t write_join(const load *l, unsigned index, uint64_t number, uint8_t
                .subcluster = {subcluster, ID_BYTES},
                .message = {message, (size_t)n}};
     return frame_write(&f, out);
+}
+
+void send_room_join(load *l, unsigned index)
+{
+    uint8_t datagram[DATAGRAM_MAX];
+    const size_t len = write_join(l, index, index / l->cluster_size, datagram);
+    send_one(l, index, &endpoint_target(l, index)->at, datagram, len);
 }
 
 /* Makes the slot's datagram that of this endpoint and number; returns how many datagrams it is. */
@@ -234,7 +247,10 @@ static unsigned patch(load *l, unsigned slot, unsigned index, uint64_t number)
     case W_PUBLISH:
         memcpy(data + PREVIOUS_AT, &number, sizeof number);
         sha256_of(data + PREVIOUS_AT, ID_BYTES, data + PACKET_ID_AT);
-        if (l->clusters > 1) {
+        if (l->rooms) {
+            endpoint_cluster(l, index, data + CLUSTER_AT);
+            subcluster_of(index / l->cluster_size, data + SUBCLUSTER_AT);
+        } else if (l->clusters > 1) {
             id_of(index % l->clusters, 13, data + CLUSTER_AT);
             memcpy(data + SUBCLUSTER_AT, data + CLUSTER_AT, ID_BYTES);
         }

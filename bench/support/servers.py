@@ -180,7 +180,8 @@ def node(
     separate_rooms: bool = False,
 ) -> Spec:
     """A node with rate limits off, and cache or peer table raised where a row needs it: by
-    configuration only. The load's publishes and joins reach nobody with `separate_rooms`.
+    configuration only. The load's publishes and joins reach nobody with `separate_rooms`,
+    unless it has `--rooms`.
     """
 
     def command(directory: Path, ports: Sequence[int]) -> list[str]:

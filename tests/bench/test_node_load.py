@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from bench.support import aged, servers
-from bench.support.rows import FILL_16_MB, INTRODUCTIONS
+from bench.support.rows import FILL_16_MB, INTRODUCTIONS, ROOMS_OF_4
 from tests.bench.sending import COUNT, ENDPOINTS, send
 
 pytestmark = pytest.mark.full
@@ -39,6 +39,12 @@ def test_node_answers_as_the_rows_assume(
     else:
         few = 0.25 if workload == "join" else 0.01  # the first in a cluster find few members
         assert answers == pytest.approx(fanout * COUNT, rel=few)
+
+
+def test_in_separate_rooms_a_publish_reaches_the_three_other_members(built):
+    sample, _ = send(built, servers.node(separate_rooms=True), "publish", *ROOMS_OF_4)
+
+    assert sample.raw["answers"] + sample.raw["own_drops"] == pytest.approx(3 * COUNT, rel=0.01)
 
 
 def test_an_aged_node_starts_with_a_full_cache(built: dict[str, Path]) -> None:
