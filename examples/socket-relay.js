@@ -2205,7 +2205,7 @@ function listenOnPool(core) {
     }
   }
   runEachTick(core, [closeSilent]).then(async () => {
-    await waitOneTick(core) // the program's last messages may still be in the send queue
+    await waitOneTick(core) // the program's last messages may still be on their way out
     open.forEach(each => each.close())
   })
 
@@ -6173,7 +6173,14 @@ function proveAndRoute(core, prover) {
  */
 function emptySendQueue(core) {
   return close => {
-    while (core.sendQueue.length > 0) core._dequeue()
+    while (core.sendQueue.length > 0) {
+      try {
+        core._dequeue()
+      } catch (error) {
+        // The runtime throws for an invalid port. That datagram has left the queue by then.
+        warnOnce('a datagram could not be sent before the peer closed.', error)
+      }
+    }
     return close()
   }
 }

@@ -135,6 +135,21 @@ def test_awaited_messages_leave_before_the_peer_closes(model, members, count, si
     assert [int(text) for text in list_heard(run.journals[1])] == list(range(count))
 
 
+def test_a_datagram_that_the_runtime_refuses_does_not_prevent_the_close(model):
+    script = """at(15, async () => {
+      const refusing = { send() { throw new RangeError('Port should be > 0') } }
+      core.send(new Uint8Array(2), 0, '198.18.0.9', refusing)
+      await partner.emit('told', 'last')
+      await core.close()
+      note(['closing', core.closing])
+    })"""
+
+    run = act(model, script, length_s=20)
+
+    assert [is_closing for is_closing, _ in list_noted(run.journals[0], "closing")] == [True]
+    assert list_heard(run.journals[1]) == ["last"]
+
+
 @pytest.mark.parametrize("module", [RELEASE, False])
 def test_another_program_gets_each_message_at_once_and_cannot_confirm(model, module):
     script = """

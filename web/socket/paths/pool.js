@@ -43,7 +43,7 @@ export function listenOnPool(core) {
     }
   }
   runEachTick(core, [closeSilent]).then(async () => {
-    await waitOneTick(core) // the program's last messages may still be in the send queue
+    await waitOneTick(core) // the program's last messages may still be on their way out
     open.forEach(each => each.close())
   })
 

@@ -1,6 +1,6 @@
 // Wraps the methods through which the peer sends.
 
-import { JOIN, PUBLISH, findAt } from '../base/base.js'
+import { JOIN, PUBLISH, findAt, warnOnce } from '../base/base.js'
 
 /** @type {(core: Core, prover: Prover) => Wrapper} */
 export function proveAndRoute(core, prover) {
@@ -19,7 +19,14 @@ export function proveAndRoute(core, prover) {
  */
 export function emptySendQueue(core) {
   return close => {
-    while (core.sendQueue.length > 0) core._dequeue()
+    while (core.sendQueue.length > 0) {
+      try {
+        core._dequeue()
+      } catch (error) {
+        // The runtime throws for an invalid port. That datagram has left the queue by then.
+        warnOnce('a datagram could not be sent before the peer closed.', error)
+      }
+    }
     return close()
   }
 }
