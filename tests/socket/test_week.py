@@ -166,8 +166,8 @@ def test_the_uploads_after_a_crash_bring_back_no_command_whose_ttl_has_passed(mo
     assert journal.received == ["plain"]
 
 
-def test_a_plain_peer_gets_six_hours_even_beside_a_member_that_has_fetched_more(model):
-    """rc.8 compares caches with each new partner."""
+def test_a_plain_peer_gets_six_hours_even_beside_a_member_that_has_fetched_more():
+    """Only rc.8 compares caches with each new partner."""
     home = Member(PORT)
     members = [PHONE, home, replace(home, module=False)]
     closings = [
@@ -175,8 +175,10 @@ def test_a_plain_peer_gets_six_hours_even_beside_a_member_that_has_fetched_more(
         disrupt("restart", CLOSES_S, 25, member=1),
         disrupt("restart", CLOSES_S, 30, member=2),
     ]
+    changes = {"members": members, "disruptions": closings, "length_s": 140}
 
-    bob, run = play_absence(model, 9 * HOUR_S, members=members, disruptions=closings, length_s=140)
+    with Model("0.6.0-rc.8") as model:
+        bob, run = play_absence(model, 9 * HOUR_S, **changes)
 
     assert (sorted(bob.received), run.journals[2].received) == (TEN, [])
 
