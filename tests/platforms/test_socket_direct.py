@@ -44,7 +44,8 @@ FAREWELL = """
 room.on('#join', async member => {
   await relay.sent(member.emit('greeting', 'hello'))
   for (let number = 0; number < 200; number++) await member.emit('number', `${number}`)
-  peer.close()
+  await peer.peer.close() // 0.5.4 has this method only in its core
+  console.log('has closed')
 })
 """
 COUNT = """
@@ -86,4 +87,5 @@ async def test_awaited_messages_leave_before_the_peer_closes(laboratory):
         bob.start(STABLE, entries, after=COUNT, pause_ms=SLOW_PACE_MS)
         ann.start(RUNTIME, entries, after=FAREWELL, pause_ms=SLOW_PACE_MS)
 
+        await ann.wait_for("has closed")
         await bob.wait_for("has 200 messages")
