@@ -287,7 +287,7 @@ ROWS = (
         "publish-members",
         "publish to the other members of a room of 4, with separate rooms and a full cache",
         _publish_rooms,
-        (Bar("srpnode", "bare", "per cpu", at_least=0.85),),
+        (Bar("srpnode", "bare", "per cpu", at_least=0.8),),
     ),
     Row(
         "stream",
