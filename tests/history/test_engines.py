@@ -356,3 +356,20 @@ async def test_losing_the_leader_loses_and_doubles_nothing(jetstream, cluster, f
         getattr(cluster, repair)(leader)
     await asyncio.to_thread(cluster.wait_ready)
     assert len(await retry((await jetstream.room()).read_all)) == 90
+
+
+@on_nats
+@staged
+async def test_a_silent_server_that_has_led_all_streams_is_named(jetstream, cluster):
+    await (await jetstream.room()).fill(1)
+    await cluster.lead(0)
+    await until(lambda: not jetstream.service.status()["warning"])
+
+    cluster.pause(0)
+    try:
+        await until(lambda: "replicas are offline: n0" in jetstream.service.status()["warning"])
+    finally:
+        cluster.resume(0)
+
+    await until(lambda: not jetstream.service.status()["warning"])
+    await asyncio.to_thread(cluster.wait_ready)

@@ -31,6 +31,7 @@ from srpnode.history.scan import is_from_future
 
 SHARDS = 8
 FLOORS = "floors"
+SILENT_S = 10  # after which a replica counts as offline
 NOTICES = "srp-new."  # the prefix under which JetStream republishes each message
 FORMAT = f"srpnode history {batches.VERSION}"
 UPLOAD_S = 600  # parts whose record has not followed by then were abandoned
@@ -68,6 +69,7 @@ class Streams:
         self._broker = broker
         self._replicas = replicas
         self._leaders: list[str] = []
+        self._unheard_since_s: dict[str, float] = {}  # by server
         self._clock_s: float | None = None  # the latest clock of NATS, less our monotonic one
 
     def now_ms(self) -> int:
@@ -89,13 +91,22 @@ class Streams:
         if times := [datetime.fromisoformat(info["ts"]) for info in infos if "ts" in info]:
             self._clock_s = max(times).timestamp() - time.monotonic()
         sizes: Counter[bytes] = Counter()
-        offline = set()
+        replicas = []
         for name, info in zip(names, infos, strict=True):
             sizes[bytes.fromhex(name.split("_")[1])] += info["state"]["bytes"]
-            for replica in info.get("cluster", {}).get("replicas", ()):
-                if replica.get("offline") or replica["active"] > 10 * 10**9:  # silent for 10 s
-                    offline.add(replica["name"])
-        return dict(sizes), offline
+            replicas += info.get("cluster", {}).get("replicas", ())
+        return dict(sizes), self._find_offline(replicas)
+
+    def _find_offline(self, replicas: list[Json]) -> set[str]:
+        """`active` is a replica's silence in ns, but 0 until a new leader has heard from it."""
+        now_s = time.monotonic()
+        unheard = {each["name"] for each in replicas if each["active"] == 0}
+        self._unheard_since_s = {name: self._unheard_since_s.get(name, now_s) for name in unheard}
+        offline = {name for name, at_s in self._unheard_since_s.items() if now_s - at_s > SILENT_S}
+        for replica in replicas:
+            if replica.get("offline") or replica["active"] > SILENT_S * 10**9:
+                offline.add(replica["name"])
+        return offline
 
     async def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
         names = (name_of(cluster, shard) for shard in (*range(SHARDS), FLOORS))
