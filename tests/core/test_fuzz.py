@@ -19,6 +19,7 @@ def test_random_sequences_break_no_rule(first: int) -> None:
         core.run(seed, STEPS)
 
 
+@pytest.mark.long
 def test_sequences_reach_everything() -> None:
     """They make the node do, and refuse, nearly all that it can."""
     total: dict[str, int] = {}

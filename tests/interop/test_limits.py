@@ -8,7 +8,7 @@ from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import SYMMETRIC, Member, Population
 from tests.support.lab.model.scripted import Scripted
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
 SEED = 1
 RELAYED_PAIR = Population([Member(SYMMETRIC)] * 2, every_s=1, length_s=40, arrival_s=3)
@@ -40,7 +40,9 @@ class Calls(Scripted):
         return [self.frames[turn % len(self.frames)]]
 
 
-@pytest.mark.parametrize("limit", [THROTTLED_BYTES_PER_SECOND, 50_000])
+@pytest.mark.parametrize(
+    "limit", [THROTTLED_BYTES_PER_SECOND, pytest.param(50_000, marks=pytest.mark.long)]
+)
 def test_a_pair_meets_and_loses_nothing_beside_a_call_above_the_bandwidth_limit(model, limit):
     limits = {"bandwidth_out_bytes_per_second": limit}
     call = Calls(limits, [Peer("192.0.2.1")], Peer("192.0.2.2"), 5 * limit)

@@ -47,6 +47,7 @@ def test_two_clients_of_one_subcluster_meet(node: Introducer, clients: Clients) 
 
 
 # The reference picks three of any cluster at random before it thinks of the joiner's own.
+@pytest.mark.one_version
 @pytest.mark.alone  # one process must keep all the clients alive in real time
 @pytest.mark.reference_fails("introduces strangers although members of the cluster are there")
 @pytest.mark.parametrize("clusters", [2, pytest.param(5, marks=pytest.mark.long)])

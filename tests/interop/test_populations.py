@@ -31,9 +31,13 @@ GOALS = dict.fromkeys(POPULATIONS, 1) | {"homes": 0, "pairs": 0.7}
 STABLE_GOALS = GOALS | {"pairs": 5}
 # Here 0.5.4 loses messages on any server, unless its application follows socket-runtime.md.
 WITHOUT_GOAL = {(STABLE, name) for name in ("forgetful", "phone", "rooms", "lobby", "quiet")}
+# In the gate, "forgetful" stands for those without a goal, and "restarts" for "reboot".
+LONG = {"phone", "rooms", "lobby", "quiet", "reboot"}
 
 
-@pytest.mark.parametrize("name", SHORT)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.long if name in LONG else ()) for name in SHORT]
+)
 def test_a_population_meets_its_goal_and_loses_no_more_than_on_its_own_introducers(model, name):
     node = Watched()
 

@@ -34,6 +34,7 @@ if (String(sharedKey) === String(await Encryption.createSharedKey('game'))) {
 }"""
 
 
+@pytest.mark.one_version
 def test_a_quiet_room_carries_a_busy_one_only_without_separate_rooms(model):
     shared = model.run(BESIDE_GAME, SEED, habit=PLAY, limits=STRANGERS)
     separate = model.run(BESIDE_GAME, SEED, habit=PLAY)
@@ -67,7 +68,13 @@ def pair(nat):
 
 @pytest.mark.parametrize("limits", [{}, STRANGERS], ids=["default", "strangers"])
 @pytest.mark.parametrize(
-    ("nat", "cut_s"), [(SYMMETRIC, 35), (SYMMETRIC, 50), (PORT, 35), (ADDRESS, 50)]
+    ("nat", "cut_s"),
+    [
+        (SYMMETRIC, 35),
+        pytest.param(SYMMETRIC, 50, marks=pytest.mark.long),
+        pytest.param(PORT, 35, marks=pytest.mark.long),
+        (ADDRESS, 50),
+    ],
 )
 def test_a_peer_that_was_cut_off_gets_the_events_of_a_sender_that_has_left(
     model, nat, cut_s, limits

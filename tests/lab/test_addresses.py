@@ -217,7 +217,10 @@ async def test_a_bridge_that_comes_and_goes_costs_an_idle_client_nothing(client)
         assert megabytes < 20
 
 
-@pytest.mark.parametrize(("inside", "outside"), [("nodejs", "python"), ("python", "nodejs")])
+@pytest.mark.parametrize(
+    ("inside", "outside"),
+    [("nodejs", "python"), pytest.param("python", "nodejs", marks=pytest.mark.long)],
+)
 @asynchronous
 async def test_a_member_behind_the_gateway_is_relayed(inside, outside):
     async with Scene() as scene:

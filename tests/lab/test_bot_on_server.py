@@ -20,6 +20,7 @@ from tests.support.wire.reference import (
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("version", VERSIONS)
 def test_the_node_names_the_loopback_address_until_the_bot_uses_the_public_one(version):
     with Internet(link=None) as internet:

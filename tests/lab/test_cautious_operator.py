@@ -88,7 +88,9 @@ def assert_all_talk(clients):
         assert_talking(list(pair))
 
 
-@pytest.mark.parametrize("rule", ["deny_prefixes", "allow_prefixes"])
+@pytest.mark.parametrize(
+    "rule", [pytest.param("deny_prefixes", marks=pytest.mark.long), "allow_prefixes"]
+)
 def test_all_kinds_of_clients_talk(operator, rule):
     entries = operator.start(rule)
     block_udp(operator.homes[2])

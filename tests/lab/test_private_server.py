@@ -69,6 +69,7 @@ async def start_sample(scene, server, version, user, fetch=None, more=""):
     return Device(scene, user).run(version, source + more)
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("version", VERSIONS)
 @asynchronous
 async def test_members_talk_and_strangers_are_told(version):
@@ -91,6 +92,7 @@ async def test_members_talk_and_strangers_are_told(version):
         await bob.wait_for("token_revoked")
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("version", VERSIONS)
 @asynchronous
 async def test_messages_flow_both_ways_if_hole_punching_succeeds_after_the_fallback(version):

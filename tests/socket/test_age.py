@@ -92,6 +92,7 @@ def test_the_traffic_is_normal_three_minutes_after_the_server_has_started_again(
     assert_calm(run, AGED_MINUTES + 8)
 
 
+@pytest.mark.one_version
 def test_a_full_device_that_opens_its_saved_state_gets_no_event_again(model):
     saver = replace(MEMBERS[0], start=FROM_SAVED_STATE)
     closing = [disrupt("cut", AGED_S, 45), disrupt("restart", AGED_S + 40, 30)]
@@ -101,6 +102,7 @@ def test_a_full_device_that_opens_its_saved_state_gets_no_event_again(model):
     assert_calm(run)
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("kind", ["restart", in_long_tier("disconnect")])
 def test_a_device_that_returns_to_an_old_room_has_its_missed_events_within_ten_seconds(model, kind):
     """The server has forgotten the device, and needs minutes to send the whole room."""
@@ -170,6 +172,7 @@ def count_incomplete_starts(model, seed):
     return incomplete
 
 
+@pytest.mark.one_version
 def test_a_start_on_a_lossy_line_has_the_cached_events_within_five_seconds(model):
     assert sum(count_incomplete_starts(model, seed) for seed in range(3)) == 0
 

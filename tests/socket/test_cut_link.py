@@ -6,6 +6,7 @@ import pytest
 
 from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
+from tests.socket.cases import combine
 from tests.socket.days import START, AgedServers, name_servers
 from tests.socket.scenes import FROM_SAVED_STATE, MODULE, PHONE, disrupt, list_codes
 from tests.support.lab.model.habits import AS_ADVISED
@@ -17,7 +18,7 @@ HOUR_S, DAY_S, FOR_GOOD_S = 3600, 86_400, 10**6
 UPTIME_S = 60
 RECORDS = {"a.test": "198.51.100.1", "b.test": "198.51.100.2"}
 A, B, BOTH = ["a.test"], ["b.test"], list(RECORDS)
-STARTS = pytest.mark.parametrize("start", [START, FROM_SAVED_STATE], ids=["no state", "saved"])
+STARTS = {"no state": START, "saved": FROM_SAVED_STATE}
 
 
 class Parted(AgedServers):
@@ -68,8 +69,7 @@ def list_numbers(run):
     return sorted(map(int, run.journals[1].received))
 
 
-@STARTS
-@pytest.mark.parametrize("cut_s", [DAY_S, HOUR_S])
+@combine(["86400-no state", "3600-saved"], cut_s=[DAY_S, HOUR_S], start=STARTS)
 def test_a_visit_during_the_cut_skips_nothing(model, start, cut_s):
     cores = Parted(-5, cut_s + 60)
     leaps = [Leap(30, cut_s), Leap(70, 7 * HOUR_S)]
@@ -79,7 +79,7 @@ def test_a_visit_during_the_cut_skips_nothing(model, start, cut_s):
     assert (list_numbers(run), list_codes(run)) == (list(range(20)), [[], []])
 
 
-@STARTS
+@pytest.mark.parametrize("start", STARTS.values(), ids=STARTS)
 def test_naming_both_servers_helps_although_the_complete_one_is_down_during_a_visit(model, start):
     changes = {"leaps": [Leap(30, DAY_S)], "outages": [Outage(0, 29, 70)], "length_s": 110}
 

@@ -9,6 +9,7 @@ import os
 
 import pytest
 
+from tests.socket.cases import mark_long
 from tests.socket.days import draw_aged_day, draw_day, list_faults
 from tests.socket.weeks import draw_week, list_broken_promises
 from tests.support.base.replay import SEED
@@ -18,15 +19,10 @@ pytestmark = pytest.mark.full
 DRAW = {"young": draw_day, "aged": draw_aged_day, "week": draw_week}
 NEW_DAYS = int(os.environ.get("SRPNODE_DAYS") or 10)
 
-
-def mark_long(*seeds):
-    return [pytest.param(each, marks=pytest.mark.long) for each in seeds]
-
-
-FIXED_DAYS = [2, 15, *mark_long(100, 132, 133, 138, 508)]
+FIXED_DAYS = [2, *mark_long(15, 100, 132, 133, 138, 508)]
 FIXED_AGED_DAYS = [2, *mark_long(3, 1059, 1092, 2046, 5053)]
 # A full disk; a small cache and a stalled disk; noise, a read-only disk and a newcomer; a cut link.
-FIXED_WEEKS = [34, 2, 10, 30, *mark_long(19, 25, 49)]
+FIXED_WEEKS = [34, *mark_long(2, 10, 30, 19, 25, 49)]
 
 
 def assert_good_day(model, kind, seed):
@@ -45,11 +41,13 @@ def test_programs_get_through_a_known_day(model, seed):
     assert_good_day(model, "young", seed)
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("seed", FIXED_AGED_DAYS)
 def test_programs_get_through_a_known_aged_day(model, seed):
     assert_good_day(model, "aged", seed)
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("seed", FIXED_WEEKS)
 def test_the_promise_holds_in_a_known_week(model, seed):
     assert_good_day(model, "week", seed)

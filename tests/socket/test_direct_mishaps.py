@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from srpnode.core.access_settings import AccessSettings
+from tests.socket.cases import combine
 from tests.socket.conversations import (
     HOME,
     NO_EVENTS,
@@ -75,9 +76,10 @@ MISHAPS = {
         "cores": Servers(),
     },
 }
+COMBINED = {"move", "server restart"}  # "loss, move and restart" has both
 
 
-@pytest.mark.parametrize("mishap", MISHAPS)
+@combine(MISHAPS.keys() - COMBINED, mishap=list(MISHAPS))
 def test_four_members_lose_no_message(model, mishap):
     run = play(model, **{"members": FOUR, "length_s": 60} | MISHAPS[mishap]())
 
@@ -104,9 +106,12 @@ def test_messages_of_20_kb_arrive_whole_on_a_lossy_line(model):
     assert [each.errors for each in run.journals] == [[], []]
 
 
-@pytest.mark.parametrize("mover", [0, 1])
-@pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
-@pytest.mark.parametrize("servers", [1, 2])
+@combine(
+    ["1-direct-0", "1-relayed-1", "2-direct-1", "2-relayed-0"],
+    servers=[1, 2],
+    members={"direct": [HOME] * 2, "relayed": [PHONE] * 2},
+    mover=[0, 1],
+)
 def test_messages_go_on_within_five_seconds_of_a_move(model, servers, members, mover):
     members = name_own_servers(*members) if servers == 2 else members
     scene = {"members": members, "servers": servers, "disruptions": [move(SYMMETRIC, 20, mover)]}

@@ -139,6 +139,7 @@ def test_events_from_the_time_of_a_loss_arrive_once(model, case):
     assert (outcome.lost_publishes, outcome.repeats) == (0, 0)
 
 
+@pytest.mark.one_version
 def test_an_event_that_cannot_be_encoded_takes_no_others_with_it(model):
     habit = """
     const args = { message: Buffer.alloc(1500), meta: { title: 'x'.repeat(2000) } }
@@ -151,6 +152,7 @@ def test_an_event_that_cannot_be_encoded_takes_no_others_with_it(model):
     assert len(run.errors) == 1
 
 
+@pytest.mark.one_version
 def test_events_outlast_the_replacement_of_the_only_server(model):
     population = replace(PAIR, servers=1, length_s=130, outages=[Outage(0, 20, 80)])
 
@@ -189,6 +191,7 @@ def test_an_offline_peer_pings_every_four_seconds_and_then_starts(model):
     assert all(each.joins for each in run.journals)
 
 
+@pytest.mark.one_version
 def test_the_supervision_reports_an_exception_once_and_goes_on(model):
     habit = """
     const { ping } = core

@@ -3,6 +3,7 @@
 import pytest
 
 from srpnode.core.access_settings import AccessSettings
+from tests.socket.cases import combine
 from tests.socket.scenes import (
     ANN,
     BOB,
@@ -52,10 +53,20 @@ def test_members_with_a_released_module_meet_in_both_of_their_rooms(model, seed)
     assert [{room for _, room, _ in each.joins} for each in run.journals] == [{"a", "b"}] * 2
 
 
-@pytest.mark.parametrize("access", ACCESS)
-@pytest.mark.parametrize("names", [BOTH, FIRST])
-@pytest.mark.parametrize("mover", [0, 1])
-@pytest.mark.parametrize("nat", [PORT, SYMMETRIC])
+@combine(
+    # Any two values occur together in one of these.
+    [
+        "port-restricted-0-both-public",
+        "port-restricted-1-first-private",
+        "symmetric-0-first-private",
+        "symmetric-1-both-private",
+        "symmetric-1-first-public",
+    ],
+    nat=[PORT, SYMMETRIC],
+    mover=[0, 1],
+    names={"both": BOTH, "first": FIRST},
+    access=list(ACCESS),
+)
 def test_a_pair_finds_a_common_relay_after_a_move(model, nat, mover, names, access):
     move = disrupt("changeNetwork", 100, member=mover)
 

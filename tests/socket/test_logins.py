@@ -51,6 +51,7 @@ def test_each_identity_lists_the_new_user_within_five_seconds(model, member, tok
     assert users == ["node:bob"] * 4
 
 
+@pytest.mark.one_version
 def test_the_earlier_function_is_not_called_again(model):
     member = replace(PHONE, token="return mint('ann', 30)")
 
@@ -59,6 +60,7 @@ def test_the_earlier_function_is_not_called_again(model):
     assert (users, len(run.journals[0].token_calls_ms)) == (["node:bob"] * 2, 1)
 
 
+@pytest.mark.one_version
 def test_a_late_result_of_the_earlier_function_does_not_undo_the_login(model):
     member = replace(PHONE, token=f"await sleep({LOGIN_S + 3}); {ANN}")
 
@@ -67,6 +69,7 @@ def test_a_late_result_of_the_earlier_function_does_not_undo_the_login(model):
     assert users == ["node:bob"] * 2
 
 
+@pytest.mark.one_version
 def test_a_text_that_is_no_token_throws_and_keeps_the_user(model):
     login = "try { await setToken(peer, 'a typo') } catch (error) { note(error.name) }"
 
@@ -143,12 +146,14 @@ def test_a_second_connect_with_a_text_overrides_an_unfinished_login():
     assert users == ["node:ann"] * 2
 
 
+@pytest.mark.one_version
 def test_a_login_whose_function_fails_ends_the_access_of_the_earlier_user(model):
     run, _ = log_in(model, f"setToken(peer, {FAILING})", after_s=70)
 
     assert list_codes(run) == [["token_missing"]]
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("failure", ["throw new Error('offline')", "await sleep(1e6)"])
 @pytest.mark.parametrize(("kind", "within_s"), [("disconnect", 12), ("cut", 30)])
 @pytest.mark.parametrize("length_s", [64, 130])
@@ -168,6 +173,7 @@ def test_a_token_that_expires_in_an_outage_is_renewed_without_an_error(
     assert measure_gap_s(run, from_s=20 + length_s + within_s) == 0
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("offline_s", [40, 70])
 def test_a_start_without_a_network_gets_its_token_without_an_error(model, offline_s):
     member = replace(PHONE, token=f"if (seconds < {offline_s}) throw new Error('offline'); {ANN}")

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.socket.cases import mark_long
 from tests.socket.scenes import FROM_SAVED_STATE, PHONE, assert_no_loss, disrupt, list_notes, play
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import ADDRESS, PORT, SYMMETRIC, Member, Outage
@@ -175,6 +176,7 @@ def test_a_listener_that_comes_late_still_gets_the_join(model):
     assert [list_notes(each) for each in run.journals] == [["join"]] * 2
 
 
+@pytest.mark.one_version
 def test_the_map_of_watch_members_keeps_those_who_have_left(model):
     habit = """
     const members = watchMembers(room)
@@ -185,7 +187,7 @@ def test_the_map_of_watch_members_keeps_those_who_have_left(model):
     assert list_notes(run.journals[1]) == [[True, 0]]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *mark_long(1, 2)])
 def test_phones_of_two_linked_servers_meet_in_a_second_room(model, seed):
     habit = f"""
     setTimeout(async () => {{

@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from srpnode.core.access_settings import AccessSettings
+from tests.socket.cases import combine, mark_long
 from tests.socket.scenes import (
     ANN,
     BOB,
@@ -73,16 +74,25 @@ def assert_recovery(run, role="both", move_s=MOVE_S):
 
 
 def list_cases():
-    """All combinations. The second tier has one for each pair of NATs."""
+    """All combinations. The second tier has one for each pair of NATs, and half of them restart."""
     variants = list(itertools.product(ROLES, [None, SYMMETRIC, PORT], ["public", "private"]))
     for number, nats in enumerate(itertools.product(KINDS, repeat=2)):
         for index, variant in enumerate(variants):
             is_chosen = (index - 5 * number) % len(variants) == 0
-            yield pytest.param(*nats, *variant, marks=() if is_chosen else pytest.mark.long)
+            for has_restarted, name in (False, "running"), (True, "restarted"):
+                is_in_gate = is_chosen and has_restarted == sum(divmod(number, len(KINDS))) % 2
+                yield pytest.param(
+                    *nats,
+                    *variant,
+                    has_restarted,
+                    id="-".join(map(str, (*nats, *variant, name))),
+                    marks=() if is_in_gate else pytest.mark.long,
+                )
 
 
-@pytest.mark.parametrize("has_restarted", [False, True], ids=["running", "restarted"])
-@pytest.mark.parametrize(("nat", "other_nat", "role", "new_nat", "access"), list(list_cases()))
+@pytest.mark.parametrize(
+    ("nat", "other_nat", "role", "new_nat", "access", "has_restarted"), list(list_cases())
+)
 def test_a_conversation_goes_on_within_five_seconds_of_a_move(
     model, nat, other_nat, role, new_nat, access, has_restarted
 ):
@@ -98,8 +108,8 @@ def test_a_conversation_goes_on_within_five_seconds_of_a_move(
     assert_recovery(run, role, move_s=MOVE_S + has_restarted)
 
 
-@pytest.mark.parametrize("every_s", [0.2, 3])
-@pytest.mark.parametrize("role", ["sender", "listener"])
+@pytest.mark.one_version
+@combine(["sender-0.2", "listener-3"], role=["sender", "listener"], every_s=[0.2, 3])
 def test_the_pace_of_a_steady_conversation_does_not_matter(model, role, every_s):
     moves = [move(SYMMETRIC)]
 
@@ -156,7 +166,7 @@ def test_a_conversation_of_events_goes_on_too(model):
 
 
 @pytest.mark.parametrize(("nat", "new_nat"), [(PORT, SYMMETRIC), (SYMMETRIC, PORT)])
-@pytest.mark.parametrize("other_nat", [PORT, SYMMETRIC])
+@pytest.mark.parametrize("other_nat", [PORT, *mark_long(SYMMETRIC)])
 def test_an_idle_pair_stays_quiet_on_a_network_with_another_nat(model, nat, new_nat, other_nat):
     habit = "setTimeout(() => (device.sentDatagrams = 0), 200_000)"
     members = [Member(nat), Member(other_nat)]
@@ -179,8 +189,11 @@ def test_a_move_fires_no_ready_but_a_later_sleep_does(model):
     assert [at_s > 140 for at_s in times_s if at_s > 5] == [True]
 
 
-@pytest.mark.parametrize("is_idle", [False, True], ids=["talking", "idle"])
-@pytest.mark.parametrize("nat", [ADDRESS_PER_FLOW, PORT_PER_DATAGRAM])
+@combine(
+    ["address-per-flow-talking", "port-per-datagram-idle"],
+    nat=[ADDRESS_PER_FLOW, PORT_PER_DATAGRAM],
+    is_idle={"talking": False, "idle": True},
+)
 def test_a_restless_nat_causes_no_loop(model, nat, is_idle):
     habit = NOTE_DISCOVERIES + NOTE_PINGS + NO_EVENTS
     scene = {"disruptions": [move(nat)], "every_s": 10, "length_s": 660, "is_idle": is_idle}
@@ -199,8 +212,8 @@ def test_a_program_starts_behind_a_nat_with_an_address_for_each_flow(model):
     assert_recovery(run, move_s=0)
 
 
-@pytest.mark.parametrize("role", ROLES)
-@pytest.mark.parametrize("every_s", [4, 10, 45])
+@pytest.mark.one_version
+@combine(["4-both", "10-listener", "45-sender"], every_s=[4, 10, 45], role=list(ROLES))
 def test_a_sparse_chat_costs_at_most_one_ping_for_each_message(model, role, every_s):
     habit = NOTE_PINGS + ROLES[role]
 
@@ -258,6 +271,7 @@ def test_a_pair_whose_punches_fail_repeats_them_seldom_and_stays_connected(model
     assert max(member.sent_datagrams for member in run.journals) < 4000  # a punch takes 1024
 
 
+@pytest.mark.one_version
 def test_an_idle_home_stops_punching_towards_a_nat_with_an_address_for_each_flow(model):
     members = [HOME, Member(ADDRESS_PER_FLOW)]
 

@@ -66,6 +66,7 @@ def test_a_pair_follows_two_moves_within_a_minute_and_loses_no_event(model, form
     assert (run.errors, list_codes(run)) == ([], [[], []])
 
 
+@pytest.mark.one_version
 def test_an_entry_whose_address_is_out_of_date_starts_through_its_host(model):
     nodes = f"entries.map(entry => ({{ ...entry, address: '203.0.113.9', host: '{NAME}' }}))"
 
@@ -76,6 +77,7 @@ def test_an_entry_whose_address_is_out_of_date_starts_through_its_host(model):
     assert list_codes(run) == [[], []]
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("answer", ["0.0.0.0", "203.0.113.9"])
 def test_a_false_answer_for_a_host_does_not_break_an_entry(model, answer):
     outage = {"outages": [Outage(0, 20, 100)], "length_s": 160}
@@ -150,20 +152,24 @@ def test_no_message_goes_to_the_address_that_a_relay_has_left(model):
     assert [set(list_notes(each)) for each in run.journals] == [{"203.0.113.1"}] * 2
 
 
+@pytest.mark.one_version
 def test_a_host_is_not_looked_up_while_its_address_responds(model):
     assert connect_to(model, AS_HOST, length_s=130, **ALONE).lookups == []
 
 
+@pytest.mark.one_version
 def test_entries_with_only_an_address_cause_no_lookup_in_an_outage_either(model):
     run = connect_to(model, "entries", outages=[Outage(0, 20)], length_s=130, **ALONE)
 
     assert run.lookups == []
 
 
+@pytest.mark.one_version
 def test_a_name_is_not_looked_up_again_while_its_server_responds(model):
     assert len(connect_to(model, BY_NAME, length_s=130, **ALONE).lookups) == 1
 
 
+@pytest.mark.one_version
 def test_connect_does_not_wait_for_a_lookup(model):
     before = "dns.resolve = () => new Promise(() => {})"
 
@@ -172,6 +178,7 @@ def test_connect_does_not_wait_for_a_lookup(model):
     assert member.notes == [[member.started_ms, "back"]]
 
 
+@pytest.mark.one_version
 def test_a_start_without_dns_backs_off_says_why_and_recovers(model):
     habit = f"{NOTE_ERRORS}\nsetTimeout(() => (dns.records['{NAME}'] = '{FIRST}'), 100_000)"
 
@@ -195,6 +202,7 @@ def test_a_start_without_a_network_is_no_error_and_recovers(model):
     assert (run.errors, list_failures(run)) == ([], [[]])
 
 
+@pytest.mark.one_version
 def test_a_spare_name_is_no_error_and_gains_a_server(model):
     habit = f"setTimeout(() => (dns.records['spare.test'] = '{SECOND}'), 40_000)"
     outages = [Outage(0, from_s=150)]
@@ -208,6 +216,7 @@ def test_a_spare_name_is_no_error_and_gains_a_server(model):
     assert (count([run]).lost_publishes, run.errors, list_codes(run)) == (0, [], [[], []])
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("nodes", [BY_NAME, AS_ADDRESS], ids=["name", "shipped IDs"])
 def test_a_false_host_that_forwards_everything_is_not_admitted(model, nodes):
     before = f"""
@@ -247,6 +256,7 @@ def test_a_start_that_cannot_succeed_says_so_once_after_15_seconds(model, nodes,
     assert bool(member.nat_type) == bool(changes)
 
 
+@pytest.mark.one_version
 def test_the_15_seconds_count_from_when_the_device_is_online(model):
     offline = [disrupt("disconnect", 5, 55)]
 

@@ -9,6 +9,7 @@ from srpnode.config.schema import Application
 from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.applications import pack_settings
+from tests.socket.cases import combine
 from tests.socket.days import AgedServers
 from tests.socket.scenes import FROM_SAVED_STATE, MODULE, PHONE, disrupt, list_codes, list_notes
 from tests.support.lab.model.habits import AS_ADVISED
@@ -105,8 +106,11 @@ class Ahead(AgedServers):
         return super().step(identity, mono_us, wall_ms + is_ahead * self._ahead_ms, datagram)
 
 
-@pytest.mark.parametrize("bob", [PHONE, SAVER], ids=["no state", "saved state"])
-@pytest.mark.parametrize("ahead_s", [12 * HOUR_S, 2 * DAY_S])
+@combine(
+    ["43200-no state", "172800-saved state"],
+    ahead_s=[12 * HOUR_S, 2 * DAY_S],
+    bob={"no state": PHONE, "saved state": SAVER},
+)
 def test_a_visit_while_the_clock_of_the_server_is_ahead_hides_no_later_event(model, bob, ahead_s):
     run = play(model, bob, Ahead(ahead_s), [Leap(25, 3 * DAY_S)])
 

@@ -80,6 +80,7 @@ def test_a_silent_program_that_returns_with_new_ports_fetches_within_ten_seconds
     assert arrived_s < 33 + 8 + 10
 
 
+@pytest.mark.one_version
 def test_events_cross_an_outage_after_which_a_private_server_asks_for_the_token(model):
     members = [Member(SYMMETRIC, token=token) for token in (ANN, BOB)]
 
@@ -118,6 +119,7 @@ def test_each_event_of_an_outage_leaves_once_afterwards(model):
     assert len(packet_ids) == len(set(packet_ids)) == len(seconds)
 
 
+@pytest.mark.one_version
 def test_an_old_program_fetches_what_it_missed_while_all_entries_were_silent(model):
     outages = [(OLD_S, 45), (OLD_S + 120, 45)]
 

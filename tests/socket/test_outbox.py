@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.socket.cases import mark_long
 from tests.socket.scenes import (
     FROM_SAVED_STATE,
     PHONE,
@@ -106,7 +107,8 @@ def test_an_event_is_confirmed_within_two_seconds_and_needs_no_copy(model):
     assert list_notes(run.journals[0]) == [0]
 
 
-@pytest.mark.parametrize("lost_s", [1, 20, 55])
+@pytest.mark.one_version
+@pytest.mark.parametrize("lost_s", [1, *mark_long(20), 55])
 def test_an_event_arrives_although_its_first_copies_are_lost(model, lost_s):
     habit = f"""
     at(215, () => {{
@@ -121,6 +123,7 @@ def test_an_event_arrives_although_its_first_copies_are_lost(model, lost_s):
     assert (list_received(run, "unlucky"), run.warnings) == (["unlucky"], [])
 
 
+@pytest.mark.one_version
 def test_each_event_reaches_the_server_at_ten_percent_loss(model):
     habit = """
     at(20, () => {
@@ -153,6 +156,7 @@ def test_more_offline_events_than_the_cache_holds_all_arrive(model, is_closed):
     assert count_taken(run) == FILLERS + 150
 
 
+@pytest.mark.one_version
 def test_an_event_that_the_server_never_takes_leaves_the_outbox_with_a_warning(model):
     habit = """
     at(10, () => {
@@ -169,6 +173,7 @@ def test_an_event_that_the_server_never_takes_leaves_the_outbox_with_a_warning(m
     assert ["does not confirm" in warning for warning in run.warnings] == [True]
 
 
+@pytest.mark.one_version
 def test_two_outages_in_a_row_do_not_make_the_outbox_give_up(model):
     """The module notices each outage only after 40 s. No copy gets through between the two."""
     habit = """

@@ -72,6 +72,7 @@ def test_each_online_reader_downloads_a_photo_once(model, member, size):
     assert run.errors == []
 
 
+@pytest.mark.one_version
 def test_a_photo_of_8_mb_arrives_days_later(model):
     closings = [disrupt("restart", 40, FOR_GOOD_S), disrupt("restart", 3, 47, member=1)]
 
@@ -87,6 +88,7 @@ def test_a_photo_of_8_mb_arrives_days_later(model):
     assert run.journals[1].received_bytes < 1.5 * 8_000_000
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("size", [300_000, pytest.param(7_500_000, marks=pytest.mark.long)])
 def test_the_photos_of_three_members_at_once_all_arrive(model, size):
     """The small ones overflow a small cache, as the large ones do the real one."""
@@ -99,6 +101,7 @@ def test_the_photos_of_three_members_at_once_all_arrive(model, size):
     assert (list_photos(run), run.errors) == ([size] * 3, [])
 
 
+@pytest.mark.one_version
 def test_a_line_does_not_wait_behind_a_photo_at_a_reader_with_1_mbit_per_second(model):
     habit = """
     if (!isSender) device.limitRate(1_000_000)
@@ -117,6 +120,7 @@ def test_a_line_does_not_wait_behind_a_photo_at_a_reader_with_1_mbit_per_second(
     assert reader.received_bytes < 1.5 * 1_000_000
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("away_s", [0, DAY_S], ids=["at once", "on the next day"])
 def test_missed_lines_do_not_wait_behind_the_photos_before_them(model, away_s):
     """Bob opens the program after 30 s. Each photo takes him about 20 s."""
@@ -168,6 +172,7 @@ def test_a_reader_who_looks_while_the_sender_has_closed_amid_a_photo_gets_it_lat
     assert (list_photos(run), list_codes(run)[1]) == ([200_000], [])
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("ann", [PHONE, SAMPLE], ids=["kept ID", "new ID"])
 def test_a_restarted_sender_gets_its_own_photo_without_downloading_it(model, ann):
     habit = """
@@ -183,6 +188,7 @@ def test_a_restarted_sender_gets_its_own_photo_without_downloading_it(model, ann
     assert run.journals[0].received_bytes < 400_000  # pongs, listings, and the first fragments
 
 
+@pytest.mark.one_version
 def test_a_reader_whose_photo_the_server_evicts_meanwhile_gets_the_notice(model):
     habit = "if (!isSender) device.limitRate(500_000)\nat(35, () => emitPhoto(600_000))"
     cores = AgedServers(AccessSettings(), {}, 200_000)

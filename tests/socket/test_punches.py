@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.socket.cases import mark_long
 from tests.socket.scenes import PHONE, disrupt, list_notes, measure_gap_s, play
 from tests.support.lab.model.populations import PORT, Member
 from tests.support.lab.model.runner import Model
@@ -25,6 +26,7 @@ if (device.address === '198.18.100.100') setTimeout(async () => {
 }, 10_000)"""
 
 
+@pytest.mark.one_version
 def test_a_message_arrives_within_200_ms_while_its_sender_punches_towards_30_phones(model):
     run = play(model, INTRODUCE_PHONES, members=[HOME] * 2, length_s=50)
 
@@ -71,7 +73,7 @@ def test_only_eight_sockets_of_partners_that_have_left_stay_open(model):
     assert early > late == 8
 
 
-@pytest.mark.parametrize("jump_s", [0, 3600])
+@pytest.mark.parametrize("jump_s", [*mark_long(0), 3600])
 def test_a_partner_that_has_slept_for_ten_minutes_returns_on_its_old_path(jump_s):
     """The phone's clock jumps ahead and back meanwhile. rc.8 gives up all paths when it wakes.
 

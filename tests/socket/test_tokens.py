@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from srpnode.core.access_settings import AccessSettings
+from tests.socket.cases import combine, mark_long
 from tests.socket.scenes import (
     ANN,
     BOB,
@@ -89,8 +90,7 @@ def test_a_server_that_requires_no_token_ignores_a_bad_one(model, token):
     assert (run.errors, list_codes(run)) == ([], [[], []])
 
 
-@pytest.mark.parametrize("servers", [1, 2])
-@pytest.mark.parametrize("delay_s", [2, 20, 47])
+@combine(["2-1", "20-2", "47-1"], delay_s=[2, 20, 47], servers=[1, 2])
 def test_a_late_token_brings_the_members_together_within_five_seconds(model, delay_s, servers):
     late = f"await sleep({delay_s} - seconds); {BOB}"
 
@@ -159,7 +159,7 @@ def test_members_talk_again_without_an_error(model, changes, settings):
     assert (run.errors, list_codes(run)) == ([], [[], []])
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", [1, *mark_long(2, 3)])
 def test_a_lossy_line_causes_no_refusal(model, seed):
     """NAT discovery can take more than 15 s on such a line."""
     run = talk(model, [ANN] * 4, seed=seed, loss=0.1, length_s=10)

@@ -54,6 +54,7 @@ def test_idle_rooms_cost_little_and_lose_no_member(model, rooms, most_mb):
     assert [(len(each.joins), each.leaves) for each in run.journals] == [(2 * rooms, [])] * 3
 
 
+@pytest.mark.one_version
 @pytest.mark.parametrize("every_s", [2, 4])
 def test_a_listener_sends_no_pings_while_events_keep_their_pace(model, every_s):
     habit = f"""{EVENTS_ONLY}
@@ -67,6 +68,7 @@ def test_a_listener_sends_no_pings_while_events_keep_their_pace(model, every_s):
     assert list_notes(run.journals[1])[0] == "end"
 
 
+@pytest.mark.one_version
 def test_only_a_member_with_the_last_release_gets_copies_from_members(model):
     members = [HOME, HOME, HOME, Member(PORT, module=RELEASE)]
     habit = COUNT_COPIES + EVENTS_ONLY
@@ -80,6 +82,7 @@ def test_only_a_member_with_the_last_release_gets_copies_from_members(model):
     assert measure_longest_delay_s(mixed) < 0.2
 
 
+@pytest.mark.one_version
 def test_a_sender_sends_its_own_copies_when_the_node_narrows_its_fan_out(model):
     """The phones have a direct path only to the sender, so nobody else can help them."""
     habit = COUNT_COPIES + EVENTS_ONLY + "\nif (device.nat === 'symmetric') room.emit = () => {}"
@@ -102,6 +105,7 @@ def test_events_are_at_most_two_seconds_late_when_the_only_server_fails(model):
     assert measure_longest_delay_s(run) < 2
 
 
+@pytest.mark.one_version
 def test_members_on_a_lossy_line_go_on_sending_each_other_copies(model):
     run = play(model, COUNT_COPIES + EVENTS_ONLY, members=[HOME] * 4, loss=0.15, **TALK)
 
@@ -120,6 +124,7 @@ def test_a_settled_room_outlasts_a_restart_of_the_server_and_a_move(model):
     assert [each.leaves for each in run.journals] == [[]] * 3
 
 
+@pytest.mark.one_version
 def test_all_members_meet_in_a_room_that_is_too_large_for_introductions_to_all(model):
     cores = Cores({"introductions": 3, "reference_members": 4})
 

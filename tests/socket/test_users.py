@@ -33,6 +33,7 @@ def measure_mb(journals):
     return median(journal.bytes_per_day for journal in journals) / 1e6
 
 
+@pytest.mark.one_version
 def test_the_traffic_of_a_device_does_not_grow_with_the_users(model):
     """The first 7 users are in the same rooms in both runs."""
     few, many = (serve(model, make_users(users)) for users in (7, 24))
@@ -67,6 +68,7 @@ def test_the_strangers_of_an_outage_leave_again(model):
     assert_no_loss(run)
 
 
+@pytest.mark.one_version
 def test_a_room_of_48_meets_within_a_second(model):
     population = at_home(make_users(48, rooms=0, shared=("lobby",)))
 
@@ -75,6 +77,7 @@ def test_a_room_of_48_meets_within_a_second(model):
     assert max(count([run]).meetings_s) < 1
 
 
+@pytest.mark.one_version
 def test_members_complete_a_room_that_is_too_large_for_the_server(model):
     population = replace(at_home(make_users(12, rooms=0, shared=("lobby",))), is_idle=True)
 
