@@ -322,6 +322,7 @@ def edit_through_faults(internet, pages, open_editor, released):
     return saved | set(typed[0])
 
 
+@pytest.mark.long  # the gate has its twin in web/tests/yjs.test.js, and expiry in lasting.test.js
 def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
     """The edits exceed the quota, the pages' clocks are wrong, and a released provider joins in."""
 

@@ -5,10 +5,12 @@ import subprocess
 
 import pytest
 
+from tests.support.base.waiting import IS_LONG
 from tools.node import WEB, node, web_dir
 
 FILES = sorted(WEB.glob("tests/*.test.js"))
-HAS_FULL_TESTS = re.compile(r"\[full\]|runs\(\{[^}]*full:")
+TIER = "long" if IS_LONG else "full"  # the further seeds of either tier have the tag
+HAS_FULL_TESTS = re.compile(r"\[full\]|runs\(\{[^}]*" + f"{TIER}:")
 
 
 def run(name, pattern):

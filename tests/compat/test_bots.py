@@ -25,7 +25,6 @@ pytestmark = pytest.mark.full
 DAY = 86_400
 HERE = Path(__file__).parent
 FROM_SOCKET = '{"food":true} signed'
-languages = pytest.mark.parametrize("language", ["python", "nodejs"])
 
 
 class Scene:
@@ -79,8 +78,15 @@ def stopped():
         yield site.node
 
 
-@languages
-@pytest.mark.parametrize("version", [TODAY, RELEASED], ids=["today", "released"])
+@pytest.mark.parametrize(
+    ("version", "language"),
+    [
+        pytest.param(TODAY, "python", id="today-python", marks=pytest.mark.long),
+        pytest.param(TODAY, "nodejs", id="today-nodejs"),
+        pytest.param(RELEASED, "python", id="released-python"),
+        pytest.param(RELEASED, "nodejs", id="released-nodejs", marks=pytest.mark.long),
+    ],
+)
 def test_a_bot_with_state_continues_after_days(stopped, version, language, tmp_path):
     RELEASED.require()
     scene = Scene(stopped, version)
@@ -108,7 +114,7 @@ def test_a_bot_with_state_continues_after_days(stopped, version, language, tmp_p
     assert bot.lines == ["events_missed", "closed"]
 
 
-@languages
+@pytest.mark.parametrize("language", ["python", pytest.param("nodejs", marks=pytest.mark.long)])
 def test_flushed_events_survive_a_killed_relay(stopped, language):
     scene = Scene(stopped, TODAY)
     scene.restart(0)

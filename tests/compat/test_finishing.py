@@ -16,7 +16,7 @@ pytestmark = pytest.mark.full
         ("python", "so it is if the job closes at #synced"),
         pytest.param("javascript", "so it is if the job closes at #synced", marks=pytest.mark.long),
         ("javascript", "a callback's error that ends the process repeats its event"),
-        ("javascript", "one event in each run: break"),
+        pytest.param("javascript", "one event in each run: break", marks=pytest.mark.long),
         ("javascript", "so do callbacks that close and then exit"),
         ("javascript", "one event in each run: an exit after break is not the loop's failure"),
     ],

@@ -71,7 +71,7 @@ def site():
         yield running
 
 
-@pytest.mark.parametrize("language", WRITERS)
+@pytest.mark.parametrize("language", ["python", pytest.param("javascript", marks=pytest.mark.long)])
 @pytest.mark.parametrize("ending", ["flush", pytest.param("close", marks=pytest.mark.long)])
 def test_a_present_member_gets_every_confirmed_event(site, language, ending):
     RELEASED.require()

@@ -48,7 +48,14 @@ def play(version, population, habit=""):
         return model.run(population, 1, module=True, habit=habit + AS_ADVISED, cores=cores)
 
 
-@pytest.mark.parametrize("kind", ["restart", "disconnect", "cut"])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "restart",
+        pytest.param("disconnect", marks=pytest.mark.long),
+        pytest.param("cut", marks=pytest.mark.long),
+    ],
+)
 @pytest.mark.parametrize("version", VERSIONS)
 def test_the_node_brings_the_events_of_an_absence(version, kind):
     """The others fall silent before the absence ends, so only the cache has these events."""

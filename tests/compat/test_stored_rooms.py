@@ -68,7 +68,7 @@ def in_any_order(delivered):
     [
         ("sqlite", "sqlite", "python"),
         pytest.param("sqlite", "export", "nodejs", marks=pytest.mark.long),
-        ("nats", "export", "python"),
+        pytest.param("nats", "export", "python", marks=pytest.mark.long),
         ("sqlite", "export to nats", "page"),
         ("nats", "nats", "nodejs"),
     ],

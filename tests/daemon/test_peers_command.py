@@ -17,6 +17,9 @@ from tests.support.wire.reference import Client, Entry, ReferenceProcess, sha256
 
 CHAT = sha256_hex(b"chat")
 CLONED = "ab" * 32
+python_in_the_gate = pytest.mark.parametrize(
+    "scene", ["python", pytest.param("javascript", marks=pytest.mark.long)], indirect=True
+)
 
 
 class Scene:
@@ -83,6 +86,7 @@ def test_each_mistake_is_named_and_a_correct_pair_meets(scene):
 
 
 @pytest.mark.full
+@python_in_the_gate
 def test_block_takes_what_the_table_prints_and_warns_of_a_prefix(scene):
     client = scene.join()
     eventually(lambda: any(row["roomIds"] for row in scene.node.ask("peers")), "a join")
@@ -96,6 +100,7 @@ def test_block_takes_what_the_table_prints_and_warns_of_a_prefix(scene):
 
 
 @pytest.mark.full
+@python_in_the_gate
 def test_a_client_that_names_old_peer_ids_is_stuck(scene):
     old = [dataclasses.replace(entry, peer_id=entry.peer_id[::-1]) for entry in scene.entries]
 
@@ -132,6 +137,7 @@ def test_notes_reach_the_operator_but_change_no_verdict(scene):
 
 @pytest.mark.relay
 @pytest.mark.full
+@python_in_the_gate
 def test_traffic_shows_in_peers_and_nowhere_else(scene):
     scene.node.end()
     scene.node.write("[log]", 'level = "debug"')

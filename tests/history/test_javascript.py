@@ -129,7 +129,9 @@ def test_removing_a_state_closes_its_tabs_and_blocks_no_new_one(room, by_hand):
     assert outcome == {"told": [["StateError", True]] * 3, "left": [], "isNew": True}
 
 
-@pytest.mark.parametrize("driver", ["chromium", "firefox"], indirect=True)
+@pytest.mark.parametrize(
+    "driver", ["chromium", pytest.param("firefox", marks=pytest.mark.long)], indirect=True
+)
 def test_a_page_whose_callback_closes_advances(room, state):
     room.append("first")
     assert play(room, "closeInCallback", state) == "first"

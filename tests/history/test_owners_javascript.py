@@ -36,7 +36,7 @@ everywhere = pytest.mark.parametrize(
     [
         pytest.param("node", "public", marks=pytest.mark.long),
         ("node", "private"),
-        ("node", "nats"),
+        pytest.param("node", "nats", marks=pytest.mark.long),
         ("chromium", "public"),
     ],
     indirect=["driver"],

@@ -473,7 +473,7 @@ for (const days of [-2, 2, -400]) {
   }
 }
 
-for (const { seed, label } of runs({ test: 2, full: 4, long: 200 })) {
+for (const { seed, label } of runs({ test: 2, long: 200 })) {
   test(`faults and restarts lose nothing and keep the order, ${label}`, async () => {
     const { lab, service, sleep } = await start(0, seed)
     const draw = limit => Math.floor(limit * lab.random())

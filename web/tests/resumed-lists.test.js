@@ -100,7 +100,7 @@ async function observe(stage, history, ...how) {
   return { seen, isReadOn }
 }
 
-for (const { seed, label } of runs({ test: 1, full: 3, long: 100 })) {
+for (const { seed, label } of runs({ test: 1, long: 100 })) {
   scenario(`a list from a copy equals a fresh one, ${label}`, async ({ stage, room, service }) => {
     const random = randomOf(seedOf(seed))
     const below = count => Math.floor(random() * count)
