@@ -15,8 +15,8 @@
 
 enum { SRP_LOSS_BITS = 12, SRP_LOSS_SLOTS = 1 << SRP_LOSS_BITS };
 
-/* The times of a slot count from so many seconds before the machine's start. So 0 is earlier than
- * any packet, and an unused part of the table needs no memory. */
+/* This offset is added to each time in a slot. A zeroed slot is then older than any packet, so an
+ * unused part of the table needs no memory. */
 enum { SRP_LOSS_EPOCH_S = 1 << 29 };
 
 typedef struct srp_loss {
