@@ -212,7 +212,7 @@ static inline bool srp_check_bucket(uint8_t **from, uint8_t **end, uint8_t out[2
     SHA1_Init(&sha);
     for (; from < end; from++) {
         char text[64];
-        if (((const srp_entry *)(void *)*from)->phase >= SRP_RETAINED) continue;
+        if (((const srp_entry *)(void *)*from)->is_hidden) continue;
         if (last && memcmp(last, *from, 32) == 0) continue;
         last = *from;
         srp_write_hex(*from, 32, text);
@@ -232,9 +232,7 @@ static inline uint32_t srp_check_heap(const srp_store *s, const srp_shares *t, u
     uint32_t weight = srp_check_heap(s, &s->rooms, x->largest, UINT32_MAX, &packets);
     for (uint32_t e = x->oldest; e != SRP_NONE; before = e, e = s->entry[e].room_newer) {
         const srp_entry *y = &s->entry[e];
-        const bool in_retained_heap = s->addresses.share[x->parent].parent >= SRP_RETAINED_HEAPS;
-        packets += y->room == at && y->room_older == before &&
-                   in_retained_heap == (y->phase != SRP_CURRENT);
+        packets += y->room == at && y->room_older == before;
         weight += y->size > SRP_BLOCK ? (y->size + SRP_BLOCK - 1u) / SRP_BLOCK : 2u;
         digest += srp_get32(y->id);
     }
@@ -329,9 +327,7 @@ static inline const char *srp_check_store(const srp_store *s)
     }
     SRP_CHECK(in_chains == n, "%u of %u entries in chains", in_chains, n);
     uint32_t listed = 0;
-    srp_check_heap(s, &s->addresses, s->largest[SRP_OTHER], UINT32_MAX, &listed);
-    srp_check_heap(s, &s->addresses, s->largest[SRP_RETAINED_HEAPS], UINT32_MAX, &listed);
-    srp_check_heap(s, &s->addresses, s->largest[SRP_SPARE_HEAPS], UINT32_MAX, &listed);
+    srp_check_heap(s, &s->addresses, s->largest, UINT32_MAX, &listed);
     SRP_CHECK(listed == s->held, "%u of %u packets are in sound shares", listed, s->held);
 
     /* The bucket hashes that count as known. */

@@ -230,7 +230,7 @@ def ids(Node node):
     cdef uint32_t e
     result = set()
     for e in range(store.high):
-        if store.entry[e].kind != 0 and store.entry[e].phase < srp.RETAINED:
+        if store.entry[e].kind != 0 and not store.entry[e].is_hidden:
             result.add(<bytes>(<char *>store.entry[e].id)[:32])
     return list(result)
 
