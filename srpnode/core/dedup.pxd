@@ -14,12 +14,15 @@ cdef inline bint remember(State *s, srp.Recent *seen, uint64_t key, uint32_t ttl
     s.counter[counters.DEDUP_EVICTED] += srp.recent_add(seen, key, s.now.ms, ttl_ms, 0)
     return True
 
-cdef inline void renew(State *s, srp.Recent *seen, uint64_t key, uint32_t ttl_ms,
-                       uint32_t value) noexcept nogil:
-    """Remembers a key with a value from now on, whether or not it is known."""
+cdef inline void forget(State *s, srp.Recent *seen, uint64_t key) noexcept nogil:
     cdef srp.RecentCell *known = srp.recent_find(seen, key, s.now.ms)
     if known != NULL:
         known.key = 0
+
+cdef inline void renew(State *s, srp.Recent *seen, uint64_t key, uint32_t ttl_ms,
+                       uint32_t value) noexcept nogil:
+    """Remembers a key with a value from now on, whether or not it is known."""
+    forget(s, seen, key)
     s.counter[counters.DEDUP_EVICTED] += srp.recent_add(seen, key, s.now.ms, ttl_ms, value)
 
 cdef inline bint drop_known(State *s, srp.Recent *seen, uint64_t key,

@@ -17,8 +17,8 @@ The table lists the limits of a node in the order in which a packet meets them. 
 Before any limit, the rules may refuse the address (drop_denied_prefix). After the first limits on
 the sender, they may refuse the cluster (drop_denied_cluster). Only pings, pongs and direct joins
 may come from an unvalidated source (drop_unvalidated), and stream packets from another port of a
-validated peer's address. Packets of a refill or a handover enter the cache through
-cache/cache_records.pxd, so a limit in cache/publish.pxd misses them.
+validated peer's address. Packets from the archive enter the cache through
+cache/restore.pxd, so a limit in cache/publish.pxd misses them.
 
 packet    limit                                               counter
 --------  --------------------------------------------------  ---------------------------------
@@ -52,6 +52,7 @@ relayed   DEFER
 
 publish   GOSSIP, which does not count a recent duplicate
           cache.max_bytes, or application.cache_bytes         cache_ejected
+          the same, for packets that wait for the archive     cache_dropped
           fan_out_packets_per_second                          fan_outs_narrowed
           SEND for members, CARRY for copies to other rooms
           introducer_per_minute for a copy to a [[peer]], if  drop_sync_share
@@ -63,6 +64,7 @@ stream    CONTROL
 
 query     CONTROL
           GOSSIP for a question, unless it wants a receipt
+          ARCHIVE if the cache lacks the packet
           cross_cluster_per_minute beyond its cluster         crossings_refused
           fan_out_packets_per_second if it names no room      fan_outs_narrowed
           return_routes for the answer to a relayed question  drop_no_route
@@ -70,13 +72,15 @@ query     CONTROL
 
 sync      CONTROL
           the CPU budget for summaries, pages and digests     drop_sync_work
+          ARCHIVE for a page, a list or a linked server
+          the pace of an upload, while the archive lags       uploads_slowed
           sync_jobs                                           drop_sync_jobs
           the pace of uploads.pxd, which only postpones
           sync_summaries_per_minute, then SEND                drop_sync_summaries
           STORED for packets of the peer's rooms, else CARRY
           only SEND for a page, and for the room of a join
             with our cookie; REPLY for a keep-alive
-          a refill waits for half of the CPU budget, of
+          copies for a linked server wait for half of
             introducer_per_minute and of both bandwidths
 
 intro     CONTROL; a node then ignores it                     drop_intro_ignored
@@ -89,6 +93,8 @@ CONTROL   control_per_minute                                  drop_rate_endpoint
 GOSSIP    replicated_per_minute, or introducer_per_minute     drop_rate_endpoint
             for a [[peer]]; then, except for a question, one
             reserve of introducer_per_minute for all peers
+ARCHIVE   the CPU budget, except for a linked server          drop_sync_work
+          a fifth of the waiting questions for one address    drop_archive_busy
 DEFER     deferred_joins_per_peer                             drop_deferred_peer
           deferred_joins                                      drop_deferred_full
 

@@ -3,6 +3,7 @@ from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, membership, srp, state
 from srpnode.core.access cimport cluster_rules
+from srpnode.core.cache cimport archive
 from srpnode.core.state cimport Packet, State
 
 
@@ -104,10 +105,13 @@ cdef inline bint is_cluster_allowed(const State *s, const Packet *packet,
     cdef srp.Span u = packet.frame.field[srp.SUBCLUSTER_ID]
     return is_room_allowed(s, packet, cluster, packet.data + u.at if u.len == 32 else NULL)
 
+cdef inline bint is_event(const Packet *packet) noexcept nogil:
+    return packet.frame.type == srp.PUBLISH or archive.is_copy_for_link(packet)
+
 cdef inline bint is_served(const State *s, const Packet *packet) noexcept nogil:
     """Applies the cluster rules and the sender's token, after membership.find_clusters()."""
     if (s.rules.clusters == 0 and not s.access.confines) \
-            or (packet.cluster == 0 and packet.frame.type != srp.PUBLISH):
+            or (packet.cluster == 0 and not is_event(packet)):
         return True
     if s.access.confines and is_outside_issuer(s, packet.sender, packet):
         return False

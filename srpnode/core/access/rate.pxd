@@ -20,6 +20,7 @@ cdef enum:
     FETCH_USAGE = 12
     CONTROL_USAGE = 13
     WORK = 14                   # summaries and pages for an address
+    HELD_LISTS = 15             # no bucket: when an endpoint's last list is due (outbox_lists.pxd)
 
 # The part of a bucket that a caller may use, in sixteenths. The rest remains for other callers.
 cdef enum:

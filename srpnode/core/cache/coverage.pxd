@@ -15,7 +15,7 @@ cdef enum:
 
 cdef inline bint has_module(const srp.Peer *p) noexcept nogil:
     """The busiest peers are our own clients, and the flags are the cheapest test."""
-    return not p.flags & (srp.PEER_SENDS_COOKIE | srp.PEER_INDEXED) and p.is_pulling
+    return not p.flags & (srp.PEER_SENDS_COOKIE | srp.PEER_INDEXED) and p.has_module
 
 cdef inline uint8_t *copy_for_module(State *s, const Packet *packet) noexcept nogil:
     """Returns the datagram that all members with the module share, or NULL for the plain one."""

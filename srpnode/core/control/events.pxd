@@ -19,7 +19,6 @@ cdef enum:
     NAME_TAKEN = 5
     REFUSED = 6
     SEEN = 7                    # the endpoint is ours, as this peer sees it
-    CACHE_SYNCED = 8            # we have received the cache of this node
     CLUSTER_REFUSED = 9         # in place of claims: the padded cluster ID of a join
     WRONG_VERSION = 10          # in place of claims: the two bytes of a packet's version
     MISADDRESSED = 11           # in place of REFUSED: a token's valid proof names another endpoint
