@@ -54,7 +54,7 @@ CLUSTERS = [named(f"cluster {i}") for i in range(6)]
 SUBCLUSTERS = [named(f"sub {i}") for i in range(3)]
 NAMES = [named(f"name {i}") for i in range(14)]
 PAGE_REQUESTS, LISTING = (b"\1", b"\x08"), b"\2"  # in usr1
-NIGHT_S = 7 * 3600  # packets with the default ttl are spare afterwards
+NIGHT_S = 7 * 3600  # packets with the default ttl have expired afterwards
 NAT_TYPES = [5, 7, 13, 15, 29, 31]
 
 

@@ -1,15 +1,13 @@
 """A node, and a reference peer that keeps to its rooms. Its cache responds as the real one does."""
 
-import io
 from dataclasses import replace
 
 from srpnode.core import codec
 from srpnode.core.access_settings import AccessSettings
-from srpnode.daemon.state.handover import read_cache
 from tests.core.private import SHOP, Holder, configure, mint
 from tests.core.syncing import Reader
-from tests.support.core.disk import write_cache
-from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only
+from tests.support.core.shelf import Shelved
+from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, named, only
 from tests.support.wire import summaries
 
 OTHER = named("another room")
@@ -103,25 +101,25 @@ class Scene:
         self.device = Device(kind)
         self.world.advance(5)
 
-    def _boot(self, **clocks):
-        self.world = World(checks_access=1, **self._limits, **clocks)
+    def _boot(self, shelf=None, **clocks):
+        self.world = Shelved(shelf, checks_access=1, **self._limits, **clocks)
         shop = replace(SHOP, clusters=frozenset([CLUSTER]))
         configure(self.world, AccessSettings(issuers=(shop,)))
         self.writer = Peer("192.0.2.1", subcluster=SUB)
 
     def restart(self, keeps_cache):
         """The device has to start again too."""
-        file = io.BytesIO()
-        write_cache(self.world.node, file)
-        self._boot(mono_us=self.world.mono_us + 1_000_000, wall_ms=self.world.wall_ms + 1000)
-        if keeps_cache:
-            read_cache(self.world.node, io.BytesIO(file.getvalue()))
+        old = self.world
+        old.shelf.commit()
+        shelf = old.shelf if keeps_cache else None
+        self._boot(shelf, mono_us=old.mono_us + 1_000_000, wall_ms=old.wall_ms + 1000)
 
     def publish(self, name, count, room=SUB):
         self.world.prove(self.writer)
         texts = [f"{name} {number}".encode() for number in range(count)]
         for text in texts:
             self.world.send(self.writer, self.writer.publish(text, subcluster_id=room))
+            self.world.shelf.commit()
         return [codec.sha256(text) for text in texts]
 
     def start(self):
@@ -145,6 +143,7 @@ class Scene:
 
     def leave(self, seconds):
         """The device is away, and the node forgets it."""
+        self.world.shelf.commit()
         self.device.alive = self.writer.alive = False
         self.world.advance(seconds)
         self.device.alive = self.writer.alive = True
@@ -157,6 +156,7 @@ class Scene:
             self.world.advance(STEP_S)
             while self.device.received:
                 self._read_input()
+            self.world.shelf.commit()
         return self.packets
 
     def _read_input(self):

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.support.core import inside
-from tests.support.core.linked import without_news
 from tests.support.core.world import Peer, Sent, World, named, number
 from tests.support.wire import summaries
 
@@ -14,11 +13,10 @@ from tests.support.wire import summaries
 class Pair:
     """`one` and `two`, and every datagram that went between them.
 
-    lists_news: otherwise they compare summaries
+    They have no archive, so they compare summaries.
     """
 
-    def __init__(self, lists_news: bool = True, **settings: Any) -> None:
-        self._lists_news = lists_news
+    def __init__(self, **settings: Any) -> None:
         self.at = [
             Peer(f"203.0.113.{i + 5}", 3511, peer_id=named(f"node {i}"), alive=False)
             for i in range(2)
@@ -48,8 +46,7 @@ class Pair:
                 if item.to != self.at[1 - i].endpoint or self.is_lost(item):
                     continue
                 self.traffic.append(item)
-                data = item.data if self._lists_news else without_news(None, None, item.data)
-                sent = self.worlds[1 - i].send(self.at[i], data, local=item.to[0])
+                sent = self.worlds[1 - i].send(self.at[i], item.data, local=item.to[0])
                 queue += [(1 - i, answer) for answer in sent]
 
     def put(self, world: World, texts: list[bytes], cluster: bytes | None = None) -> None:

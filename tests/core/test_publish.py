@@ -356,7 +356,7 @@ EMPTY_ROOM = named("a room without members")
 @pytest.mark.usefixtures("strangers")
 def test_an_expired_packet_is_relayed_one_last_time(ttl_s: int, cache_ttl: int) -> None:
     """It expires after its ttl, at most after six hours or the configured time."""
-    world = World(cache_ttl=cache_ttl, cache_retention=0)
+    world = World(cache_ttl=cache_ttl)
     sender, *_ = world.connect_many(4)
     data = sender.publish(b"x", ttl=ttl_s * 1000, subcluster_id=EMPTY_ROOM)
     world.send(sender, data)

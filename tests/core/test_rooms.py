@@ -1,6 +1,5 @@
 """The cache by room: pages, fair eviction, and peers that only know summaries."""
 
-import io
 import itertools
 import json
 from pathlib import Path
@@ -9,11 +8,10 @@ import pytest
 
 from srpnode.core import codec, node
 from srpnode.daemon.health.reached_limits import Ceilings
-from srpnode.daemon.state.handover import read_cache
 from tests.core.pair import Pair
 from tests.core.syncing import got
 from tests.support.core import inside
-from tests.support.core.disk import write_cache
+from tests.support.core.shelf import Shelved
 from tests.support.core.world import CLUSTER, SUB, Peer, World, client, named, only, with_cookie
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
@@ -200,11 +198,12 @@ def test_rooms_from_other_servers_get_their_part_of_a_full_cache(others, least, 
 
 @pytest.mark.parametrize("invented", [False, True])
 def test_a_restart_keeps_the_share_of_each_address(invented):
-    old, new, saved = World(replicated_per_minute=0), World(replicated_per_minute=0), io.BytesIO()
+    old = Shelved(replicated_per_minute=0)
     honest = [each for i in range(7) for each in fill(old, 100, named(f"{i}"), f"192.0.2.{i + 1}")]
     fill(old, 1000, None if invented else named("large"), "198.51.100.66")
-    write_cache(old.node, saved)
-    assert read_cache(new.node, saved) == (old.cached(), "")
+    old.shelf.commit()
+    new = Shelved(old.shelf, replicated_per_minute=0)
+    assert new.cached() == old.cached()
 
     fill(new, 1000, named("another large one"), "198.51.100.67")
 
@@ -254,49 +253,39 @@ def test_any_number_of_lacking_ranges_fits_into_one_job():
     assert world.count("drop_sync_jobs") == world.node.gauges()["sync_jobs"] == 0
 
 
-def cached_when_synced(pair):
-    """The number of packets that the second node holds whenever it reports the end of its sync."""
-    held = []
-    for _ in range(100):
-        pair.advance(0.1)
-        buffer = bytearray(65_536)
-        events = node.unpack_events(buffer[: pair.two.node.run_command(node.EVENTS, buffer)])
-        held += [pair.two.cached() for e in events if e[0] == "log" and e[1]["event"] == "synced"]
-    return held
-
-
-@pytest.mark.parametrize(("count", "lost"), [(0, ()), (900, ()), (900, range(300, 320))])
-def test_a_node_reports_the_end_of_its_first_sync(count, lost):
-    pair, publishes = Pair(lists_news=False), itertools.count()
-    pair.put(pair.one, [b"%d" % i for i in range(count)])
+@pytest.mark.parametrize("lost", [(), range(300, 320)])
+def test_a_comparison_between_nodes_brings_all_packets(lost):
+    pair, publishes = Pair(), itertools.count()
+    pair.put(pair.one, [b"%d" % i for i in range(900)])
     pair.is_lost = lambda item: item.frame["type"] == codec.PUBLISH and next(publishes) in lost
-    assert cached_when_synced(pair) == [count]
+
+    pair.advance(40 if lost else 10, step=0.1)
+
+    assert pair.two.cached() == 900
 
 
 @pytest.mark.parametrize("after_s", [1, 2])
 @pytest.mark.parametrize("side", [0, 1])
 def test_a_sync_is_complete_although_one_node_lists_the_other_late(side, after_s):
     """A daemon first has to learn the other's peer ID. Until then, the other is a stranger."""
-    pair = Pair(lists_news=False)
+    pair = Pair()
     pair.put(pair.one, [b"%d" % i for i in range(900)])
     late, other = pair.worlds[side].node, pair.at[1 - side]
     entry = node.pack_bootstrap(*other.endpoint, other.peer_id)
     assert late.run_command(node.REMOVE_BOOTSTRAP, bytearray(entry)) == 0
     pair.advance(after_s)
+
     assert late.run_command(node.ADD_BOOTSTRAP, bytearray(entry)) == 0
-    assert cached_when_synced(pair) == [900]
+    pair.advance(10, step=0.1)
 
-
-def test_nodes_with_equal_caches_compare_them_only_once():
-    pair = Pair(lists_news=False)
-    for world in pair.worlds:
-        pair.put(world, [b"%d" % i for i in range(50)])
-    assert cached_when_synced(pair) == [50]
-    assert pair.two.count("syncs_started") == 1
+    assert pair.two.cached() == 900
 
 
 def test_a_node_that_is_still_sending_starts_no_second_comparison():
-    pair = Pair(lists_news=False)
+    pair = Pair()
     pair.put(pair.one, [b"%d" % i for i in range(900)])
-    assert cached_when_synced(pair) == [900]
+
+    pair.advance(10, step=0.1)
+
+    assert pair.two.cached() == 900
     assert (pair.one.count("syncs_started"), pair.one.count("sync_packets")) == (1, 900)

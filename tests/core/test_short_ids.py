@@ -1,6 +1,5 @@
 """A node serves cluster IDs of 1 to 32 bytes. Rules and applications see them padded with zeros."""
 
-import io
 from dataclasses import replace
 
 import pytest
@@ -8,13 +7,11 @@ import pytest
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
-from srpnode.daemon.state.cache_records import FORGETTING
-from srpnode.daemon.state.handover import read_cache
 from tests.core.private import SHOP, Holder, mint, private, verdicts
 from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.applications import Host
-from tests.support.core.disk import write_cache
+from tests.support.core.shelf import core_of
 from tests.support.core.world import CLUSTER, START_MS, SUB, Peer, World, client, named, only
 
 TEST = b"TEST"
@@ -171,8 +168,7 @@ def test_a_purge_takes_every_spelling_and_nothing_else(purged, count):
     world = World()
     for cluster in (*SPELLINGS, b"TES", b"\0", bytes(2)):
         publish(world, cluster, b"for " + cluster)
-    question = bytearray(FORGETTING.pack(purged, SUB, True, 0, 0, 0))
-    world.node.run_command(node.FORGET, question)
+    assert core_of(world.node).forget(purged, SUB, 0) == count
     assert world.cached() == 6 - count
 
 

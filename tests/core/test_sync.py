@@ -698,7 +698,7 @@ def test_a_late_joiner_is_served_in_a_storm(greedy_peers: int) -> None:
 )  # fmt: skip
 def test_two_nodes_converge(only_one: int, common: int, only_two: int) -> None:
     """Whatever each holds, soon both hold everything, and their summaries say the same."""
-    pair = Pair(lists_news=False, replicated_per_minute=0, sync_per_minute=0)
+    pair = Pair(replicated_per_minute=0, sync_per_minute=0)
     texts = [b"packet %d" % i for i in range(only_one + common + only_two)]
     pair.put(pair.one, texts[: only_one + common])
     pair.put(pair.two, texts[only_one:])
@@ -717,7 +717,7 @@ def test_two_nodes_converge(only_one: int, common: int, only_two: int) -> None:
 
 def test_packets_below_one_prefix_converge() -> None:
     """Ids that begin alike for many digits: the recursion goes as deep as it must."""
-    pair = Pair(lists_news=False, replicated_per_minute=0, sync_per_minute=0)
+    pair = Pair(replicated_per_minute=0, sync_per_minute=0)
     ids = some_ids(20, "abcdef0123456789")
     put(pair.one, ids[:12])
     put(pair.two, ids[8:])

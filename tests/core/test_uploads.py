@@ -198,7 +198,7 @@ def test_only_a_peer_that_is_served_by_room_cannot_hand_in_a_last_hop(separate_r
 
 
 def test_an_upload_does_not_renew_the_packets_that_the_node_has():
-    scene = Scene(PLAIN, cache_retention=0)
+    scene = Scene(PLAIN)
     scene.device.keep("cached", 20)
     scene.leave(5 * HOUR)
     scene.device.keep("unsent", 1)

@@ -1,19 +1,21 @@
-"""Rooms of our clients on one server, which talk until all caches have turned over many times."""
+"""Rooms of our clients on one server, which talk until all caches have turned over many times.
+
+The server's shelf saves packets, but responds to no question, so the caches serve the pages.
+"""
 
 from collections import Counter
 
 from srpnode.core import codec, node
-from srpnode.daemon.state.cache_records import unpack
 from srpnode.peer.delivery.publishing.withheld import PacketState, read_states
 from tests.sim.rooms import HEADER_BYTES, PEERS, Internet
-from tests.support.core.disk import Disk, export
-from tests.support.core.world import START_MS, named
+from tests.support.core import inside
+from tests.support.core.shelf import Shelf
+from tests.support.core.world import named
 
 EVENT_BYTES = 733
 PACKET_ID = "packet_id"
 CACHE_IDS = 65_536  # as in the Python client
 START_US = 1_000_000  # of the simulated hosts
-SAVE_US = 60_000_000  # seldom, but before a packet is evicted
 
 
 class Talk:
@@ -26,7 +28,7 @@ class Talk:
         self.settings = {"cache_max_bytes": node_bytes, **settings}
         self.internet = Internet(seed=seed, loss=self.settings.pop("loss", 0), **self.settings)
         self.every_s = every_s
-        self._use_new_disks()
+        self._use_new_shelf()
         client = {"cache_max_bytes": client_bytes, "cache_ids": CACHE_IDS, "event_bytes": 1 << 20}
         self.rooms = [
             [self.internet.peer(rooms=[named(f"room {i}")], **client) for _ in range(members)]
@@ -37,7 +39,6 @@ class Talk:
         self.heard = {member: Counter() for member in self.members}
         self.outbox = {}
         self.rounds = 0
-        self._save_us = 0
         self.internet.wait(10)
 
     def run(self, seconds):
@@ -61,10 +62,7 @@ class Talk:
         for packet_id, datagram in self.outbox.items():
             self.published[packet_id].command(node.HAND_OVER, datagram)
         self.internet.wait(self.every_s)
-        if self.internet.world.now_us >= self._save_us:
-            self._save_us = self.internet.world.now_us + SAVE_US
-            for disk in self.disks:
-                disk.step()
+        self.shelf.commit()
         for member in self.members:
             for event in node.unpack_events(self.internet.world.take_events(member.host)):
                 if event[0] == "packet":
@@ -86,32 +84,26 @@ class Talk:
     def cores(self):
         return [self.internet.world.node(host) for host in self.internet.nodes]
 
-    def _read_time(self):
-        now_us = START_US + self.internet.world.now_us
-        return START_MS + now_us // 1000, now_us
+    def _read_time_s(self):
+        return (START_US + self.internet.world.now_us) // 1_000_000
 
-    def _use_new_disks(self):
-        self.disks = [Disk(self._read_time, self.settings["cache_max_bytes"]) for _ in self.cores()]
-        self._load_caches()
-
-    def _load_caches(self):
-        for disk, core in zip(self.disks, self.cores(), strict=True):
-            assert disk.start(core)[1] == ""
+    def _use_new_shelf(self):
+        self.shelf = Shelf(self._read_time_s)
+        self.shelf.start(*self.cores())
 
     def _restart_nodes(self):
         for host in self.internet.nodes:
             self.internet.restart(host, **self.settings)
 
     def restart(self):
-        for disk in self.disks:
-            disk.stop()
+        self.shelf.commit()
         self._restart_nodes()
-        self._load_caches()
+        self.shelf.start(*self.cores())
 
     def reboot(self):
         """The server loses its files."""
         self._restart_nodes()
-        self._use_new_disks()
+        self._use_new_shelf()
 
     def cut_off(self, room):
         """The members still reach each other."""
@@ -124,8 +116,7 @@ class Talk:
 
     def held(self):
         """The packet IDs in the cache of the first identity."""
-        records = (each for chunk in export(self.cores()[0]) for each in unpack(chunk))
-        return {codec.decode(each.datagram)[PACKET_ID] for each in records}
+        return set(inside.packets(self.cores()[0]))
 
     def count_repeats(self):
         repeats = sum(sum(heard.values()) - len(heard) for heard in self.heard.values())

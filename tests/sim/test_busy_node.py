@@ -1,13 +1,14 @@
 """A room costs what it uses, however busy the node is. Default limits, 40 ms round trip."""
 
 import random
-import struct
 
 import pytest
 
+from srpnode.archive.cores import Arrival
 from srpnode.core import codec, node
 from srpnode.daemon.health.reached_limits import SETTINGS
 from tests.sim.rooms import OTHERS, PEERS, SYMMETRIC, Internet
+from tests.support.core.shelf import core_of
 from tests.support.core.world import CLUSTER, SUB, named
 
 EVENT_BYTES = 760  # a sealed event of 200 bytes
@@ -33,9 +34,9 @@ def rooms(count, name="other"):
 
 
 def store(internet, hosts, packets):
-    records = b"".join(struct.pack(">II", 2**31, len(each)) + each for each in packets)
+    arrivals = [Arrival(0, 0, each) for each in packets]
     for host in hosts:
-        internet.world.node(host).run_command(node.IMPORT_CACHE, bytearray(records))
+        core_of(internet.world.node(host)).restore(arrivals, is_news=False)
 
 
 def holding(packets, **links):
