@@ -245,7 +245,8 @@ static inline uint32_t srp_check_heap(const srp_store *s, const srp_shares *t, u
 
 static inline const char *srp_check_store(const srp_store *s)
 {
-    uint32_t n = 0, blocks = 0, before = SRP_NONE;
+    uint32_t n = 0, blocks = 0, queued_blocks = 0, before = SRP_NONE;
+    bool is_in_queue = false;
     uint64_t bytes = 0;
     uint8_t *seen = calloc(1, (size_t)s->entries + s->blocks + 32u +
                                   sizeof(uint8_t *) * ((size_t)s->entries + 1u));
@@ -272,10 +273,17 @@ static inline const char *srp_check_store(const srp_store *s)
         SRP_CHECK(b == SRP_NONE, "too many blocks of %u", e);
         SRP_CHECK(x->size != 0, "entry %u is empty", e);
         SRP_CHECK(x->kind == SRP_HELD, "kind of %u", e);
+        is_in_queue |= e == s->queue_start;
+        if (x->custody == SRP_QUEUED) {
+            SRP_CHECK(is_in_queue, "entry %u is before the start of the queue", e);
+            queued_blocks += (x->size + SRP_BLOCK - 1u) / SRP_BLOCK;
+        }
         bytes += x->size;
         sorted[n++] = (uint8_t *)(uintptr_t)x->id;
     }
     SRP_CHECK(n == s->held && s->newest == before, "%u packets counted as %u", n, s->held);
+    SRP_CHECK(is_in_queue || s->queue_start == SRP_NONE, "the queue starts at no packet");
+    SRP_CHECK(queued_blocks == s->queued_blocks, "%u queued blocks", queued_blocks);
     before = SRP_NONE;
     for (uint32_t e = s->seen_oldest; e != SRP_NONE; before = e, e = s->entry[e].newer) {
         const srp_entry *x = &s->entry[e];
@@ -284,6 +292,7 @@ static inline const char *srp_check_store(const srp_store *s)
         SRP_CHECK(x->older == before && x->kind == SRP_SEEN, "order of ids, back from %u", e);
         SRP_CHECK(x->size == 0 && x->block == SRP_NONE && x->room == SRP_NONE, "id %u has a packet",
                   e);
+        SRP_CHECK(x->custody != SRP_QUEUED, "id %u is queued", e);
         SRP_CHECK(srp_store_same(s, x->id, x->content) == e, "id of %u", e);
         sorted[n++] = (uint8_t *)(uintptr_t)x->id;
     }
@@ -327,7 +336,14 @@ static inline const char *srp_check_store(const srp_store *s)
     }
     SRP_CHECK(in_chains == n, "%u of %u entries in chains", in_chains, n);
     uint32_t listed = 0;
-    srp_check_heap(s, &s->addresses, s->largest, UINT32_MAX, &listed);
+    for (uint32_t i = 0; i < SRP_POOLS; i++) {
+        const srp_pool *pool = &s->pool[i];
+        const uint32_t weight =
+            srp_check_heap(s, &s->addresses, pool->largest, UINT32_MAX, &listed);
+        SRP_CHECK(weight == pool->weight && (i < s->pools || weight == 0), "weight of pool %u", i);
+        SRP_CHECK(i >= s->pools || pool->passed == SRP_NONE || srp_store_holds(s, pool->passed),
+                  "search of pool %u", i);
+    }
     SRP_CHECK(listed == s->held, "%u of %u packets are in sound shares", listed, s->held);
 
     /* The bucket hashes that count as known. */
