@@ -1,0 +1,67 @@
+"""Opens and closes the archive's file, with one connection that writes and one that reads."""
+
+import contextlib
+import sqlite3
+import threading
+from pathlib import Path
+
+from srpnode import disk
+from srpnode.archive import files, schema
+from srpnode.archive.meta import DamageError
+from srpnode.archive.raw import RawDatabase
+
+
+class Database:
+    """Raises sqlite3.Error and OSError. Without a folder, both roles share a database in memory."""
+
+    def __init__(self, folder: Path | None, log_bytes: int) -> None:
+        self.reading_lock = threading.Lock()  # the reader holds it while it uses `reading`
+        self.is_closed = False
+        self.is_writable = not folder or files.is_writable(folder)
+        self.watch: files.Watch | None = None
+        with contextlib.ExitStack() as undo:
+            if folder:
+                self._open_files(folder / files.DATABASE, log_bytes, undo)
+            else:
+                self.writing = self.reading = schema.open_for_writing(None, log_bytes)
+            undo.pop_all()
+
+    def _open_files(self, path: Path, log_bytes: int, undo: contextlib.ExitStack) -> None:
+        with RawDatabase(path) as raw:
+            commits = [frame.number for frame in raw.frames if frame.is_commit]
+        is_new = not path.exists() or path.stat().st_size == 0
+        if is_new and commits:
+            raise DamageError("only its log is left")
+        if is_new:
+            path.touch(0o600)  # the other files inherit this mode
+            disk.sync_name(path)
+        # A last connection that may write would delete the log, which a salvage needs.
+        self.reading = undo.enter_context(contextlib.closing(schema.open_for_reading(path)))
+        self.writing = undo.enter_context(
+            contextlib.closing(schema.open_for_writing(path, log_bytes))
+        )
+        self.reading.execute("PRAGMA user_version").fetchall()  # opens the log of a new file
+        self._check_log(commits)
+        self.watch = files.Watch(path)
+
+    def _check_log(self, commits: list[int]) -> None:
+        """SQLite takes a damaged frame for the end of the log, as after a power cut.
+
+        But a power cut can tear only the last commit. The checkpoint also syncs the log, which a
+        killed process may only have written.
+        """
+        try:
+            _, frames, _ = self.writing.execute("PRAGMA wal_checkpoint").fetchone()
+        except sqlite3.OperationalError:  # the disk is full or read-only
+            return
+        if sum(number > frames for number in commits) > 1:
+            raise DamageError("its log is damaged")
+
+    def close(self) -> None:
+        """Leaves the log and its index, without which a read-only disk could not be read."""
+        with self.reading_lock:
+            self.is_closed = True
+            self.writing.close()
+            self.reading.close()
+        if self.watch:
+            self.watch.close()

@@ -1,0 +1,84 @@
+"""Deletes the events that the operator or history has removed, and keeps them from returning."""
+
+from contextlib import closing
+from itertools import islice
+from typing import NamedTuple
+
+from srpnode.archive import packets
+from srpnode.archive.clock import OVERLAP_S
+from srpnode.archive.packets import SECOND
+from srpnode.archive.store import Store
+
+ALL_ROOMS = b""
+
+
+class Purge(NamedTuple):
+    """A row of `purges`."""
+
+    cluster: bytes
+    room: bytes
+    before_s: int  # it covers the packets that have arrived earlier
+    is_told: bool  # readers that were away get a notice
+
+    def covers(self, name: bytes) -> bool:
+        cluster, room = packets.split_name(name)
+        return cluster == self.cluster and self.room in (ALL_ROOMS, room)
+
+
+def delete_some(store: Store, purge: Purge, limit: int) -> int:
+    """Returns the number of deleted packets. If that is the limit, more may be left."""
+    until_s = purge.before_s + store.settings.keep_s(purge.cluster) + OVERLAP_S
+    count = 0
+    for room in _find_rooms(store, purge, limit):
+        where = "room = ? AND place < ? ORDER BY place LIMIT ?"
+        values = room, purge.before_s * SECOND, limit - count
+        rows = store.db.execute(f"SELECT id, data FROM packets WHERE {where}", values).fetchall()
+        refused = [(short_id, until_s, packets.read_packet_id(data)) for short_id, data in rows]
+        count += store.remove(where, *values, is_loss=purge.is_told).packets
+        store.db.executemany("REPLACE INTO purged VALUES (?, ?, ?)", refused)  # in their space
+        if count == limit:
+            break
+    return count
+
+
+def _find_rooms(store: Store, purge: Purge, limit: int) -> list[int]:
+    """There may be a million rooms, so SQLite sifts them first, in one pass over the table."""
+    rows = store.db.execute(
+        "SELECT room, name FROM rooms NOT INDEXED"
+        " WHERE cluster = ? AND oldest BETWEEN 1 AND ? AND instr(name, ?)",
+        (purge.cluster, purge.before_s - 1, purge.room.rstrip(b"\0")),
+    )
+    with closing(rows):
+        return list(islice((room for room, name in rows if purge.covers(name)), limit))
+
+
+def refuse(store: Store, packet_id: bytes, until_s: int) -> None:
+    """Adopts a purged ID from another file. A member may have sent the packet again meanwhile."""
+    short_id = packets.find_range(packet_id)[0]
+    store.db.execute("REPLACE INTO purged VALUES (?, ?, ?)", (short_id, until_s, packet_id))
+    store.remove("id = ?", short_id, is_loss=False)
+
+
+def list_refused(store: Store, limit: int) -> list[bytes]:
+    """The packet IDs of the latest purges."""
+    sql = "SELECT packet_id FROM purged ORDER BY until DESC LIMIT ?"
+    return [packet_id for (packet_id,) in store.db.execute(sql, (limit,)) if len(packet_id) == 32]
+
+
+def save(store: Store, purge: Purge) -> None:
+    """Lets an unfinished purge outlast a crash."""
+    store.db.execute(
+        "INSERT INTO purges VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET before = excluded.before,"
+        " is_told = max(is_told, excluded.is_told) WHERE before < excluded.before",
+        purge,
+    )
+    store.has_saved_purges = True
+
+
+def list_saved(store: Store) -> list[Purge]:
+    return [Purge(*row) for row in store.db.execute("SELECT * FROM purges")]
+
+
+def end(store: Store, purge: Purge) -> None:
+    sql = "DELETE FROM purges WHERE cluster = ? AND room = ? AND before <= ?"
+    store.db.execute(sql, (purge.cluster, purge.room, purge.before_s))
