@@ -1,0 +1,8667 @@
+// @ts-nocheck
+// Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
+/*! From srpnode 0.20.0. SPDX-License-Identifier: Apache-2.0 */
+// Connects a Socket application to your own servers, and keeps it going through outages.
+// These are its public calls. wiring.js lists what it changes in Socket's peer.
+
+import { Buffer } from 'socket:buffer'
+import { randomBytes, sodium } from 'socket:crypto'
+import { lookup } from 'socket:dns/promises'
+import { Cache, Encryption, NAT, Packet, network, sha256 } from 'socket:network'
+
+const CORE_METHODS = ['mcast', 'ping', 'requestReflection', 'send', '_clearTimeout', '_setTimeout']
+const CAUGHT_UP_ERRORS = {
+  closed: 'The peer has closed before the room has caught up.',
+  unsupported: 'No server lists the events of a room. Update srpnode on your servers.'
+}
+
+const credentials = new WeakMap() // by peer, and by core
+const outboxes = new WeakMap() // by peer
+
+/**
+ * @typedef {object} Emitter
+ * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} on
+ * @property {(event: string, value: any, options?: object) => Promise<any>} emit
+ */
+/** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
+/** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
+/** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
+/** @typedef {string | (() => string | Promise<string>) | null | undefined} Token */
+
+/**
+ * Use this in place of `network(options)`.
+ *
+ * @param {object} options those of `network()`, or a saved state
+ * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
+ *   the output of `srpnode info --json`
+ * @param {{token?: Token, clearSignatures?: boolean | 'accept'}} [settings] `token` is for a private
+ *   server. `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
+ *   whose members have not all updated. With 'accept', they count, but we do not send them.
+ * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
+ *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
+ */
+export async function connect(options, nodes, settings) {
+  const entries = readEntries(nodes)
+  const credential = new TokenSupply(settings?.token)
+  const onCore = core => credentials.set(core, credential)
+  const { peer, core } = await startPeer(options, entries, onCore)
+  if (!core && credentials.has(peer.peer)) {
+    reuseFirstPeer(peer, options, settings?.token)
+  } else if (CORE_METHODS.every(name => core?.[name])) {
+    credentials.set(peer, credential)
+    keepConvertedKeys()
+    const { signingKeys } = /** @type {any} */ (options)
+    const signing = readSigning(signingKeys, settings?.clearSignatures)
+    const given = { signing, hasState: 'data' in options }
+    const { outbox } = attachParts(peer, core, entries, credential, given)
+    outboxes.set(peer, outbox)
+  } else {
+    warnOnce('failover is off. Use Socket 0.5.4 or 0.6.0-rc.8, and do not call network() yourself.')
+  }
+  return peer
+}
+
+/**
+ * Presents another token to the servers at once, for example after a login.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @param {Token} token as for `connect()`, or null to go on without one
+ */
+export function setToken(peer, token) {
+  const credential = credentials.get(peer) ?? credentials.get(peer?.peer)
+  if (!credential) throw new TypeError('setToken() needs the peer that `await connect()` returns')
+  outboxes.get(peer)?.endSession()
+  credential.use(token, 'end')
+  credential.renewIfDue(false)
+}
+
+/**
+ * Waits until a message has arrived. It keeps waiting through an outage.
+ *
+ * @param {Peer | object} subject The result of an `emit()` stands for that message. The result of
+ *   `connect()` stands for all events that the program has emitted so far.
+ * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
+ *   `unconfirmed` if an event had to be given up, with `expired` if the ttl of the one event has
+ *   passed, and with `closed` if the peer closes first. For a direct message, it resolves when the
+ *   member has it. It rejects with `undelivered` if the message had to be given up, and with
+ *   `unconfirmable` if it went out only once.
+ */
+export async function sent(subject) {
+  await awaitSending(subject)
+}
+
+/**
+ * Counts the events that wait on this device for a server.
+ *
+ * @param {Peer} peer the result of `connect()`
+ * @returns {Promise<{own: number, others: Map<string, number>}>} `others` has the events that leave
+ *   only when another user logs in, by the subject of that user's token.
+ */
+export async function unsent(peer) {
+  const outbox = outboxes.get(peer)
+  if (!outbox) throw new TypeError('unsent() needs the peer that `await connect()` returns')
+  return outbox.countUnsent()
+}
+
+/**
+ * Waits until the room's handlers have got every event that a server holds at the time of the
+ * call. It keeps waiting while the device is offline, or no server responds and admits it.
+ *
+ * @param {Room} room the result of `subcluster()`, with its handlers added
+ * @returns {Promise<void>} rejects with the code `closed` if the peer closes first, and with
+ *   `unsupported` if all servers are too old, or are not srpnode
+ */
+export async function caughtUp(room) {
+  const catchUp = catchUps.get(room)
+  if (!catchUp) throw new TypeError('caughtUp() needs the room that `await subcluster()` returns')
+  const code = await catchUp.awaitEnd(room.subclusterId)
+  if (code !== 'complete') throw Object.assign(new Error(CAUGHT_UP_ERRORS[code]), { code })
+}
+
+/**
+ * Call this right after `subcluster()`.
+ *
+ * @param {Room} room
+ * @returns {Map<string, Member>} everybody who has fired `#join`, by peer ID. Unlike `room.peers`,
+ *   it keeps those who have left.
+ */
+export function watchMembers(room) {
+  const members = new Map()
+  room.on('#join', member => members.set(member.peerId, member))
+  return members
+}
+
+/**
+ * 0.5.4 creates only one peer in a page, and returns it again.
+ * @type {(peer: Bus, options: any, token: Token) => void}
+ */
+function reuseFirstPeer(peer, options, token) {
+  if ((options.config ?? options).peerId !== peer.peerId) {
+    warnOnce('Socket 0.5.4 keeps its first peer ID. Reload the page to use another one.')
+  }
+  if (!token) return
+  // This call may be a mere repetition, so it must not end the user's access.
+  const credential = credentials.get(peer.peer)
+  credential.offer(token)
+  credential.renewIfDue(false)
+}
+
+// --- base/ages.js ---
+// Tells for how long we have held an event, also if the device's clock was set back meanwhile.
+//
+// The peer's cache and the storage need times of `Date.now()`. So we note how far the clock had
+// been set back when each time was taken. For a time of an earlier start, that counts as zero.
+
+const DOUBTFUL_MS = 1000 // a time that is further ahead precedes a step that we have not seen
+
+/** @type {WeakMap<object, number>} */
+const setBacksMs = new WeakMap()
+
+/** @param {object} held a packet or an event that gets its time now */
+function startAge(held) {
+  setBacksMs.set(held, steadyMs() - Date.now())
+}
+
+/** @type {(held: object, sinceMs: number) => number} `Infinity` if the age cannot be known */
+function measureAgeMs(held, sinceMs) {
+  const ageMs = steadyMs() - (setBacksMs.get(held) ?? 0) - sinceMs
+  return ageMs < -DOUBTFUL_MS ? Infinity : ageMs
+}
+
+// --- base/base.js ---
+// What all parts share.
+
+const TICK_MS = 1000
+const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const TYPE_AT = 4 // in a datagram
+const PING = 1
+const PONG = 2
+const INTRO = 3
+const JOIN = 4
+const PUBLISH = 5
+const STREAM = 6
+const SYNC = 7
+
+const warnings = new Set()
+let latestMs = 0
+let setBackMs = 0
+
+/**
+ * Returns a time for our own pauses, which never goes back. Unlike `performance.now()`, it advances
+ * during a sleep on every system. The peer's times, such as `lastUpdate`, follow `Date.now()`.
+ * @returns {number}
+ */
+function steadyMs() {
+  const wallMs = Date.now()
+  setBackMs += Math.max(0, latestMs - wallMs)
+  latestMs = wallMs
+  return wallMs + setBackMs
+}
+
+/** @returns {boolean} */
+function isOnline() {
+  return globalThis.navigator?.onLine !== false
+}
+
+/** @type {<T extends Endpoint>(list: T[], at: Endpoint) => T | undefined} */
+function findAt(list, { address, port }) {
+  return list.find(each => each.address === address && each.port === port)
+}
+
+/** @type {(core: Core, fields: Decoded) => Uint8Array | undefined} the room's private key */
+function findRoomKey({ encryption }, { subclusterId }) {
+  return encryption.keys[Buffer.from(subclusterId).toString('base64')]?.privateKey
+}
+
+/** @type {(ping: {message: any}) => boolean} for the fields of a ping */
+function isHeartbeat({ message }) {
+  return Boolean(message.natType) && !message.isConnection
+}
+
+/** @type {(at: Endpoint) => string} */
+function endpointOf({ address, port }) {
+  return `${address}:${port}`
+}
+
+/** @type {<T>(items: T[], size: number) => T[][]} the last part may be smaller */
+function splitInto(items, size) {
+  const length = Math.ceil(items.length / size)
+  return Array.from({ length }, (_, part) => items.slice(part * size, (part + 1) * size))
+}
+
+/**
+ * Makes an item the newest of a map, and drops the oldest one if the map is over its limit.
+ * @type {<K, V>(map: Map<K, V>, key: K, value: V, limit: number) => void}
+ */
+function setNewest(map, key, value, limit) {
+  map.delete(key)
+  map.set(key, value)
+  if (map.size > limit) map.delete(map.keys().next().value)
+}
+
+/**
+ * Replaces a method. A call runs the first wrapper, which gets the next one before the arguments.
+ * The last wrapper gets the method itself.
+ * @type {<T>(owner: T, name: keyof T, ...wrappers: Wrapper[]) => void}
+ */
+function wrap(owner, name, ...wrappers) {
+  const method = /** @type {any} */ (owner[name])?.bind(owner)
+  owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
+}
+
+/** @type {(core: Core) => Promise<void>} */
+function waitOneTick(core) {
+  return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
+}
+
+/**
+ * Runs the checks until the peer closes. One that returns a promise delays the others.
+ * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
+ */
+async function runEachTick(core, checks) {
+  for (; !core.closing; await waitOneTick(core)) {
+    for (const check of checks) {
+      try {
+        await check()
+      } catch (error) {
+        warnOnce('a check of the servers failed, and will be repeated.', error)
+      }
+    }
+  }
+}
+
+/** @type {(text: string, ...details: unknown[]) => void} */
+function warnOnce(text, ...details) {
+  if (!warnings.has(text)) console.warn(`socket-relay.js: ${text}`, ...details)
+  warnings.add(text)
+}
+
+/**
+ * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
+ * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ */
+async function reportError(core, text, fields) {
+  warnOnce(text)
+  core.onError(Object.assign(new Error(text), fields))
+}
+
+// --- base/items.js ---
+// Reads and writes localStorage, which may be missing, forbidden or full.
+
+/** @type {<T>(action: (storage: Storage) => T) => T | undefined} undefined if it fails */
+function useStorage(action) {
+  try {
+    return action(globalThis.localStorage)
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(key: string, text: string) => boolean} whether it has worked */
+function writeItem(key, text) {
+  const hasWorked = useStorage(storage => {
+    storage.setItem(key, text)
+    return true
+  })
+  return hasWorked ?? false
+}
+
+/** @param {string} key */
+function removeItem(key) {
+  useStorage(storage => storage.removeItem(key))
+}
+
+/** @type {(key: string) => string | undefined} */
+function readItem(key) {
+  return useStorage(storage => storage.getItem(key)) ?? undefined
+}
+
+/** @type {(prefix: string) => string[]} */
+function listKeys(prefix) {
+  const list = storage => Array.from({ length: storage.length }, (_, at) => storage.key(at))
+  return (useStorage(list) ?? []).filter(key => key?.startsWith(prefix))
+}
+
+// --- base/saved.js ---
+// What we add to the peer's saved state.
+
+const SHORT_ID_DIGITS = 12
+
+/** @type {(packet: Decoded) => string} */
+function shortenId(packet) {
+  return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * The value goes into `config`, because the peer restores no further key of a state.
+ * @type {(core: Core, key: string, read: () => unknown) => void}
+ */
+function addToSavedState(core, key, read) {
+  Object.defineProperty(core.config, key, { enumerable: true, configurable: true, get: read })
+}
+
+// --- servers/discovery.js ---
+// Repeats a NAT discovery that hangs, and reports a start that cannot succeed.
+
+const DISCOVERY_TICKS = 4 // a NAT discovery normally takes one second
+const OFFLINE_TICKS = 30 // after that long without a response, fewer pings spare the battery
+const OFFLINE_PING_TICKS = 4
+const UNREACHABLE_TICKS = 15
+const PAUSED = 'paused'
+const UNREACHABLE_CAUSES =
+  'Check that the server runs, that its firewall admits both UDP ports, that this network has ' +
+  'IPv4 and allows UDP, and that the server has not blocked this address. It keeps trying.'
+const LATER_WINDOW_CAUSE =
+  'On Linux, the Socket runtime gives UDP only to its first window, so call connect() there. ' +
+  'On other systems, the cause is the server or the network.'
+
+/** @type {(core: Core, entries: Entry[]) => void} */
+function superviseDiscovery(core, entries) {
+  let discoveryTicks = 0
+  const check = async () => {
+    skipEntries(entries, entry => isSilent(core, entry))
+    discoveryTicks = isDiscovering(core) ? discoveryTicks + 1 : 0
+    if (discoveryTicks <= DISCOVERY_TICKS) return
+    await repeatDiscovery(core, entries)
+    discoveryTicks = 1 // the new attempt has begun
+  }
+  runEachTick(core, [check])
+}
+
+/** @type {(core: Core, entries: Entry[]) => Wrapper} */
+function correctDiscovery(core, entries) {
+  // A relayed partner is out of reach, or has a server's endpoint. Two reflections from that
+  // endpoint would hide a symmetric NAT.
+  const canReflect = other => other.indexed || !(other.proxy || findAt(entries, other))
+  return requestReflection => {
+    // A peer that knows its NAT type drops the second step if it has just heard from anybody.
+    if (core.reflectionStage && !core.reflectionId) core.lastUpdate = 0
+    const { peers } = core
+    core.peers = peers.filter(canReflect)
+    const request = requestReflection() // it chooses before it first waits
+    core.peers = peers
+    return request
+  }
+}
+
+/**
+ * A router with two lines shows each entry another address. The peer would wait for a match.
+ * @type {(core: Core, pong: Decoded) => void}
+ */
+function acceptReflection(core, { message }) {
+  const isAwaited = message.isReflection && message.reflectionId === core.reflectionId
+  if (isAwaited) core.address = message.address
+}
+
+/**
+ * A NAT discovery hangs if the entry that it probes has died, and in 0.5.4 if a pong is lost.
+ * @type {(core: Core, entries: Entry[]) => Promise<void>}
+ */
+async function repeatDiscovery(core, entries) {
+  // Any ID stops the peer's own attempts, which multiply while no entry responds.
+  core.reflectionId = PAUSED
+  core.reflectionStage = 0
+  core._clearTimeout(core.reflectionFirstReponderTimeout) // Socket spells it this way
+
+  // 0.5.4 pings its entries only once, so it would miss a network that comes up late.
+  let askedMs = Date.now()
+  const isDead = entry => entry.lastUpdate < askedMs
+  let ticks = 0
+  do {
+    askedMs = Math.min(askedMs, Date.now()) // the clock may be set back meanwhile
+    if (ticks < OFFLINE_TICKS || ticks % OFFLINE_PING_TICKS === 0) {
+      for (const entry of entries) entry.ping(core)
+    }
+    await waitOneTick(core)
+    ticks += 1
+    const hasSucceeded = core.reflectionId !== PAUSED
+    if (hasSucceeded || core.closing) return
+  } while (!canSpare(entries, isDead))
+  skipEntries(entries, isDead)
+  startDiscovery(core)
+}
+
+/**
+ * Discovers the NAT of a new network. The program has been ready all along, so `#ready` does not
+ * fire. A discovery that the peer has begun itself, as after a sleep, goes on unchanged.
+ * @param {Core} core
+ */
+function discoverAgain(core) {
+  if (isDiscovering(core)) return
+  const { onReady } = core
+  core.onReady = () => (core.onReady = onReady)
+  startDiscovery(core)
+}
+
+/** @type {(core: Core) => boolean} */
+function isDiscovering(core) {
+  return Boolean(!core.natType || core.reflectionId || core.reflectionStage)
+}
+
+/** @param {Core} core */
+function startDiscovery(core) {
+  // The discovery needs one entry that it has never probed.
+  for (const other of core.peers) other.probed = 0
+  core.reflectionId = null
+  core.lastUpdate = 0
+  core.requestReflection()
+}
+
+/**
+ * Returns a check that fires `#error` once if the peer never becomes ready.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function reportFailedStart(core, entries) {
+  let isDone = false
+  let onlineTicks = 0
+  return () => {
+    isDone ||= Boolean(core.isReady)
+    const isExplained = entries.some(entry => entry.verdict.refusal === 'quota')
+    onlineTicks = isOnline() && !isExplained ? onlineTicks + 1 : 0
+    if (isDone || onlineTicks <= UNREACHABLE_TICKS) return
+    isDone = true
+    const faults = new Set(entries.filter(entry => isSilent(core, entry)).map(describeSilence))
+    const found = [...faults].join(', ') || 'NAT discovery does not finish'
+    const isLaterWindow = globalThis.__args?.index > 0
+    const causes = isLaterWindow
+      ? `${LATER_WINDOW_CAUSE} ${UNREACHABLE_CAUSES}`
+      : UNREACHABLE_CAUSES
+    const text = `the program cannot start (unreachable): ${found}. ${causes}`
+    reportError(core, text, { code: 'unreachable' })
+  }
+}
+
+/** @type {(entry: Entry) => string} */
+function describeSilence({ address, host, port, resolvedAddress }) {
+  const tried = address ?? resolvedAddress
+  if (!tried) return `${host} does not resolve`
+  return host ? `${host} (${tried}:${port}) is silent` : `${tried}:${port} is silent`
+}
+
+// --- servers/entry.js ---
+// What we know of each identity of the servers.
+
+const DEFAULT_PORTS = [3511, 3512]
+const UNRESTRICTED = 31 // the NAT type of a server
+const CHALLENGE_BYTES = 6
+const IPV4 = /^\d+\.\d+\.\d+\.\d+$/
+
+/**
+ * @param {unknown} nodes as for `connect()`
+ * @returns {Entry[]}
+ */
+function readEntries(nodes) {
+  const listPorts = address => DEFAULT_PORTS.map(port => ({ address, port }))
+  const listed = [nodes].flat().flatMap(node => (typeof node === 'string' ? listPorts(node) : node))
+  if (listed.length < DISCOVERY_ENTRIES) {
+    throw new TypeError(
+      "connect() needs a server's name, or two entries or more: pass all of `srpnode info --json`"
+    )
+  }
+  const entries = listed.map(node => new Entry(node))
+  const labels = new Set()
+  for (const { address, host, port } of entries) {
+    const label = `${address ?? host}:${port}`
+    const isValid = /^[^\s:/]+$/.test(address ?? host ?? '') && Number.isInteger(port) && port > 0
+    if (!isValid) warnOnce(`the entry ${label} needs a name or an IPv4 address, and a port number.`)
+    else if (labels.has(label)) warnOnce(`the entry ${label} is listed twice, but counts once.`)
+    labels.add(label)
+  }
+  return entries
+}
+
+/** @returns {string} */
+function makeChallenge() {
+  return randomBytes(CHALLENGE_BYTES).toString('hex')
+}
+
+/**
+ * One identity of a server, as an item of `core.peers`. Only a pong that echoes our random
+ * challenge changes its peer ID or its address. Private fields stay out of the saved state.
+ */
+class Entry {
+  #shipped
+  #address
+  #formerAddress
+  #resolvedAddress
+  #challenge = makeChallenge()
+  #verdict = new Verdict()
+
+  /** @param {any} node */
+  constructor(node) {
+    const given = typeof node?.address === 'string' ? node.address : undefined
+    const address = IPV4.test(given) ? given : undefined
+    this.#shipped = { address, peerId: node?.peerId }
+    this.#address = address
+
+    // An entry without `clusters` causes a TypeError.
+    Object.assign(this, { indexed: true }, node, { clusters: {} })
+    this.skipUntilHeard()
+    this.peerId = node?.peerId ?? ''
+    this.port = node?.port
+    /** @type {string | undefined} the server's name in the DNS */
+    this.host = given && !address ? given : node?.host
+    /** @type {string} undefined until a server has responded at the entry's name */
+    this.address = address
+    const natType = node?.natType || UNRESTRICTED
+    const fixed = { port: this.port, natType, proxy: undefined, socket: undefined }
+    for (const [key, value] of Object.entries(fixed)) {
+      Object.defineProperty(this, key, { get: () => value, set() {} })
+    }
+    Object.defineProperty(this, 'address', { get: () => this.#address, set() {} })
+    if (!this.peerId) this.#verdict.doubt()
+  }
+
+  get verdict() {
+    return this.#verdict
+  }
+
+  /** @returns {string | undefined} */
+  get shippedAddress() {
+    return this.#shipped.address
+  }
+
+  /** @param {string | undefined} address what the resolver has last answered */
+  set resolvedAddress(address) {
+    this.#resolvedAddress = address
+  }
+
+  get resolvedAddress() {
+    return this.#resolvedAddress
+  }
+
+  /** The other addresses at which the server may be. */
+  get candidates() {
+    const addresses = new Set([this.#shipped.address, this.#resolvedAddress])
+    return [...addresses].filter(address => address && address !== this.#address)
+  }
+
+  /** @param {string} peerId */
+  isAsShipped(peerId) {
+    return peerId === this.#shipped.peerId && this.#address === this.#shipped.address
+  }
+
+  /** @param {Endpoint} endpoint */
+  hasBeenAt({ address, port }) {
+    return port === this.port && [this.#address, this.#formerAddress].includes(address)
+  }
+
+  /** @param {Decoded} pong */
+  isEchoedIn(pong) {
+    const echo = showsQuota(pong) ? String(pong.usr3) : pong.message.reflectionId
+    return echo === this.#challenge
+  }
+
+  /**
+   * A server that has not admitted us responds to a ping by asking for the token. One that has used
+   * up its quota responds only to a ping with a `pingId`.
+   * @param {Core} core
+   * @param {string} [address]
+   */
+  ping(core, address = this.#address) {
+    const message = { reflectionId: this.#challenge, pingId: this.#challenge }
+    if (address) core.ping({ ...this, address }, false, { message })
+  }
+
+  /**
+   * The peer neither probes such an entry nor sends it joins and events, and we count it as silent.
+   * That suits an entry that has never responded, seems dead, or has used up its quota.
+   */
+  skipUntilHeard() {
+    this.lastUpdate = 0
+  }
+
+  /** @param {string} address */
+  moveTo(address) {
+    this.#formerAddress = this.#address
+    this.#address = address
+    this.lastUpdate = Date.now()
+    this.#verdict.reset()
+  }
+
+  /** @param {Decoded} pong */
+  readPong(pong) {
+    const isEchoed = this.isEchoedIn(pong)
+    // A server that is installed again has new IDs. The peer would not use it as a relay.
+    if (isEchoed) this.peerId = pong.message.responderPeerId
+    if (pong.message.responderPeerId !== this.peerId) this.#verdict.doubt()
+    this.#verdict.readPong(pong, isEchoed)
+    if (isEchoed && showsQuota(pong)) this.skipUntilHeard() // it responds to nothing else
+  }
+}
+
+// --- servers/line.js ---
+// Judges whether our line loses so many datagrams that a server's two copies of an event may fail.
+//
+// Each loss adds to a score, and each datagram that arrives takes one point off. So the score rises
+// if more than one in LOSS_POINTS is lost. A new line counts as lossy until it has shown otherwise.
+
+const LOSS_POINTS = 16
+const FIRST_POINTS = 24
+const POINTS_MAX = 64
+
+class Line {
+  #points = FIRST_POINTS
+
+  /** A single loss does not make a good line lossy. */
+  get isLossy() {
+    return this.#points > LOSS_POINTS
+  }
+
+  /** @param {boolean} hasArrived of a datagram that we have expected from a server */
+  note(hasArrived) {
+    const points = this.#points + (hasArrived ? -1 : LOSS_POINTS)
+    this.#points = Math.min(Math.max(points, 0), POINTS_MAX)
+  }
+}
+
+// --- servers/names.js ---
+// Follows the servers that have a name to their current addresses.
+
+const SHIPPED_WAIT_MS = 3000 // a shipped address has this long to respond before a lookup
+const SEARCH_MAX_MS = 15_000
+const SPARE_SEARCH_MAX_MS = 60_000 // while any entry serves us
+const BLOCKED_ANSWER = '0.0.0.0' // of a filtering resolver
+
+/**
+ * An answer of the resolver is only a candidate. An entry moves when its server responds there.
+ * @type {(core: Core, entries: Entry[], pong: Decoded, from: Endpoint) => void}
+ */
+function moveEntry(core, entries, pong, { address, port }) {
+  const isCandidate = each => each.port === port && each.candidates.includes(address)
+  const entry = entries.find(each => isCandidate(each) && each.isEchoedIn(pong))
+  if (!entry) return
+  // A false host still knows our challenge, so it could otherwise reclaim the entry at any time.
+  if (address !== entry.shippedAddress && !needsLookup(core, entry)) return
+  // The peer credits a datagram to the first item with its source, which must not be a member.
+  if (!entry.address) core.peers.unshift(entry)
+  entry.moveTo(address)
+}
+
+/**
+ * Each name has a loop of its own, because a lookup can take many seconds.
+ * @type {(core: Core, entries: Entry[]) => void}
+ */
+function followNames(core, entries) {
+  for (const name of new Set(entries.map(entry => entry.host).filter(Boolean))) {
+    runEachTick(core, [searchName(core, entries, name)])
+  }
+}
+
+/**
+ * Returns a check that looks for the server with growing pauses, while its entries are lost or
+ * have left their shipped address.
+ * @type {(core: Core, entries: Entry[], name: string) => () => Promise<void>}
+ */
+function searchName(core, entries, name) {
+  const named = entries.filter(entry => entry.host === name)
+  const firstPauseMs = named.every(entry => entry.shippedAddress) ? SHIPPED_WAIT_MS : 0
+  const isAway = entry => entry.shippedAddress && entry.address !== entry.shippedAddress
+  let pauseMs = firstPauseMs
+  let sinceMs = steadyMs()
+
+  return async () => {
+    const sought = named.filter(entry => needsLookup(core, entry) || isAway(entry))
+    if (sought.length === 0 || !isOnline()) {
+      pauseMs = firstPauseMs
+      sinceMs = steadyMs()
+      return
+    }
+    pauseMs = Math.min(pauseMs, findLive(core, entries) ? SPARE_SEARCH_MAX_MS : SEARCH_MAX_MS)
+    if (steadyMs() < sinceMs + pauseMs) return
+    if (sought.some(entry => needsLookup(core, entry))) await resolveName(name, named)
+    for (const entry of sought) {
+      for (const address of entry.candidates) entry.ping(core, address)
+    }
+    pauseMs = Math.max(2 * pauseMs, TICK_MS)
+    sinceMs = steadyMs()
+  }
+}
+
+/**
+ * A refusal at an address from the resolver may be the result of a false answer.
+ * @type {(core: Core, entry: Entry) => boolean}
+ */
+function needsLookup(core, entry) {
+  return entry.address === entry.shippedAddress ? isSilent(core, entry) : isLost(core, entry)
+}
+
+/**
+ * The runtime reports all failures alike. The last answer stays a candidate after one.
+ * @type {(name: string, named: Entry[]) => Promise<void>}
+ */
+async function resolveName(name, named) {
+  const answer = await lookup(name, { family: 4 }).catch(() => null)
+  if (!answer || answer.address === BLOCKED_ANSWER) return
+  for (const entry of named) entry.resolvedAddress = answer.address
+}
+
+// --- servers/outages.js ---
+// Notices an outage, so that the program joins its rooms again as soon as a server responds.
+
+/**
+ * Returns a check that puts the verdicts in doubt. The joins that follow also fetch missed events.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function noticeOutages(core, entries) {
+  let wasOnline = isOnline()
+  let wereSilent = false
+  return () => {
+    const hasReturned = isOnline() && !wasOnline
+    const areSilent = Boolean(core.natType) && entries.every(entry => isSilent(core, entry))
+    if (hasReturned || (areSilent && !wereSilent)) for (const each of entries) each.verdict.doubt()
+    // The peer does this after a long silence, but not once our pings have been answered.
+    if (hasReturned) core.requestReflection()
+    wasOnline = isOnline()
+    wereSilent = areSilent
+  }
+}
+
+// --- servers/polls.js ---
+// Encodes the polls of a room's members, and decodes the rosters. core/meeting/roster.pxd has the
+// format.
+
+const POLL_TOKEN_BYTES = 4
+const ROOMS_PER_POLL = 31
+const IDS_PER_LOOKUP = 10
+const POLL_LABEL = 20 // in `usr1`
+const ROSTERS_LABEL = 21
+const SHORT_PEER_ID_BYTES = 3
+const RECORD_BYTES = 6
+const TOO_LARGE = 254 // in place of the number of members
+const NO_MEMBER = 255
+const HARD_NAT = 0x80
+
+/** @type {(peerId: string) => string} how a roster names the peer */
+function shortenPeerId(peerId) {
+  return peerId.slice(0, 2 * SHORT_PEER_ID_BYTES).toLowerCase()
+}
+
+/** @type {(rooms: RoomIds[], token: string, cookie: number) => Promise<Uint8Array>} of one cluster */
+function encodePoll(rooms, token, cookie) {
+  const head = Buffer.from(token + cookie.toString(16).padStart(8, '0'), 'hex')
+  const message = Buffer.concat([head, ...rooms.map(each => Buffer.from(each.subclusterId))])
+  const label = [POLL_LABEL] // an unset packet ID would become a hash of 32 bytes
+  const { clusterId } = rooms[0]
+  return Packet.encode(new Packet({ type: SYNC, clusterId, packetId: label, usr1: label, message }))
+}
+
+/** @type {(join: Decoded, shortIds: string[]) => Promise<Uint8Array>} for these members only */
+function encodeLookup(join, shortIds) {
+  const digits = shortIds.join('').padEnd(2 * SHORT_PEER_ID_BYTES * IDS_PER_LOOKUP, shortIds[0])
+  return Packet.encode({ ...join, hops: 1, usr4: Buffer.from(digits, 'hex') })
+}
+
+/** @type {(sync: Decoded) => boolean} */
+function isRosters({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === ROSTERS_LABEL
+}
+
+/** @type {(sync: Decoded) => {token: string, rosters: Map<number, Roster>}} by position in the poll */
+function decodeRosters({ message }) {
+  const readShortId = at => message.toString('hex', at, at + SHORT_PEER_ID_BYTES)
+  const links = new Set()
+  const rosters = new Map()
+  let at = POLL_TOKEN_BYTES + 1
+  for (let left = message[POLL_TOKEN_BYTES]; left > 0; left--, at += SHORT_PEER_ID_BYTES) {
+    links.add(readShortId(at))
+  }
+  while (at + RECORD_BYTES <= message.length) {
+    const count = message[at + 1]
+    const members = new Map()
+    const digest = message.toString('hex', at + 2, at + RECORD_BYTES)
+    const [isJoined, isWhole] = [count !== NO_MEMBER, count < TOO_LARGE]
+    rosters.set(message[at], { isJoined, isWhole, digest, members, links })
+    at += RECORD_BYTES
+    for (let left = isWhole ? count : 0; left > 0; left--, at += SHORT_PEER_ID_BYTES + 1) {
+      const state = message[at + SHORT_PEER_ID_BYTES]
+      members.set(readShortId(at), { silentS: state & ~HARD_NAT, isHard: state >= HARD_NAT })
+    }
+  }
+  return { token: message.toString('hex', 0, POLL_TOKEN_BYTES), rosters }
+}
+
+// --- servers/relays.js ---
+// Knows which servers can relay to each member. Each identity of a server relays only to its own
+// peers, and a member's program may name other servers than ours.
+
+const LINKED_SERVERS = 16
+const SIGN_HEARTBEATS = 2 // a server takes only every second join
+
+class Relays {
+  #core
+  #entries
+  #linked = new Map() // by endpoint: the servers that are no entries, but whose joins one passes on
+  #signs = new Map() // by peer ID: when each server last named it, or relayed its message
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    const entry = findAt(this.#entries, from)
+    const linked = this.findLinked(from)
+    if (linked) linked.lastUpdate = Date.now()
+    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
+    const server = entry ?? linked
+    if (server && packet.type === INTRO) this.addSign(packet.message?.requesterPeerId, server)
+    if (server && packet.type === STREAM) this.addSign(packet.usr4.toString('hex'), server)
+  }
+
+  /**
+   * A member without a NAT also names itself as a rendezvous peer, but is no server.
+   * @type {(at: Endpoint) => Partner | undefined}
+   */
+  findLinked(at) {
+    const server = this.#linked.get(endpointOf(at))
+    const listed = server && this.#core.getPeer(server.peerId)
+    return listed && isMemberOfRoom(listed) ? undefined : server
+  }
+
+  /**
+   * Returns the given relay, unless only another server is known to reach the member.
+   * @type {(peerId: string, relay: Partner) => Partner}
+   */
+  choose(peerId, relay) {
+    const known = [...this.#readSigns(peerId).keys()].filter(each => !isLost(this.#core, each))
+    return known.includes(relay) ? relay : (known[0] ?? relay)
+  }
+
+  /** @returns {Partner[]} */
+  listLinked() {
+    return [...this.#linked.values()].filter(each => this.findLinked(each))
+  }
+
+  /** After a move, only the servers that we hear from again know our endpoint. */
+  forgetSigns() {
+    this.#signs.clear()
+  }
+
+  /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
+  #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
+    const isValid = typeof address === 'string' && Number.isInteger(port)
+    if (!isValid || findAt(this.#entries, { address, port })) return
+    const key = endpointOf({ address, port })
+    const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
+    server.peerId = peerId
+    setNewest(this.#linked, key, server, LINKED_SERVERS)
+  }
+
+  /** @type {(peerId: string, server: Partner) => void} */
+  addSign(peerId, server) {
+    const signs = this.#readSigns(peerId).set(server, steadyMs())
+    setNewest(this.#signs, peerId, signs, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Map<Partner, number>} only the recent ones */
+  #readSigns(peerId) {
+    const sinceMs = steadyMs() - SIGN_HEARTBEATS * this.#core.config.keepalive
+    return new Map([...(this.#signs.get(peerId) ?? [])].filter(([, atMs]) => atMs >= sinceMs))
+  }
+}
+
+// --- servers/rosters.js ---
+// Asks each entry who is in our rooms. One poll covers many rooms, and renews our memberships.
+
+const POLL_TIMEOUT_MS = 750
+
+class Rosters {
+  line = new Line()
+  #core
+  #entries
+  /** @type {Map<Entry, number>} */
+  #cookies = new Map()
+  /** @type {Map<Entry, Map<string, Roster>>} by room */
+  #rosters = new Map()
+  /** @type {Map<string, (rosters: Map<number, Roster>) => void>} by the token of an open poll */
+  #readers = new Map()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    if (pong.message.rejected === undefined) this.#cookies.set(entry, pong.clock)
+  }
+
+  /** @returns {Entry[]} */
+  listPolled() {
+    const takesPolls = entry => entry.verdict.features & TAKES_POLLS && this.#cookies.has(entry)
+    return this.#entries.filter(entry => takesPolls(entry) && !isLost(this.#core, entry))
+  }
+
+  /** @type {(entry: Entry, room: RoomIds) => Roster | undefined} from the last poll */
+  find(entry, room) {
+    return this.#rosters.get(entry)?.get(keyOfRoom(room))
+  }
+
+  /**
+   * A poll shows that an entry responds, so the identities of a server take turns to get the ping.
+   * Each pong still shows our endpoint, and brings a cookie that outlasts two heartbeats.
+   * @type {Wrapper}
+   */
+  skipSparePings = async (ping, to, withRetry, fields, socket) => {
+    const isSpare = isHeartbeat(fields) && to === this.#findResting(to?.address)
+    if (!isSpare || !to) return ping(to, withRetry, fields, socket)
+  }
+
+  /** @type {(address: string) => Entry | undefined} the identity with the newest pong */
+  #findResting(address) {
+    const siblings = this.#entries.filter(each => each.address === address)
+    const isSound = each => this.#rosters.get(each)?.size > 0 && each.verdict.isAdmitted
+    if (siblings.length < 2 || !siblings.every(isSound) || this.line.isLossy) return undefined
+    const [newest] = siblings.sort((a, b) => b.verdict.lastPongMs - a.verdict.lastPongMs)
+    const ageMs = steadyMs() - newest.verdict.lastPongMs
+    return ageMs < this.#core.config.keepalive + POLL_TIMEOUT_MS ? newest : undefined
+  }
+
+  forget() {
+    this.#rosters.clear()
+  }
+
+  /** Resolves when each entry has responded, or has failed twice. It then has no rosters. */
+  async refresh() {
+    const polled = isOnline() && this.#core.natType ? this.listPolled() : []
+    for (const entry of this.#entries) if (!polled.includes(entry)) this.#rosters.delete(entry)
+    await Promise.all(polled.map(entry => this.#refreshAt(entry)))
+  }
+
+  /** @param {Entry} entry */
+  async #refreshAt(entry) {
+    const rosters = new Map()
+    const polls = listPolls(this.#core)
+    const pollTwice = async rooms => {
+      const isAnswered = await this.#poll(entry, rooms, rosters)
+      this.line.note(isAnswered)
+      if (isAnswered || this.#core.closing) return
+      // It may have restarted, or we may have moved.
+      if (rooms === polls[0]) this.#core.ping(entry, false, { message: {} })
+      await this.#poll(entry, rooms, rosters)
+    }
+    await Promise.all(polls.map(pollTwice))
+    this.#rosters.set(entry, rosters)
+  }
+
+  /**
+   * Adds the response to `found`, and resolves with whether it covers all the rooms.
+   * @type {(entry: Entry, rooms: RoomIds[], found: Map<string, Roster>) => Promise<boolean>}
+   */
+  async #poll(entry, rooms, found) {
+    const token = randomBytes(POLL_TOKEN_BYTES).toString('hex')
+    const keys = rooms.map(keyOfRoom)
+    const data = await encodePoll(rooms, token, this.#cookies.get(entry))
+    let timer
+    const isAnswered = await new Promise(resolve => {
+      timer = this.#core._setTimeout(() => resolve(false), POLL_TIMEOUT_MS)
+      this.#readers.set(token, rosters => {
+        for (const [position, roster] of rosters) found.set(keys[position], roster)
+        if (keys.every(key => found.has(key))) resolve(true)
+      })
+      this.#core.send(data, entry.port, entry.address)
+    })
+    this.#core._clearTimeout(timer)
+    this.#readers.delete(token)
+    return isAnswered
+  }
+
+  /** @type {Wrapper} */
+  takeRosters = async (onSync, packet, port, address) => {
+    if (!isRosters(packet)) return onSync(packet, port, address)
+    if (!findAt(this.#entries, { address, port })) return
+    const { token, rosters } = decodeRosters(packet)
+    // It replaces a pong, without which the peer would discover its NAT anew.
+    if (this.#readers.has(token)) this.#core.lastUpdate = Date.now()
+    this.#readers.get(token)?.(rosters)
+  }
+}
+
+/** @type {(room: RoomIds) => string} */
+function keyOfRoom({ clusterId, subclusterId }) {
+  return [clusterId, subclusterId].map(id => Buffer.from(id).toString('base64')).join(' ')
+}
+
+/** @type {(core: Core) => RoomIds[][]} the rooms of each poll */
+function listPolls({ clusters }) {
+  const decode = id => Buffer.from(id, 'base64')
+  return Object.entries(clusters).flatMap(([cluster, rooms]) => {
+    const toIds = room => ({ clusterId: decode(cluster), subclusterId: decode(room) })
+    return splitInto(Object.keys(rooms).map(toIds), ROOMS_PER_POLL)
+  })
+}
+
+// --- servers/servers.js ---
+// Finds the entries that respond.
+
+const DISCOVERY_ENTRIES = 2
+const GRACE_MS = 10_000 // how long the reply to a heartbeat may be overdue
+const PROBE_TICKS = 3
+const NO_CLUSTER = 'AA==' // what a server's connection ping names
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isSilent(core, other) {
+  return Date.now() - other.lastUpdate > core.config.keepalive + GRACE_MS
+}
+
+/** @type {(core: Core, other: Partner) => boolean} */
+function isLost(core, other) {
+  return isSilent(core, other) || Boolean(other.verdict?.refusesAll)
+}
+
+/**
+ * rc.8 also fires `#join`, which replaces `write`, without noting the member's cluster.
+ * @type {(other: Partner) => boolean}
+ */
+function isMemberOfRoom(other) {
+  return Object.hasOwn(other, 'write') || Object.keys(other.clusters).some(id => id !== NO_CLUSTER)
+}
+
+/**
+ * After the clock is set back, a time in the future would hide a silence.
+ * @param {Core} core
+ */
+function correctFutureTimes(core) {
+  for (const each of [core, ...core.peers]) each.lastUpdate = Math.min(each.lastUpdate, Date.now())
+}
+
+/**
+ * All members prefer the same entry, so that it knows both ends of a relayed pair.
+ * @type {(core: Core, entries: Entry[]) => Entry | undefined}
+ */
+function findLive(core, entries) {
+  return entries.find(entry => !isLost(core, entry))
+}
+
+/**
+ * Returns a function that finds out within PROBE_TICKS whether an entry has died. If no other
+ * server responds either, the fault is probably ours, and nothing changes.
+ * @type {(core: Core, entries: Entry[]) => (entry: Entry) => Promise<void>}
+ */
+function makeProbe(core, entries) {
+  const probed = new Set()
+  return async entry => {
+    const isElsewhere = other => other.address !== entry.address && !isLost(core, other)
+    if (probed.has(entry) || !isOnline() || !entries.some(isElsewhere)) return
+    probed.add(entry)
+    const askedMs = Date.now()
+    const isDead = other => other.lastUpdate < askedMs
+    for (let tick = 0; tick < PROBE_TICKS && isDead(entry); tick++) {
+      for (const other of tick === 0 ? [entry] : entries) other.ping(core)
+      await waitOneTick(core)
+    }
+    if (isDead(entry)) skipEntries(entries, isDead)
+    probed.delete(entry)
+  }
+}
+
+/**
+ * The peer sends joins and events to a dead entry for two minutes, and probes it for ever.
+ * @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => void}
+ */
+function skipEntries(entries, isDead) {
+  if (!canSpare(entries, isDead)) return
+  for (const entry of entries.filter(isDead)) entry.skipUntilHeard()
+}
+
+/** @type {(entries: Entry[], isDead: (entry: Entry) => boolean) => boolean} */
+function canSpare(entries, isDead) {
+  return entries.filter(entry => !isDead(entry)).length >= DISCOVERY_ENTRIES
+}
+
+/**
+ * The peer credits a connection to whoever has its peer ID. So an entry would seem alive while its
+ * server pings us from a new address, and we would never look that address up.
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
+ */
+function creditEntriesByAddress(core, entries) {
+  return async (accept, ...values) => {
+    const [, peerId, port, address] = values
+    const named = core.getPeer(peerId)
+    const isElsewhere = entries.includes(named) && !findAt([named], { address, port })
+    if (!isElsewhere) await accept(...values)
+  }
+}
+
+// --- servers/verdict.js ---
+// Whether one entry admits the program.
+
+const REFUSALS = 5 // in a row, because the first pongs after a start say "not admitted" too
+const DENIED = 'denied' // a refusal of the token, for any reason
+const QUOTA_CODE = 8
+const DENIAL_CODES = {
+  3: 'token_invalid',
+  4: 'token_expired',
+  5: 'token_revoked',
+  6: 'subject_full',
+  7: 'node_full'
+}
+// The packet ID of a server's pong has the label, its traits, and a mark with these bits.
+const LABEL = 'srp1'
+const FEATURES_AT = 18
+const LABEL_AT = 20
+const TRAITS_AT = 24
+const MARK_AT = 25
+const MARK_CHECKS_TOKENS = 0x01
+const MARK_ADMITTED = 0x02
+const MARK_CLUSTER_REFUSED = 0x20
+const MARK_APPLICATION_FULL = 0x40
+const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
+const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
+const TAKES_POLLS = 4
+
+/**
+ * The states are admitted, in doubt and refused.
+ *
+ * Anybody can forge a pong, so one without our challenge can only put the verdict in doubt. The
+ * entry then gets the challenge once a tick. One echo without a refusal admits us, and REFUSALS
+ * echoes with the same refusal refuse us. One echo is enough for the quota, which is told seldom.
+ */
+class Verdict {
+  /** A server forgets the rooms of a peer that it has not admitted. */
+  needsJoin = false
+  isInDoubt = false
+  doubtedMs = 0
+  lastPongMs = 0
+  /** @type {number | undefined} the server's bits, such as TAKES_LISTS, from its first pong on */
+  features
+  #shown // the refusal in the last echo
+  #refusals = 0
+  #countedMs = 0
+  #denialCode
+
+  get isAdmitted() {
+    return !this.#shown && !this.isInDoubt
+  }
+
+  get isDenied() {
+    return this.#believed === DENIED
+  }
+
+  /** @returns {string | undefined} its code, or a general one if the server has told none */
+  get refusal() {
+    return this.isDenied ? (this.#denialCode ?? DENIED) : this.#believed
+  }
+
+  /** The refusal `cluster` may concern only one of several rooms. */
+  get refusesAll() {
+    return Boolean(this.#believed) && this.#believed !== 'cluster'
+  }
+
+  get #believed() {
+    return this.#refusals >= REFUSALS ? this.#shown : undefined
+  }
+
+  doubt() {
+    this.isInDoubt = true
+    this.doubtedMs = steadyMs()
+  }
+
+  /** Earlier refusals say nothing about a new token or a new address. */
+  reset() {
+    this.#refusals = 0
+    this.doubt()
+  }
+
+  /** @type {(pong: Decoded, isEchoed: boolean) => void} */
+  readPong(pong, isEchoed) {
+    this.lastPongMs = steadyMs()
+    const shown = readRefusal(pong)
+    const isNews = shown !== this.#believed
+    if (pong.message.rejected === undefined) this.features = readFeatures(pong)
+    else this.#denialCode = DENIAL_CODES[pong.usr1[0]]
+    if (!isEchoed) {
+      if (isNews) this.doubt()
+      return
+    }
+    // A forged join can cause the mark of a refused join. A real join then clears it.
+    if ((isNews || this.isInDoubt) && shown !== DENIED) this.needsJoin = true
+    if (shown !== this.#shown) this.#refusals = 0
+    this.#countEcho()
+    if (shown === 'quota') this.#refusals = REFUSALS
+    this.#shown = shown
+    this.isInDoubt = Boolean(shown) && !this.#believed
+  }
+
+  /** After a pause, the line delivers many echoes at once, before we can answer with our proof. */
+  #countEcho() {
+    if (this.#refusals > 0 && steadyMs() - this.#countedMs < TICK_MS / 10) return
+    this.#refusals += 1
+    this.#countedMs = steadyMs()
+  }
+}
+
+/** @type {(pong: Decoded) => boolean} */
+function showsQuota(pong) {
+  return pong.message.rejected === true && pong.usr1[0] === QUOTA_CODE
+}
+
+/** @type {(pong: Decoded) => {traits: number, mark: number}} */
+function readTrailer({ packetId }) {
+  const hasLabel = packetId.toString('latin1', LABEL_AT, LABEL_AT + LABEL.length) === LABEL
+  return hasLabel
+    ? { traits: packetId[TRAITS_AT], mark: packetId[MARK_AT] }
+    : { traits: 0, mark: 0 }
+}
+
+/** @type {(pong: Decoded) => number} */
+function readFeatures(pong) {
+  const [high, low] = pong.packetId.subarray(FEATURES_AT)
+  return readTrailer(pong).mark & MARK_FEATURES ? (high << 8) | low : 0
+}
+
+/** @type {(pong: Decoded) => string | undefined} */
+function readRefusal(pong) {
+  if (showsQuota(pong)) return 'quota'
+  const { mark } = readTrailer(pong)
+  if (mark & MARK_CHECKS_TOKENS && !(mark & MARK_ADMITTED)) return DENIED
+  if (mark & MARK_CLUSTER_REFUSED) return 'cluster'
+  if (mark & MARK_APPLICATION_FULL) return 'application_full'
+}
+
+// --- messages/assembly.js ---
+// Collects the fragments of large messages until each message is whole.
+//
+// A large message is a head, which tells the number of fragments, and the fragments, which name
+// their head. They arrive in any order. Each costs constant time here, and these rules hold:
+//
+// * A message leaves when it is whole, so each one here lacks a packet.
+// * At most UNFINISHED_PACKETS wait. Beyond that, the message that has been idle longest is lost.
+// * A message that stays idle for the whole lifetime expires.
+
+const UNFINISHED_PACKETS = 50_000 // six messages of the largest size
+const PAYLOAD_BYTES = 1024 // of a fragment
+
+class Assembly {
+  /** @type {Map<string, Unfinished>} by the ID of the head, the longest idle first */
+  #messages = new Map()
+  /** @type {Set<string>} the short IDs of all packets */
+  #ids = new Set()
+  #lifetimeMs
+  #onLoss
+
+  /**
+   * @param {number} lifetimeMs
+   * @param {(message: Unfinished) => void} onLoss is called if a message has to give way
+   */
+  constructor(lifetimeMs, onLoss) {
+    this.#lifetimeMs = lifetimeMs
+    this.#onLoss = onLoss
+  }
+
+  /** @param {string} id a short one */
+  has(id) {
+    return this.#ids.has(id)
+  }
+
+  /** @type {(packet: Decoded) => number | undefined} the fragments of its message, by its head */
+  countFragments(packet) {
+    return this.#messages.get(nameHead(packet))?.parts.get(0)?.message.indexes
+  }
+
+  /** @returns {Unfinished[]} */
+  list() {
+    return [...this.#messages.values()]
+  }
+
+  /**
+   * Returns false for a packet that no message can use, such as a second one with the same index.
+   * @param {Decoded} packet a head or a fragment
+   */
+  fits(packet) {
+    const isRepeated = this.#messages.get(nameHead(packet))?.parts.has(packet.index)
+    if (isRepeated || this.has(shortenId(packet))) return false
+    return packet.index === 0 ? isValidHead(packet.message) : packet.index < UNFINISHED_PACKETS
+  }
+
+  /**
+   * @param {Decoded} packet one that fits
+   * @returns {Decoded[] | undefined} the head and the fragments in order, if they are now all there
+   */
+  add(packet) {
+    const headId = nameHead(packet)
+    const message = this.#messages.get(headId) ?? makeUnfinished(headId, packet)
+    message.parts.set(packet.index, packet)
+    message.grownMs = packet.timestamp
+    while (message.parts.has(message.run)) message.run += 1
+    this.#ids.add(shortenId(packet))
+    this.#messages.delete(headId)
+    this.#messages.set(headId, message)
+
+    const length = message.parts.get(0)?.message.indexes + 1
+    if (message.run >= length) {
+      this.#remove(message)
+      return Array.from({ length }, (_, index) => message.parts.get(index))
+    }
+    if (this.#ids.size > UNFINISHED_PACKETS) this.#loseIdlest()
+    return undefined
+  }
+
+  #loseIdlest() {
+    const [idlest] = this.#messages.values()
+    this.#remove(idlest)
+    this.#onLoss(idlest)
+  }
+
+  /** Runs once a tick. */
+  expire() {
+    for (const message of this.#messages.values()) {
+      if (Date.now() - message.grownMs <= this.#lifetimeMs) return
+      this.#remove(message)
+    }
+  }
+
+  /** @param {Unfinished} message */
+  #remove({ headId, parts }) {
+    this.#messages.delete(headId)
+    for (const packet of parts.values()) this.#ids.delete(shortenId(packet))
+  }
+}
+
+/** @type {(packet: Decoded) => string} the whole ID of the head of its message */
+function nameHead({ index, packetId, previousId }) {
+  return (index === 0 ? packetId : previousId).toString('hex')
+}
+
+/** @type {(headId: string, packet: Decoded) => Unfinished} */
+function makeUnfinished(headId, { subclusterId }) {
+  return { headId, subclusterId, parts: new Map(), run: 0 }
+}
+
+/** @type {(content: any) => boolean} anybody who knows the room's ID can send a head */
+function isValidHead(content) {
+  const { indexes, size, meta } = content ?? {}
+  const isCount = (value, most) => Number.isInteger(value) && value > 0 && value <= most
+  const hasSize = isCount(indexes, UNFINISHED_PACKETS - 1) && isCount(size, indexes * PAYLOAD_BYTES)
+  return hasSize && meta instanceof Object
+}
+
+/**
+ * Returns the packet that the handlers get. It has the head's fields, and the last `nextId`.
+ * @type {(core: Core, packets: Decoded[]) => Promise<Decoded>}
+ */
+function composeMessage(core, [head, ...fragments]) {
+  // compose() changes the head's `meta`, which mcast() may still be encoding.
+  const packets = [{ ...head, message: structuredClone(head.message) }, ...fragments]
+  const parts = new Map(packets.map(each => [each.packetId.toString('hex'), each]))
+  const { index, previousId, nextId } = fragments.at(-1)
+  return core.cache.compose({ ...head, index, previousId, nextId }, parts)
+}
+
+// --- messages/fragments.js ---
+// Repairs the handling of large messages, which travel in fragments.
+
+const FRAGMENT_BYTES = 1024
+const META_BYTES = 940 // the rest of the first fragment holds the size and the times
+
+/**
+ * The ID of a fragmented message covers only its size, its millisecond and its `meta`. Receivers
+ * mix the fragments of two messages with one ID, also those of different senders.
+ * @type {Wrapper}
+ */
+function makeHeadsUnique(split, type, message, fields) {
+  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
+}
+
+/**
+ * Without a `ts`, compose() would add one to the cached head, which then differs from the sent one.
+ * @type {(meta: any) => object}
+ */
+function addNonce(meta) {
+  const content = escapeJson(meta?.toJSON?.() ?? meta)
+  const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
+  return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/**
+ * A peer takes the number of characters for that of the bytes, and so cuts other JSON than ASCII
+ * short. That happens also when it passes a packet on.
+ * @type {(value: any) => any}
+ */
+function escapeJson(value) {
+  const text = JSON.stringify(value) ?? ''
+  return /\P{ASCII}/u.test(text) ? { srpJson: Buffer.from(text).toString('base64') } : value
+}
+
+/** @type {(value: any) => any} */
+function unescapeJson(value) {
+  if (typeof value?.srpJson !== 'string') return value
+  const { srpJson, ...added } = value
+  try {
+    const content = JSON.parse(Buffer.from(srpJson, 'base64').toString())
+    return Array.isArray(content) ? content : { ...added, ...content }
+  } catch {
+    return value // anybody can send such a field
+  }
+}
+
+/**
+ * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
+ * @type {(core: Core) => Wrapper}
+ */
+function composeOwnEvents(core) {
+  let parts
+  return async (onPacket, packet, ...rest) => {
+    if (packet.index < 0) return onPacket(packet, ...rest)
+    // compose() changes the head's `meta`, which mcast() is still encoding.
+    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+    if (packet.index === 0) parts = new Map()
+    parts.set(packet.packetId.toString('hex'), { ...packet, message })
+    const [head] = parts.values()
+    if (packet.index < head.message.indexes) return
+    onPacket(await core.cache.compose(packet, parts), ...rest)
+  }
+}
+
+// --- messages/keys.js ---
+// Converts each room's public key only once.
+//
+// The peer converts it from Ed25519 to X25519 whenever it seals or opens a message. That takes an
+// eighth of the time of a catch-up, and its result never changes.
+
+const CONVERTED_KEYS = 256
+const KEEPS_RESULTS = Symbol.for('srpnode converted keys') // for other copies of the module
+
+/** libsodium must be ready. */
+function keepConvertedKeys() {
+  const convert = sodium.crypto_sign_ed25519_pk_to_curve25519
+  if (convert[KEEPS_RESULTS]) return
+  const converted = new Map()
+  const convertOnce = (key, format) => {
+    if (format || !(key instanceof Uint8Array)) return convert(key, format)
+    const name = Buffer.from(key).toString('hex')
+    if (!converted.has(name)) setNewest(converted, name, convert(key), CONVERTED_KEYS)
+    return Uint8Array.from(converted.get(name))
+  }
+  convertOnce[KEEPS_RESULTS] = true
+  sodium.crypto_sign_ed25519_pk_to_curve25519 = convertOnce
+}
+
+// --- messages/meta.js ---
+// Encrypts the `meta` of a large message, which the peer sends in the clear.
+//
+// It must fit into the first fragment, as ASCII text in JSON, and base64 would take a quarter of
+// that space. So a stream cipher maps each character to another of the same 94. Each message has
+// its own key stream, from the room's key and the random start of the sealed payload.
+// Like a clear `meta`, the result is not authenticated.
+
+const SMALL_MESSAGE_BYTES = 1024 // such a message has no `meta` on the wire
+const META_CHARACTERS = 956 // the rest of the first fragment holds the size and the time
+const SEED_BYTES = 32
+const ASCII = String.fromCharCode(...Array.from({ length: 96 }, (_, at) => 0x20 + at))
+const PLAIN_ALPHABET = ASCII.replace(/[~\x7f]/g, '') // JSON can escape these two
+const CIPHER_ALPHABET = ASCII.replace(/["\\]/g, '') // and would have to escape these
+
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function encryptMeta(core, { sendsClear }) {
+  return async (split, kind, sealed, fields) => {
+    const hasMeta = fields.meta && sealed?.length > SMALL_MESSAGE_BYTES
+    const roomKey = hasMeta && findRoomKey(core, fields)
+    if (!roomKey) return split(kind, sealed, fields)
+    const text = writeMeta(fields.meta)
+    if (sendsClear) return split(kind, sealed, fields)
+    const shifts = deriveShifts(roomKey, sealed, text.length)
+    const srp = shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET)
+    return split(kind, sealed, { ...fields, meta: { srp } })
+  }
+}
+
+/** @type {(core: Core) => Wrapper} */
+function decryptMeta(core) {
+  return (deliver, packet, ...rest) => {
+    packet.meta = readEncrypted(core, packet) ?? unescapeJson(packet.meta)
+    return deliver(packet, ...rest)
+  }
+}
+
+/** @type {(meta: unknown) => string} */
+function writeMeta(meta) {
+  const escapeCharacter = each => `\\u00${each.charCodeAt(0).toString(16)}`
+  const text = JSON.stringify(escapeJson(meta)).replace(/[~\x7f]/g, escapeCharacter)
+  if (text.length <= META_CHARACTERS) return text
+  const message =
+    `\`meta\` takes ${text.length} bytes, but only ${META_CHARACTERS} fit. ` +
+    'Put the rest into the payload.'
+  throw Object.assign(new RangeError(message), { code: 'too_large' })
+}
+
+/** @type {(core: Core, packet: Decoded) => unknown} nothing for a clear or a damaged `meta` */
+function readEncrypted(core, packet) {
+  const { srp, ...added } = packet.meta ?? {}
+  if (typeof srp !== 'string') return undefined
+  try {
+    const shifts = deriveShifts(findRoomKey(core, packet), packet.message, srp.length)
+    const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
+    const meta = unescapeJson(
+      JSON.parse(shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET))
+    )
+    return meta.constructor === Object ? { ...added, ...meta } : meta
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(roomKey: Uint8Array, sealed: Uint8Array, count: number) => number[]} */
+function deriveShifts(roomKey, sealed, count) {
+  const seed = sodium.crypto_generichash(SEED_BYTES, sealed.subarray(0, SEED_BYTES), roomKey)
+  const stream = sodium.randombytes_buf_deterministic(4 * count, seed)
+  const words = new DataView(stream.buffer, stream.byteOffset)
+  return Array.from({ length: count }, (_, at) => words.getUint32(4 * at) % PLAIN_ALPHABET.length)
+}
+
+/** @type {(text: string, shifts: number[], from: string, to: string) => string} */
+function shiftText(text, shifts, from, to) {
+  return shifts.map((shift, at) => to[(from.indexOf(text[at]) + shift) % to.length]).join('')
+}
+
+// --- messages/reassembly.js ---
+// Takes the fragments that we receive away from the peer, and hands it only whole messages.
+//
+// The peer keeps the fragments of an event in its cache. It searches the whole cache for each one,
+// and evicts the head of a very large event before the rest is there. rc.8 also drops an unfinished
+// direct message when another one begins. So both kinds wait in an Assembly instead.
+//
+// The saved state lists the fragments of unfinished events in `data`, after the cached packets.
+
+// Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
+// An event that has no more enters the cache when it is whole.
+const GOSSIPED_FRAGMENTS = 64
+const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
+const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
+
+class LargeEvents {
+  #core
+  #eviction
+  #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
+  /** @type {Set<Promise<void>>} */
+  #deliveries = new Set()
+
+  /**
+   * @param {Core} core
+   * @param {Eviction} eviction
+   */
+  constructor(core, eviction) {
+    this.#core = core
+    this.#eviction = eviction
+    this.#restore()
+  }
+
+  /** Takes the unfinished events out of the cache of a saved state. */
+  #restore() {
+    const { data } = this.#core.cache
+    const isFragment = each => each.index >= 0 && !each.srpUnread
+    const fragments = [...data.values()].filter(each => isFragment(each) && !this.#isPast(each))
+    for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
+    for (const [id] of this.#listEntries()) data.delete(id)
+  }
+
+  /** @param {Decoded} packet whose event may have been delivered or given up */
+  #isPast(packet) {
+    return this.#eviction.hasDropped(nameHead(packet).slice(0, SHORT_ID_DIGITS))
+  }
+
+  /** @returns {[string, Decoded][]} as in the cache */
+  #listEntries() {
+    const packets = this.#assembly.list().flatMap(({ parts }) => [...parts.values()])
+    return packets.map(each => [each.packetId.toString('hex'), each])
+  }
+
+  /** @type {Wrapper} */
+  addToState = getState => {
+    const state = getState()
+    return { ...state, data: [...state.data, ...this.#listEntries()] }
+  }
+
+  /** @param {string} id a short one */
+  has(id) {
+    return this.#assembly.has(id)
+  }
+
+  /** @type {(room: RoomIds) => Unfinished[]} */
+  listUnfinished({ subclusterId }) {
+    return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @returns {Promise<unknown>} resolves when the peer has got the events that are whole by now */
+  awaitDeliveries() {
+    return Promise.allSettled(this.#deliveries)
+  }
+
+  /** @type {Wrapper} */
+  takeFragments = async (onPublish, packet, port, address, data) => {
+    const core = this.#core
+    if (!isReadableFragment(core, packet)) return onPublish(packet, port, address, data)
+    const isCached = core.cache.data.has(packet.packetId.toString('hex'))
+    if (isCached || this.has(shortenId(packet))) return
+    // Without its ID, each walk would ask for the packet again.
+    if (this.#isPast(packet) || !this.#assembly.fits(packet)) return this.#eviction.remember(packet)
+
+    liftRateLimit(core, { address, port })
+    const packets = this.#assembly.add(packet)
+    if (packets) this.#retire(packets)
+    this.#passOn(packet, { address, port })
+    if (!packets) return
+    const delivery = this.#deliver(packets, { address, port })
+    this.#deliveries.add(delivery)
+    await delivery.finally(() => this.#deliveries.delete(delivery))
+  }
+
+  /**
+   * A server gives a large event to each member itself, so further copies would only fill the lines.
+   * @type {(packet: Decoded, from: Endpoint) => void}
+   */
+  #passOn(packet, from) {
+    const core = this.#core
+    /** @type {Partner} */
+    const sender = findAt(core.peers, from)
+    const fragments = Math.max(this.#assembly.countFragments(packet) ?? 0, packet.index)
+    const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
+    if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
+  }
+
+  /** @param {Decoded[]} packets of a whole event */
+  #retire(packets) {
+    if (packets.at(-1).index <= GOSSIPED_FRAGMENTS) {
+      for (const packet of packets) this.#eviction.keep(packet)
+    } else {
+      // The head's ID stands for the whole event, so it must be forgotten last.
+      for (const packet of [...packets].reverse()) this.#eviction.remember(packet)
+    }
+  }
+
+  /** @type {(packets: Decoded[], from: Endpoint) => Promise<void>} */
+  async #deliver(packets, { port, address }) {
+    this.#core.onPacket(await composeMessage(this.#core, packets), port, address)
+  }
+
+  /** @param {Unfinished} event */
+  #giveUp({ headId, parts }) {
+    for (const packet of parts.values()) this.#eviction.remember(packet)
+    this.#eviction.remember({ packetId: Buffer.from(headId, 'hex') })
+    const text = 'too many large events are unfinished at once, so one of them is lost.'
+    reportError(this.#core, text, { code: 'events_missed' })
+  }
+
+  /** Runs once a tick. */
+  check() {
+    this.#assembly.expire()
+  }
+}
+
+class LargeMessages {
+  #core
+  #assembly = new Assembly(MESSAGE_LIFETIME_MS, () => this.#reportLoss())
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** @type {Wrapper} */
+  takeFragments = async (onStream, packet, port, address, data) => {
+    const core = this.#core
+    const isForUs = packet.usr3.toString('hex') === core.peerId
+    if (!isForUs || !isReadableFragment(core, packet)) return onStream(packet, port, address, data)
+    const id = packet.packetId.toString('hex')
+    if (core.gate.has(id) || !this.#assembly.fits(packet)) return
+    core.gate.set(id, 1)
+    liftRateLimit(core, { address, port })
+    const packets = this.#assembly.add(packet)
+    if (packets) await onStream(await composeMessage(core, packets), port, address, data)
+  }
+
+  #reportLoss() {
+    const text = 'too many large direct messages are unfinished at once, so one of them is lost.'
+    reportError(this.#core, text, { code: 'events_missed' })
+  }
+
+  /** Runs once a tick. */
+  check() {
+    this.#assembly.expire()
+  }
+}
+
+/** @type {(core: Core, packet: Decoded) => boolean} */
+function isReadableFragment(core, { index, subclusterId }) {
+  return index >= 0 && core.encryption.has(subclusterId.toString('base64'))
+}
+
+/**
+ * The peer may take only 512 packets a minute from a sender, depending on that sender's first one.
+ * @type {(core: Core, from: Endpoint) => void}
+ */
+function liftRateLimit(core, from) {
+  for (const kind of 'RC') core.rates.delete(`${kind}:${endpointOf(from)}`)
+}
+
+// --- messages/sent.js ---
+// What `sent()` can wait for, and the errors of `sent()` and `emit()`.
+//
+// Whoever sends a message registers the result of its `emit()` here, with the message's outcome.
+
+const MESSAGE_BYTES = 8_000_000 // as in srpnode's own clients
+
+/** The text for each code. Any outcome but `confirmed` is such a code. */
+const SEND_ERRORS = {
+  too_large: 'A message may have at most 8 MB. Shrink it, or split it into several.',
+  outbox_full: 'Too many events wait for a server. Await sent(peer), and emit this one again.',
+  unconfirmed: 'No server has confirmed an event, so it may be lost. Emit it again.',
+  expired: "The event's ttl has passed before a server confirmed it. Emit it again if needed.",
+  closed: 'The peer has closed, so its unconfirmed events wait for the next start.'
+}
+
+/** @type {WeakMap<object, () => Promise<string | Error>>} */
+const sendings = new WeakMap()
+
+/**
+ * @param {object} subject a peer, or the result of an `emit()`
+ * @param {() => Promise<string | Error>} awaitOutcome resolves to `confirmed`, to a code of the
+ *   table above, or to the error for `sent()`
+ */
+function trackSending(subject, awaitOutcome) {
+  sendings.set(subject, awaitOutcome)
+}
+
+/** @type {(subject: unknown) => Promise<void>} */
+async function awaitSending(subject) {
+  const awaitOutcome = sendings.get(/** @type {object} */ (await subject))
+  if (!awaitOutcome) {
+    throw new TypeError('sent() needs the result of `await connect()`, or that of an emit()')
+  }
+  const outcome = await awaitOutcome()
+  if (outcome instanceof Error) throw outcome
+  if (outcome !== 'confirmed') throw makeSendError(outcome)
+}
+
+/** @type {(code: string, text?: string) => Error} */
+function makeSendError(code, text = SEND_ERRORS[code]) {
+  return Object.assign(new Error(text), { code })
+}
+
+/** @param {number} bytes of a payload, before it is sealed */
+function checkMessageSize(bytes) {
+  if (bytes > MESSAGE_BYTES) throw makeSendError('too_large')
+}
+
+// --- messages/signatures.js ---
+// Makes `packet.verified` mean that the holder of the key in `usr2` has sent this payload, under
+// this name, to this room, as an event or as a direct message to this member.
+//
+// The peer signs only the payload, from its 65th byte on, so one signature fits all short events.
+// It also lets anybody test guesses of those bytes. We sign a hash under the room's key instead.
+
+const SIGNATURE_BYTES = 64
+const PUBLIC_KEY_BYTES = 32
+const STATEMENT_LABEL = 'srpnode\0message' // the key also signs other statements
+const MASKED_BIT = 0x80 // in the last byte; Ed25519 never sets it
+
+/** @type {(roomKey: Uint8Array, type: number, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
+function makeStatement(roomKey, type, { clusterId, usr1, usr3, usr4 }, sealed) {
+  const named = type === STREAM ? [clusterId, usr1, usr3, usr4] : [clusterId, usr1]
+  const withLengths = named.flatMap(field => [[field.length], field])
+  const covered = Buffer.concat([[type], ...withLengths, sealed].map(part => Buffer.from(part)))
+  const hash = sodium.crypto_generichash(SIGNATURE_BYTES, covered, roomKey)
+  return Buffer.concat([Buffer.from(STATEMENT_LABEL), Buffer.from(hash)])
+}
+
+/** @type {(core: Core, signing: Signing) => Wrapper} */
+function signMessages(core, { privateKey, sendsClear }) {
+  return (split, kind, sealed, fields) => {
+    if (sendsClear || !fields.sig) return split(kind, sealed, fields)
+    const statement = makeStatement(findRoomKey(core, fields), kind.type, fields, sealed)
+    const sig = Buffer.from(sodium.crypto_sign_detached(statement, privateKey))
+    return split(kind, sealed, { ...fields, sig })
+  }
+}
+
+/**
+ * The handlers get a copy, because the cache may hold the packet. The peer then checks whatever
+ * signature the copy has, by its own rule.
+ * @type {(core: Core, signing: Signing) => Wrapper}
+ */
+function verifyMessages(core, { acceptsClear }) {
+  return (deliver, packet, ...rest) => {
+    const copy = Packet.from(packet.copy()) // rc.8 would copy an untyped packet again
+    const roomKey = findRoomKey(core, packet)
+    if (roomKey && isSigned(roomKey, packet)) copy.verified = true
+    const needsPeersCheck = roomKey && acceptsClear && !copy.verified
+    copy.sig = needsPeersCheck ? unmask(roomKey, packet) : Buffer.alloc(0)
+    return deliver(copy, ...rest)
+  }
+}
+
+/** @type {(roomKey: Uint8Array, packet: Decoded) => boolean} */
+function isSigned(roomKey, packet) {
+  const { type, sig, usr2, message } = packet
+  if (sig.length !== SIGNATURE_BYTES || usr2.length !== PUBLIC_KEY_BYTES) return false
+  if (!(message instanceof Uint8Array)) return false // the peer has parsed a stranger's JSON
+  const statement = makeStatement(roomKey, type, packet, message)
+  return sodium.crypto_sign_verify_detached(sig, statement, usr2)
+}
+
+/**
+ * The module of 0.19.0 has XORed the peer's signature with a keyed hash of the sealed payload.
+ * @type {(roomKey: Uint8Array, packet: Decoded) => Uint8Array}
+ */
+function unmask(roomKey, { sig, message }) {
+  const isMasked = sig[SIGNATURE_BYTES - 1] & MASKED_BIT
+  if (!isMasked || !(message instanceof Uint8Array)) return sig
+  const mask = sodium.crypto_generichash(SIGNATURE_BYTES, message, roomKey)
+  mask[SIGNATURE_BYTES - 1] |= MASKED_BIT
+  return Buffer.from(mask.map((byte, at) => byte ^ sig[at]))
+}
+
+/** @type {(keys: {publicKey: Uint8Array, privateKey: Uint8Array}, setting: unknown) => Signing} */
+function readSigning({ publicKey, privateKey }, clearSignatures) {
+  const acceptsClear = Boolean(clearSignatures)
+  const sendsClear = acceptsClear && clearSignatures !== 'accept'
+  return { key: publicKey, privateKey, acceptsClear, sendsClear }
+}
+
+// --- paths/beats.js ---
+// Keeps the direct path to a member open with one small datagram, which needs no response.
+//
+// The peer's heartbeat, a ping and a pong in each direction, takes nine times as many bytes. It
+// stays for members that do not have this module. Any packet is a sign of life for the peer, and a
+// missing beat causes real pings before the peer gives the path up.
+//
+// A beat also says whether its sender wants the members' copies of events (copies.js).
+
+const BEAT_LABEL = 22 // in `usr1`
+const BEAT_SHARE = 5 / 6 // of a heartbeat, after which the peer removes a silent partner
+const OVERDUE_PING_TICKS = [1, 2, 3]
+
+class Beats {
+  #parts
+  #turn
+  /** @type {WeakMap<Partner, {heardMs: number, wantsCopies: boolean}>} */
+  #received = new WeakMap()
+  /** @type {WeakMap<Partner, boolean>} what our last beat has said */
+  #told = new WeakMap()
+
+  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'rosters' | 'direct' | 'members'>} parts */
+  constructor(parts) {
+    this.#parts = parts
+  }
+
+  /** @param {Partner} partner */
+  wantsCopies(partner) {
+    return Boolean(this.#received.get(partner)?.wantsCopies)
+  }
+
+  /** @param {Partner} partner */
+  #takesBeats(partner) {
+    return !partner.indexed && this.#parts.direct.sendsReceipts(partner.peerId)
+  }
+
+  /**
+   * A member that uses a relay may still be reachable at its own endpoint.
+   * @param {Partner} partner
+   */
+  #mayBeReached(partner) {
+    const { core, entries, relays } = this.#parts
+    if (findAt(entries, partner) || relays.findLinked(partner)) return false
+    return (
+      !partner.proxy || NAT.connectionStrategy(core.natType, partner.natType) !== NAT.STRATEGY_PROXY
+    )
+  }
+
+  /**
+   * A partner may have the endpoint of a linked server, which gets no other heartbeat from us.
+   * @type {Wrapper}
+   */
+  skipHeartbeats = async (ping, to, withRetry, fields, socket) => {
+    const isReplaced =
+      to && isHeartbeat(fields) && this.#takesBeats(to) && !this.#parts.relays.findLinked(to)
+    if (!isReplaced) return ping(to, withRetry, fields, socket)
+  }
+
+  /** @type {Wrapper} */
+  takeBeats = async (onSync, packet, port, address) => {
+    const isBeat = packet.usr1.length === 1 && packet.usr1[0] === BEAT_LABEL
+    if (!isBeat) return onSync(packet, port, address)
+    const { core, members } = this.#parts
+    // A program may start again at the same endpoint, with another peer ID.
+    const shortId = packet.packetId.toString('hex')
+    const named = core.peers.filter(each => shortenPeerId(each.peerId) === shortId)
+    /** @type {Partner} */
+    const partner = findAt(named, { address, port })
+    if (!partner || partner.indexed) return
+    // Without a ping or a pong for one heartbeat, the peer would discover its NAT anew.
+    core.lastUpdate = partner.lastUpdate = Date.now()
+    this.#received.set(partner, { heardMs: steadyMs(), wantsCopies: packet.message[0] === 1 })
+    members.noteAlive(partner.peerId, 0)
+  }
+
+  /** Runs once a tick. All members beat in the same second, which lets a radio rest. */
+  async check() {
+    const { core, rosters } = this.#parts
+    const everyMs = BEAT_SHARE * core.config.keepalive
+    const turn = Math.floor(Date.now() / everyMs)
+    if (turn !== this.#turn) this.#told = new WeakMap()
+    this.#turn = turn
+    if (!isOnline() || !core.natType) return
+
+    const { isLossy } = rosters.line
+    const partners = core.peers.filter(each => this.#takesBeats(each) && this.#mayBeReached(each))
+    for (const partner of partners) {
+      const heardMs = this.#received.get(partner)?.heardMs ?? -Infinity
+      const silentMs = partner.proxy ? steadyMs() - heardMs : Date.now() - partner.lastUpdate
+      const overdueTicks = Math.floor((silentMs - everyMs) / TICK_MS)
+      if (OVERDUE_PING_TICKS.includes(overdueTicks)) core.ping(partner, false, { message: {} })
+    }
+    const due = partners.filter(each => this.#told.get(each) !== isLossy)
+    const beat = due.length > 0 && (await encodeBeat(core.peerId, isLossy))
+    for (const partner of due) {
+      this.#told.set(partner, isLossy)
+      core.send(beat, partner.port, partner.address)
+    }
+  }
+}
+
+/** @type {(peerId: string, wantsCopies: boolean) => Promise<Uint8Array>} */
+function encodeBeat(peerId, wantsCopies) {
+  const packetId = Buffer.from(shortenPeerId(peerId), 'hex')
+  const message = [Number(wantsCopies)]
+  return Packet.encode(new Packet({ type: SYNC, packetId, usr1: [BEAT_LABEL], message }))
+}
+
+// --- paths/partners.js ---
+// Keeps a working path to each member, and accepts its direct messages.
+
+const DEAD_PATH_HEARTBEATS = 2 // one lost heartbeat must not cost a member its path
+
+// It marks the fields of an event. 0.5.4 would send each member a direct copy, and encrypt the
+// event once more for each.
+const IS_EVENT = Symbol('event')
+
+class Partners {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #probe
+  #known = new Map() // by peer ID, in the order of their last `#join`
+  #elsewhere = new WeakSet() // their last message has not come on their path
+  #heardMs = new WeakMap() // by item of `core.peers`
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, relays, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#probe = probe
+  }
+
+  /** @param {Partner} partner one that has fired `#join` */
+  add(partner) {
+    if (!partner?.write) return
+    // In 0.5.4, a member object keeps the partner of its first `#join`.
+    const value = (sharedKey, fields) =>
+      fields[IS_EVENT] ? [] : this.#write(this.find(partner.peerId) ?? partner, [sharedKey, fields])
+    if (!Object.hasOwn(partner, 'write')) Object.defineProperty(partner, 'write', { value })
+    setNewest(this.#known, partner.peerId, partner, REMEMBERED_MEMBERS)
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} the one of its last `#join` */
+  find(peerId) {
+    return this.#known.get(peerId)
+  }
+
+  /**
+   * A broken path gives way to the preferred entry, and so does a bad relay. Any relay gives way if
+   * only another one knows both ends.
+   * @type {(partner: Partner, state: {isBroken: boolean}) => void}
+   */
+  updatePath(partner, { isBroken }) {
+    const live = findLive(this.#core, this.#entries)
+    const relay = isBroken && live ? live : this.#findRelay(partner, live)
+    if (!relay) return
+    const chosen = this.#relays.choose(partner.peerId, relay)
+    if (isBroken || !findAt([partner.proxy ?? partner], chosen)) partner.proxy = chosen
+  }
+
+  /** @type {(peerId: string, way: Way) => void} one that a probe of its channel has shown to work */
+  takePath(peerId, way) {
+    const partner = this.find(peerId)
+    if (!partner) return
+    const { address, port, socket, isDirect } = way
+    if (isDirect) Object.assign(partner, { address, port, socket, lastUpdate: Date.now() })
+    partner.proxy = isDirect ? null : way
+  }
+
+  /** @type {(peerId: string) => Endpoint | undefined} where a packet for the member must go now */
+  checkPath(peerId) {
+    const partner = this.find(peerId)
+    if (partner) this.#prepare(partner)
+    return partner?.proxy ?? partner
+  }
+
+  /**
+   * A partner keeps its relay for ever, as its `proxy` or as its own endpoint. That relay may be lost
+   * or have moved, or it is a member that has introduced the two and may not reach both.
+   * @type {(partner: Partner, live: Entry | undefined) => Partner | undefined} none on a direct path
+   */
+  #findRelay(partner, live) {
+    const way = partner.proxy ?? partner
+    const entry = findAt(this.#entries, way) ?? this.#entries.find(each => each.hasBeenAt(way))
+    const server = entry ?? this.#relays.findLinked(way)
+    if (!server && way.peerId === partner.peerId) return undefined
+    const isMember = !server && isMemberOfRoom(way)
+    if (live && (isMember || isLost(this.#core, server ?? way))) return live
+    return server ?? way
+  }
+
+  /** @type {(partner: Partner, message: [Uint8Array, any]) => Promise<Decoded[]>} */
+  #write(partner, [sharedKey, fields]) {
+    checkMessageSize(fields.message.length)
+    this.#prepare(partner)
+    return Object.getPrototypeOf(partner).write.call(partner, sharedKey, fields)
+  }
+
+  /**
+   * This precedes each message, because 0.5.4 also sends to partners that it has removed.
+   * @param {Partner} partner
+   */
+  #prepare(partner) {
+    // A partner that is only silent may have fallen asleep.
+    const hasMoved = this.#isOverdue(partner.lastUpdate) && this.#elsewhere.has(partner)
+    this.updatePath(partner, { isBroken: hasMoved && !partner.proxy })
+    const entry = findAt(this.#entries, partner.proxy ?? partner)
+    if (entry && Date.now() - entry.lastUpdate > TICK_MS) this.#probe(entry)
+  }
+
+  /**
+   * The partner keeps its path, on which it may return after a sleep.
+   * @type {(relay: Entry, partner: Partner, message: unknown[]) => Promise<Decoded[]>}
+   */
+  writeThrough(relay, partner, message) {
+    const detour = { ...partner, proxy: this.#relays.choose(partner.peerId, relay) }
+    return Object.getPrototypeOf(partner).write.apply(detour, message)
+  }
+
+  /** @param {number} heardMs */
+  #isOverdue(heardMs) {
+    return Date.now() - heardMs > DEAD_PATH_HEARTBEATS * this.#core.config.keepalive
+  }
+
+  /**
+   * rc.8 drops our messages to a member that it has removed. Its path has probably died.
+   * @type {Wrapper}
+   */
+  streamToRemoved = async (stream, peerId, sharedKey, fields) => {
+    const copy = { ...fields } // write() encrypts in place, once for each receiver
+    const removed = !this.#core.getPeer(peerId) && this.#known.get(peerId)
+    if (!removed) return stream(peerId, sharedKey, copy)
+    this.updatePath(removed, { isBroken: true })
+    return removed.write(sharedKey, copy)
+  }
+
+  /**
+   * The peer drops the messages of a member that it has removed, often a live one. Anybody can
+   * forge a message, so only a known member is listed again, and only with the path that it had.
+   * @type {(message: Decoded, from: Endpoint) => void}
+   */
+  readMessage(message, from) {
+    const partner = this.#known.get(message.usr4.toString('hex'))
+    if (!partner) return
+    if (!this.#core.getPeer(partner.peerId)) this.#core.peers.push(partner)
+    if (findAt([partner], from)) this.#elsewhere.delete(partner)
+    else this.#elsewhere.add(partner)
+  }
+
+  /** @param {Endpoint} from the source of any packet */
+  noteHeard(from) {
+    const sender = findAt(this.#core.peers, from)
+    if (sender) this.#heardMs.set(sender, Date.now())
+  }
+
+  /**
+   * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
+   * a dead direct path for ever, because it ignores introductions to a listed member.
+   * @param {Decoded} join
+   */
+  async expireDeadPath(join) {
+    const partner = this.#core.getPeer(join.message?.requesterPeerId)
+    const isDirect =
+      partner?.write && findAt(this.#core.peers, partner.proxy ?? partner) === partner
+    if (!isDirect) return
+    await Promise.resolve() // the peer handles the join first
+    const heardMs = this.#heardMs.get(partner)
+    if (this.#isOverdue(heardMs)) partner.lastUpdate = heardMs
+  }
+}
+
+/**
+ * A heartbeat removes each expired partner by its index, but each removal shifts the later ones.
+ * So the second removal would hit a live partner. At the end of the list, it hits none.
+ * @type {(core: Core) => Wrapper}
+ */
+function sortExpiredLast(core) {
+  const isExpired = each => !each.indexed && each.lastUpdate + core.config.keepalive < Date.now()
+  return onInterval => {
+    onInterval?.() // from the program's options
+    core.peers.sort((a, b) => Number(isExpired(a)) - Number(isExpired(b)))
+  }
+}
+
+// --- paths/pool.js ---
+// Lets the sockets for hole punching receive, and closes those that nobody uses any more.
+
+const SILENT_TICKS = 300 // ticks, because the clock also advances in a sleep, and can jump
+const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
+
+/**
+ * In the runtime, a socket receives only after a call of `bind()`. The peer just sends from its
+ * pool, so it would never hear that a punch has succeeded. It reads `socketPool` before each
+ * attempt, and replaces each socket that it keeps for a partner. It never closes one.
+ *
+ * @param {Core} core
+ * @returns {Wrapper} for `_onConnection`
+ */
+function listenOnPool(core) {
+  /** @type {Map<UdpSocket, PunchSocket>} */
+  const open = new Map()
+  let pool = core.socketPool
+  const isInPool = socket => pool.includes(socket)
+  Object.defineProperty(core, 'socketPool', {
+    get() {
+      for (const socket of pool ?? []) {
+        if (!open.has(socket)) open.set(socket, new PunchSocket(core, socket, isInPool))
+      }
+      return pool
+    },
+    set(sockets) {
+      pool = sockets
+    }
+  })
+
+  const listKept = () => [...open.values()].filter(each => !isInPool(each.socket))
+
+  const closeSilent = () => {
+    const kept = listKept()
+    for (const each of kept) each.silentTicks += 1
+    const silent = kept.filter(each => each.silentTicks > SILENT_TICKS)
+    silent.sort((a, b) => a.silentTicks - b.silentTicks)
+    for (const each of silent.slice(SPARE_SOCKETS)) {
+      open.delete(each.socket)
+      each.close()
+    }
+  }
+  runEachTick(core, [closeSilent]).then(async () => {
+    await waitOneTick(core) // the program's last messages may still be on their way out
+    open.forEach(each => each.close())
+  })
+
+  // The ping of a partner that has slept lists it anew, but without the socket that it can reach.
+  return (accept, ...values) => {
+    const [packet, peerId, port, address, proxy, given] = values
+    const isNew = !proxy && !core.getPeer(peerId)
+    const heard = isNew ? listKept().find(each => each.hasJustHeard({ address, port })) : null
+    return accept(packet, peerId, port, address, proxy, given ?? heard?.socket)
+  }
+}
+
+/**
+ * Each bound socket checks every datagram of the page, so each is bound only at its first use.
+ * The peer reuses a socket after a second, and takes any sender for its new target. So a socket
+ * ignores late replies of earlier targets until a partner keeps it.
+ */
+class PunchSocket {
+  silentTicks = 0
+  #target
+  #isClosed = false
+
+  /**
+   * @param {Core} core
+   * @param {UdpSocket} socket
+   * @param {(socket: UdpSocket) => boolean} isInPool
+   */
+  constructor(core, socket, isInPool) {
+    const { send, emit } = socket
+    this.socket = socket
+    socket.legacy = true // rc.8 would open a WebSocket for each
+    socket.send = (data, port, address, ...rest) => {
+      if (core.closing && isInPool(socket)) return
+      // A send would bind a closed socket again.
+      if (this.#isClosed) return core.socket.send(data, port, address, ...rest)
+      if (!this.#target) socket.bind(0)
+      this.#target = { address, port }
+      return send.call(socket, data, port, address, ...rest)
+    }
+    socket.emit = (event, ...values) => {
+      // The peer does not listen for errors here, so a failed punch would throw.
+      if (event === 'error' && socket.listenerCount(event) === 0) return false
+      if (event !== 'message') return emit.call(socket, event, ...values)
+      const isStray = !findAt([this.#target], values[1]) && isInPool(socket)
+      if (isStray || core.closing) return false
+      this.silentTicks = 0
+      return emit.call(socket, event, ...values)
+    }
+  }
+
+  /** @param {Endpoint} sender */
+  hasJustHeard(sender) {
+    return this.silentTicks === 0 && Boolean(this.#target && findAt([this.#target], sender))
+  }
+
+  close() {
+    this.#isClosed = true
+    if (this.#target) this.socket.close(() => {}) // a socket whose bind has failed would throw
+  }
+}
+
+// --- paths/punches.js ---
+// Keeps the datagrams that open our NAT for a member from delaying all others.
+
+const PUNCH_BYTES = 1
+const PUNCH_MS = 10_240 // the member gives up after that long
+
+/**
+ * The peer has one send queue, from which a timer takes one datagram at a time. It adds 1024 for
+ * each member behind a symmetric NAT. These get a queue of their own, with the same pace.
+ * @type {(core: Core) => Wrapper}
+ */
+function queuePunchesApart(core) {
+  let waiting = []
+
+  return (send, data, port, address, socket) => {
+    if (data.length !== PUNCH_BYTES) return send(data, port, address, socket)
+    if (waiting.length === 0) core._setTimeout(sendNext, 0)
+    waiting.push({ data, port, address, untilMs: Date.now() + PUNCH_MS })
+  }
+
+  function sendNext() {
+    const isUseful = punch => Date.now() < punch.untilMs && !core.closing
+    if (!isUseful(waiting[0])) waiting = waiting.filter(isUseful)
+    const punch = waiting.shift()
+    if (waiting.length > 0) core._setTimeout(sendNext, 0)
+    // A punch that fails is no error, because the two members then use a relay.
+    if (punch) core.socket.send(punch.data, punch.port, punch.address, () => {})
+  }
+}
+
+// --- paths/retries.js ---
+// Keeps a pair whose punches fail from repeating them every minute.
+
+const PUNCHING = [NAT.STRATEGY_TRAVERSAL_OPEN, NAT.STRATEGY_TRAVERSAL_CONNECT]
+const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
+const FALLBACK_MS = 3000 // by then the peer has taken the relay
+const PAUSE_HEARTBEATS = 60
+
+/**
+ * 0.5.4 removes an idle relayed partner, and punches again at the next introduction. The two ends
+ * do so at different times, so a NAT that forgets quickly makes each attempt fail. After two
+ * failures, a pair gets one attempt in PAUSE_HEARTBEATS, until either end has another address.
+ *
+ * A NAT may show each entry another address. The end behind it then pauses first, and takes the
+ * relay at once. So our punch has also failed if the partner arrives through the relay meanwhile.
+ * @type {(core: Core, entries: Entry[]) => Wrapper}
+ */
+function pauseFailingPunches(core, entries) {
+  const countFailure = (peerId, key) => {
+    const partner = core.getPeer(peerId)
+    const isDirect = partner && !partner.proxy && !findAt(entries, partner)
+    if (!isDirect) core.gate.set(key, (core.gate.get(key) ?? 0) + PAUSE_HEARTBEATS)
+  }
+
+  return (introduce, ...values) => {
+    const [packet, port, address, data, progress] = values
+    const { requesterPeerId: peerId, natType, address: itsAddress } = packet.message
+    const isTrying = () => core.gate.has(`CONN${peerId}`) // the peer ignores further introductions
+    const needsPunch = PUNCHING.includes(NAT.connectionStrategy(core.natType, natType))
+    if (progress || !needsPunch || core.getPeer(peerId)) return introduce(...values)
+    const key = `punch ${core.address} ${itsAddress} ${peerId}`
+    if (core.gate.get(key) > PAUSE_HEARTBEATS) {
+      return introduce(packet, port, address, data, { attempts: FALLBACK_ATTEMPTS })
+    }
+    const wasTrying = isTrying()
+    const attempt = introduce(packet, port, address, data)
+    if (isTrying() && !wasTrying) core._setTimeout(() => countFailure(peerId, key), FALLBACK_MS)
+    return attempt
+  }
+}
+
+// --- direct/channel.js ---
+// The direct messages between us and one member.
+//
+// If the member has this module, they arrive once and in the order of their emits, or the program
+// is told. Nothing is sent again to a member that has restarted, and nothing arrives after its ttl.
+//
+// undecided  No hello has told yet whether the member sends receipts. Each message goes out at once
+//            as an early copy, which only other software delivers, and also waits here.
+// open       Its hello has offered receipts. sender.js and receiver.js do the work.
+// plain      It has not, or it has sent none for UNDECIDED_TICKS. Each message goes out once.
+// ended      The member has left or restarted, or our peer has closed. Nothing leads out of it.
+//
+// Invariants:
+// * Each message gets one outcome, and waits here only until then.
+// * The waiting messages have at most QUEUE_BYTES.
+// * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
+//   That also holds for each room that the member has not opened again after a restart.
+// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
+
+const UNDECIDED_TICKS = 35 // until our last hello has had its response
+const ATTEMPTS_PER_HELLO = 3
+
+/**
+ * @typedef {object} ChannelHooks
+ * @property {Route} route the fields that lead a packet to the member
+ * @property {Timers} timers
+ * @property {Paths} paths
+ * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
+ * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
+ * @property {(packet: Decoded) => boolean} isOfOpenRoom
+ * @property {() => void} sayHello
+ * @property {() => void} reportLoss
+ */
+
+class Channel {
+  /** @type {'undecided' | 'open' | 'plain' | 'ended'} */
+  #state = 'undecided'
+  #hooks
+  #firstSeq
+  #stamps
+  #sender
+  #receiver
+  #pathFinder
+  /** @type {Set<DirectMessage>} in the order of their emits */
+  #waiting = new Set()
+  #waitingBytes = 0
+  /** @type {Map<DirectMessage, (value?: unknown) => void>} only of waiting messages */
+  #blockedEmits = new Map()
+  #ticks = 0
+  #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
+  #hasReported = false
+  /** @type {Set<string>} the member has refused their last message, and the program knows that */
+  #refusedRooms = new Set()
+  /** @type {DirectOutcome} of a message in the states `plain` and `ended` */
+  #lateOutcome = 'unconfirmable'
+
+  /**
+   * @param {ChannelHooks} hooks
+   * @param {Channel} [former] a late hello can bring its IDs back, so we do not reuse its numbers
+   */
+  constructor(hooks, former) {
+    this.#hooks = hooks
+    this.#firstSeq = former ? (former.#sender?.nextSeq ?? former.#firstSeq) : 0
+    // A member that slept when we met it often wakes at another endpoint, and so arrives anew.
+    if (former && !former.#sender) this.#hasSentUnconfirmable = former.#hasSentUnconfirmable
+  }
+
+  get isOpen() {
+    return this.#state === 'open'
+  }
+
+  get isSilent() {
+    return !this.isOpen || this.#sender.isStalled
+  }
+
+  get waitingBytes() {
+    return this.#waitingBytes
+  }
+
+  /** @type {(ourId: string, hello: Hello) => void} one with an ID */
+  readHello(ourId, { id, clockMs }) {
+    if (this.#state === 'open' || this.#state === 'ended') return
+    if (clockMs === undefined) this.#becomePlain()
+    else this.#open(new Stamps(ourId, id), clockMs)
+  }
+
+  /** Runs once a tick. */
+  tick() {
+    this.#ticks += 1
+    // On some systems, the timer of a ttl stands still while the device sleeps.
+    for (const message of this.#waiting) {
+      if (message.expiresMs <= steadyMs()) this.#abandon(message)
+    }
+    if (this.isOpen) this.#pathFinder.tick()
+    if (this.#state === 'undecided' && this.#ticks >= UNDECIDED_TICKS) this.#becomePlain()
+  }
+
+  /** Ends all waiting messages. Later ones use the same channel. */
+  giveUp() {
+    this.#fail([...this.#waiting], this.#lossOutcome)
+  }
+
+  /** @param {'undelivered' | 'closed'} outcome of the messages that wait in an open channel */
+  end(outcome) {
+    const isUnknown = !this.isOpen && outcome === 'undelivered'
+    const closesTooSoon = this.isOpen && outcome === 'closed' && this.#waiting.size > 0
+    if (closesTooSoon) {
+      this.#sender.sendRest()
+      this.#reportLoss()
+    }
+    this.#state = 'ended'
+    if (!isUnknown) this.#lateOutcome = outcome
+    this.#fail([...this.#waiting], this.#lateOutcome)
+  }
+
+  /**
+   * Gives a message its place in the order. fill() or cancel() must follow.
+   * @type {(ttlMs: number | undefined) => DirectMessage}
+   */
+  reserve(ttlMs) {
+    /** @type {DirectMessage} */
+    const message = { numberedParts: 0, bytes: 0 }
+    message.outcome = new Promise(resolve => (message.settle = resolve))
+    this.#waiting.add(message)
+    if (this.#state === 'plain' || this.#state === 'ended') {
+      // A member that has left may still be there. But without a channel, nothing enforces a ttl.
+      message.goesOutOnce = ttlMs === undefined
+      this.cancel(message, this.#lateOutcome)
+      return message
+    }
+    this.#sender?.add(message)
+    if (ttlMs === undefined) return message
+    message.expiresMs = steadyMs() + ttlMs
+    message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
+    return message
+  }
+
+  /** @type {(message: DirectMessage, packets: Decoded[]) => Decoded[]} what the peer must send */
+  fill(message, packets) {
+    if (!this.#waiting.has(message)) return message.goesOutOnce ? packets : []
+    const bytes = packets.reduce((sum, packet) => sum + weighPacket(packet), 0)
+    if (this.#waitingBytes + bytes > QUEUE_BYTES) this.#abandon(message)
+    else this.#enqueue(message, packets, bytes)
+    return this.isOpen ? [] : packets.map(markEarly)
+  }
+
+  /** @type {(message: DirectMessage, outcome: DirectOutcome) => void} */
+  cancel(message, outcome) {
+    this.#settle(message, outcome)
+    this.#sender?.flush()
+  }
+
+  /**
+   * Resolves when the queue is short, the member is silent, or the message has its outcome.
+   * @type {(message: DirectMessage) => Promise<void>}
+   */
+  async awaitRoom(message) {
+    if (!this.#isBlocking || !this.#waiting.has(message)) return
+    await new Promise(resolve => this.#blockedEmits.set(message, resolve))
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => boolean} whether the member has sent it */
+  read(packet, from) {
+    const stamp = this.isOpen && this.#stamps.read(packet)
+    if (!stamp) return false
+    if (isReceipt(stamp.kind)) {
+      this.#pathFinder.readReceipt(stamp)
+      this.#sender.readReceipt(stamp, packet.message)
+    } else {
+      this.#receiver.read(packet, stamp, from)
+    }
+    return true
+  }
+
+  /** @type {(message: DirectMessage, packets: Decoded[], bytes: number) => void} */
+  #enqueue(message, [head, ...fragments], bytes) {
+    // The head has the fields of the whole message.
+    const bare = fragments.map(each => makeBarePacket(this.#hooks.route, each.message))
+    const room = Buffer.from(head.subclusterId).toString('base64')
+    Object.assign(message, { packets: [head, ...bare], bytes, room })
+    this.#waitingBytes += bytes
+    this.#sender?.flush()
+  }
+
+  /** @type {(stamps: Stamps, itsClockMs: number) => void} */
+  #open(stamps, itsClockMs) {
+    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
+    this.#state = 'open'
+    this.#stamps = stamps
+    this.#receiver = new Receiver({
+      timers,
+      deliver,
+      isOfOpenRoom,
+      sendReceipt: (stamp, bits, to) => send(stamps.write(makeBarePacket(route, bits), stamp), to)
+    })
+    const senderHooks = {
+      timers,
+      send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
+      onConfirmed: message => this.#settle(message, 'confirmed'),
+      onRefused: message => this.#handleRefusal(message.room),
+      onStalled: attempt => this.#handleStall(attempt),
+      onHopeless: () => this.giveUp()
+    }
+    this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
+    this.#pathFinder = new PathFinder(paths, this.#sender)
+    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    for (const message of this.#waiting) this.#sender.add(message)
+    this.#sender.flush()
+  }
+
+  #becomePlain() {
+    this.#state = 'plain'
+    this.giveUp()
+  }
+
+  /**
+   * A refusal for each message would hold up the other rooms, by one round trip each.
+   * @param {string} room
+   */
+  #handleRefusal(room) {
+    const refused = [...this.#waiting].filter(message => message.room === room)
+    this.#fail(refused, 'undelivered')
+    this.#refusedRooms.add(room)
+  }
+
+  /** @param {number} attempt */
+  #handleStall(attempt) {
+    this.#pathFinder.seekDetour(attempt)
+    // The member may lack our ID, or it has restarted or given us up.
+    if (attempt % ATTEMPTS_PER_HELLO === 1) this.#hooks.sayHello()
+    this.#unblockEmits()
+  }
+
+  /** @returns {DirectOutcome} before the channel opens, an early copy may have been delivered */
+  get #lossOutcome() {
+    return this.isOpen ? 'undelivered' : 'unconfirmable'
+  }
+
+  /** @param {DirectMessage} message */
+  #abandon(message) {
+    this.cancel(message, this.#lossOutcome)
+  }
+
+  /** @type {(messages: DirectMessage[], outcome: DirectOutcome) => void} */
+  #fail(messages, outcome) {
+    // From the newest on, so that the sender has nothing left to release with a probe.
+    for (const message of messages.reverse()) this.#settle(message, outcome)
+  }
+
+  /** @type {(message: DirectMessage, outcome: DirectOutcome) => void} */
+  #settle(message, outcome) {
+    if (!this.#waiting.delete(message)) return
+    this.#waitingBytes -= message.bytes
+    if (message.timer !== undefined) this.#hooks.timers.clear(message.timer)
+    if (outcome !== 'confirmed') this.#sender?.withdraw(message)
+    if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
+    this.#noteOutcome(outcome, message.room)
+    message.settle(outcome)
+    this.#unblockEmit(message)
+    this.#unblockEmits()
+  }
+
+  /** @type {(outcome: DirectOutcome, room: string | undefined) => void} */
+  #noteOutcome(outcome, room) {
+    if (outcome === 'confirmed') {
+      this.#hasReported = false
+      this.#refusedRooms.delete(room)
+    } else if (outcome === 'unconfirmable') {
+      this.#hasSentUnconfirmable = true
+    } else if (outcome === 'undelivered' && !this.#refusedRooms.has(room)) {
+      this.#reportLoss()
+    }
+  }
+
+  #reportLoss() {
+    if (!this.#hasReported) this.#hooks.reportLoss()
+    this.#hasReported = true
+  }
+
+  get #isBlocking() {
+    return !this.isSilent && this.#waitingBytes > SHORT_QUEUE_BYTES
+  }
+
+  #unblockEmits() {
+    if (this.#isBlocking) return
+    for (const message of this.#blockedEmits.keys()) this.#unblockEmit(message)
+  }
+
+  /** @param {DirectMessage} message */
+  #unblockEmit(message) {
+    this.#blockedEmits.get(message)?.()
+    this.#blockedEmits.delete(message)
+  }
+}
+
+// --- direct/congestion.js ---
+// Decides how much a channel may have in flight, and how long it waits for a receipt.
+//
+// The window follows NewReno (RFC 9002) with the decrease of CUBIC, and the timeout RFC 6298.
+
+const FULL_PART_BYTES = 1400
+const LEAST_WINDOW_BYTES = 4 * FULL_PART_BYTES
+const LARGEST_WINDOW_BYTES = 64 * FULL_PART_BYTES // events wait behind it in the peer's send queue
+const WINDOW_DECREASE = 0.7
+const FIRST_RTO_MS = 400
+const LEAST_RTO_MS = 150
+const LONGEST_RTO_MS = 4000
+// A device finds its new endpoint within seconds, and the next attempt must follow soon.
+const EAGER_TIMEOUTS = 10
+const EAGER_RTO_MS = 700
+const RECEIPT_DELAY_MS = 20
+
+class CongestionWindow {
+  bytes = LEAST_WINDOW_BYTES
+  #slowStartUntilBytes = LARGEST_WINDOW_BYTES
+  #recoveryUntilSerial = 0
+
+  /** @type {(part: Part, flyingBytes: number) => void} */
+  noteArrival({ bytes, serial }, flyingBytes) {
+    const isUsed = 2 * flyingBytes >= this.bytes // a sparse chat proves nothing about the line
+    if (!isUsed || serial <= this.#recoveryUntilSerial) return
+    const isSlowStart = this.bytes < this.#slowStartUntilBytes
+    const growthBytes = isSlowStart ? bytes : (FULL_PART_BYTES * bytes) / this.bytes
+    this.bytes = Math.min(this.bytes + growthBytes, LARGEST_WINDOW_BYTES)
+  }
+
+  /**
+   * All losses of one round trip count once.
+   * @type {(part: Part, latestSerial: number) => void}
+   */
+  noteLoss({ serial }, latestSerial) {
+    if (serial <= this.#recoveryUntilSerial) return
+    this.#recoveryUntilSerial = latestSerial
+    this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
+    this.#slowStartUntilBytes = this.bytes
+  }
+
+  /** After a stall, the path may be another one. */
+  restart() {
+    this.bytes = LEAST_WINDOW_BYTES
+  }
+}
+
+class RoundTrip {
+  /** @type {number | undefined} */
+  smoothedMs
+  #deviationMs = 0
+
+  /** @param {number} measuredMs */
+  addSample(measuredMs) {
+    const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
+    if (this.smoothedMs === undefined) {
+      this.smoothedMs = sampleMs
+      this.#deviationMs = sampleMs / 2
+      return
+    }
+    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
+    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
+  }
+
+  /** @type {(timeouts: number) => number} after this number of timeouts in a row */
+  computeTimeoutMs(timeouts) {
+    const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
+    const firstMs =
+      this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
+    const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
+    return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
+  }
+}
+
+// --- direct/detours.js ---
+// Finds a path for a channel: a detour when it stalls, and afterwards the direct path again.
+//
+// A path is taken only when the receipt of a probe has shown that it works in both directions.
+// A relay must be the first to respond in a stall, but a direct path always wins.
+
+const RETURN_TICKS = [1, 2, 4, 8, 16, 32] // since the pair has left its direct path
+const LATER_RETURN_TICKS = 30 // only while we send messages, so that an idle pair stays silent
+const OPEN_PROBES = 16
+
+class PathFinder {
+  #paths
+  #sender
+  /** @type {Map<number, Way>} by serial */
+  #probes = new Map()
+  /** @type {Way | undefined} the direct path to which we try to return */
+  #unusedDirect
+  #ticks = 0
+  #probedSeq = 0
+
+  /**
+   * @param {Paths} paths
+   * @param {import('./sender.js').Sender} sender
+   */
+  constructor(paths, sender) {
+    this.#paths = paths
+    this.#sender = sender
+  }
+
+  /** @param {number} attempt counts from 0 in each stall */
+  seekDetour(attempt) {
+    this.#paths.checkOwnEndpoint()
+    for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
+  }
+
+  tick() {
+    const direct = this.#paths.findUnusedDirect()
+    if (direct !== this.#unusedDirect || this.#sender.isStalled) this.#ticks = 0
+    this.#unusedDirect = direct
+    if (!direct || this.#sender.isStalled) return
+    this.#ticks += 1
+    const hasSent = this.#sender.nextSeq !== this.#probedSeq
+    const isLaterTurn = hasSent && this.#ticks % LATER_RETURN_TICKS === 0
+    if (!RETURN_TICKS.includes(this.#ticks) && !isLaterTurn) return
+    this.#probedSeq = this.#sender.nextSeq
+    this.#probe(direct)
+  }
+
+  /** @param {Stamp} receipt before the sender reads it, which ends a stall */
+  readReceipt({ serial }) {
+    const way = this.#probes.get(serial)
+    this.#probes.delete(serial)
+    if (way && (way.isDirect || this.#sender.isStalled)) this.#paths.take(way)
+  }
+
+  /** @param {Way} way */
+  #probe(way) {
+    setNewest(this.#probes, this.#sender.probe(way), way, OPEN_PROBES)
+  }
+}
+
+// --- direct/direct.js ---
+// Connects member.emit() and the peer's packets to the channel of each member (channel.js).
+//
+// The peer still seals and splits a message. We take its packets away before they are sent, and
+// hand the peer each received message whole.
+
+const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
+const LONGEST_TTL_MS = 86_400_000
+const FILL_MESSAGE = Symbol('fill') // among the options of an emit
+const DIRECT_ERRORS = {
+  undelivered: 'The member has not confirmed a direct message, so it may be lost.',
+  unconfirmable:
+    'The direct message went out once, and cannot be confirmed: its ttl is under a second, ' +
+    'or the member lacks the current socket-relay.js.',
+  closed: 'The peer has closed before the member confirmed a direct message.'
+}
+
+class DirectMessages {
+  #core
+  #partners
+  #ways
+  /** @type {Map<string, Channel>} by peer ID, for the members that are there */
+  #channels = new Map()
+  /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
+  #unopened = new Map()
+  /** @type {Set<Promise<void>>} of the packets that are still being encoded */
+  #sends = new Set()
+
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  constructor(parts) {
+    this.#core = parts.core
+    this.#partners = parts.partners
+    this.#ways = new Ways(parts)
+  }
+
+  /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
+  beginChannel(peerId, sayHello) {
+    const core = this.#core
+    const former = this.#channels.get(peerId) ?? this.#unopened.get(peerId)
+    this.#unopened.delete(peerId)
+    former?.end('undelivered')
+    const [usr3, usr4] = [peerId, core.peerId].map(id => Buffer.from(id, 'hex'))
+    let delivery = Promise.resolve()
+    const hooks = {
+      route: { clusterId: Buffer.from(core.clusterId, 'base64'), usr3, usr4 },
+      timers: {
+        set: (action, ms) => core._setTimeout(action, ms),
+        clear: timer => core._clearTimeout(timer)
+      },
+      paths: this.#ways.bindTo(peerId),
+      send: (packet, to) => this.#send(peerId, packet, to),
+      deliver: (packets, from) => {
+        delivery = delivery.then(() => this.#deliver(peerId, packets, from))
+      },
+      isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
+      sayHello,
+      reportLoss: () => this.#reportLoss(peerId)
+    }
+    this.#channels.set(peerId, new Channel(hooks, former))
+  }
+
+  /** @param {string} peerId */
+  endChannel(peerId) {
+    const channel = this.#channels.get(peerId)
+    if (channel && !channel.isOpen) setNewest(this.#unopened, peerId, channel, REMEMBERED_MEMBERS)
+    channel?.end('undelivered')
+    this.#channels.delete(peerId)
+  }
+
+  /** @type {Wrapper} for `close`; the last packets need the socket for a few more microtasks */
+  endAll = close => {
+    for (const channel of this.#channels.values()) channel.end('closed')
+    if (this.#sends.size === 0) return close()
+    return Promise.allSettled(this.#sends).then(() => close())
+  }
+
+  /** @type {(peerId: string) => boolean} */
+  sendsReceipts(peerId) {
+    return Boolean(this.#channels.get(peerId)?.isOpen)
+  }
+
+  /** @type {(peerId: string, ourId: string, hello: Hello, from: Endpoint) => void} */
+  readHello(peerId, ourId, hello, from) {
+    this.#ways.noteSource(peerId, from)
+    this.#channels.get(peerId).readHello(ourId, hello)
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const channel of this.#channels.values()) channel.tick()
+  }
+
+  /**
+   * A program may keep the object of a member that has left, and that may return.
+   * @type {(peerId: string) => Wrapper} for the member's `emit`
+   */
+  makeEmitter(peerId) {
+    let channel = this.#channels.get(peerId)
+    return async (emit, name, value, options) => {
+      channel = this.#channels.get(peerId) ?? channel
+      const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
+      const emitWith = more => emit(name, value, { ...options, ...more })
+      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      return emitThrough(channel, emitWith, { ttlMs, peerId })
+    }
+  }
+
+  /** @type {Wrapper} for `_message2packets` */
+  takePackets = async (split, type, sealed, fields) => {
+    const packets = await split(type, sealed, fields)
+    if (!fields[FILL_MESSAGE]) return packets
+    const toSend = await fields[FILL_MESSAGE](packets)
+    limitQueues([...this.#channels.values()])
+    return toSend
+  }
+
+  /** @type {Wrapper} for `_onStream` */
+  takeStamped = async (onStream, packet, port, address, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (!isForUs || !isStamped(packet)) return onStream(packet, port, address, ...rest)
+    const peerId = packet.usr4.toString('hex')
+    const from = { address, port }
+    if (!this.#channels.get(peerId)?.read(packet, from)) return
+    this.#ways.noteSource(peerId, from)
+    liftRateLimit(this.#core, from) // the window is limit enough
+  }
+
+  /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
+  punchAgain = (onIntro, ...values) => {
+    const [packet, , , , progress] = values
+    const introduce = () => onIntro(...values)
+    const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
+    const isRepeatedCall = Boolean(progress) // by the peer itself, during its attempt
+    return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
+  }
+
+  /** @type {Wrapper} for `_onConnection` */
+  notePunched = async (accept, ...values) => {
+    const [, peerId, port, address, proxy] = values
+    await accept(...values)
+    if (!proxy) this.#ways.noteConnection(peerId, { address, port })
+  }
+
+  /** @type {(peerId: string, packet: Decoded, to?: Endpoint) => void} */
+  #send(peerId, packet, to) {
+    const sending = Packet.encode(packet).then(data => {
+      if (!this.#core.closing) this.#ways.send(peerId, data, to)
+    })
+    this.#sends.add(sending)
+    sending.finally(() => this.#sends.delete(sending))
+  }
+
+  /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */
+  async #deliver(peerId, packets, { address, port }) {
+    const core = this.#core
+    const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
+    if (!partner) return
+    try {
+      await core.onStream(joinParts(packets), partner, port, address)
+    } catch (error) {
+      warnOnce('a direct message could not be delivered.', error)
+    }
+  }
+
+  /**
+   * A member that quits is ordinary, so this prints nothing. It is asynchronous, so that a listener
+   * does not run amid a change of the channel.
+   * @param {string} peerId
+   */
+  async #reportLoss(peerId) {
+    await Promise.resolve()
+    this.#core.onError(makeDirectError('undelivered', peerId))
+  }
+}
+
+/**
+ * The peer hashes and seals at a pace of its own, so the message gets its place before that.
+ * @param {Channel} channel
+ * @param {(options: object) => Promise<any>} emitWith
+ * @param {{ttlMs?: number, peerId: string}} details
+ */
+async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
+  const message = channel.reserve(ttlMs)
+  let taken
+  const fill = async packets => {
+    await Packet.encode(packets[0]) // it throws if the program's options do not fit
+    taken = packets
+    return channel.fill(message, packets)
+  }
+  let result
+  try {
+    result = await emitWith({ [FILL_MESSAGE]: fill })
+  } catch (error) {
+    channel.cancel(message, 'rejected')
+    throw error
+  }
+  if (!taken) channel.cancel(message, 'undelivered') // the peer knows no way to the member
+  await channel.awaitRoom(message)
+  return trackDirect(result?.[0] ? result : taken, message.outcome, peerId)
+}
+
+/** @type {(result: any, outcome: DirectOutcome | Promise<DirectOutcome>, peerId: string) => object} */
+function trackDirect(result, outcome, peerId) {
+  const subject = result ?? []
+  trackSending(subject, async () => {
+    const code = await outcome
+    return code === 'confirmed' ? code : makeDirectError(code, peerId)
+  })
+  return subject
+}
+
+/** @type {(code: string, peerId: string) => Error} */
+function makeDirectError(code, peerId) {
+  const text = `${DIRECT_ERRORS[code]} The member is ${peerId}.`
+  return Object.assign(makeSendError(code, text), { peerId })
+}
+
+/** @type {(packets: Decoded[]) => Decoded} as the peer composes them */
+function joinParts([head, ...fragments]) {
+  if (head.index < 0) return head
+  const { meta, ts } = head.message
+  meta.ts ||= ts
+  const message = Buffer.concat(fragments.map(each => each.message))
+  return Object.assign(head.copy(), { message, meta, index: -1, isComposed: true })
+}
+
+// --- direct/queues.js ---
+// The limits of the messages that wait for receipts.
+
+const SHORT_QUEUE_BYTES = 256_000 // beyond it, an emit waits
+const QUEUE_BYTES = 24_000_000 // two messages of the largest size, with their headers
+const ALL_QUEUES_BYTES = 200_000_000 // a photo of 1 MB for each of 150 members
+
+/**
+ * Gives up whole queues until the others fit. Silent members must not crowd out those who respond,
+ * and a file must not crowd out a chat.
+ * @param {import('./channel.js').Channel[]} channels
+ */
+function limitQueues(channels) {
+  let totalBytes = channels.reduce((sum, channel) => sum + channel.waitingBytes, 0)
+  if (totalBytes <= ALL_QUEUES_BYTES) return
+  const longestFirst = [...channels].sort((a, b) => b.waitingBytes - a.waitingBytes)
+  const isHoarding = channel => channel.isSilent && channel.waitingBytes > SHORT_QUEUE_BYTES
+  for (const channel of [...longestFirst.filter(isHoarding), ...longestFirst]) {
+    if (totalBytes <= ALL_QUEUES_BYTES) return
+    totalBytes -= channel.waitingBytes
+    channel.giveUp()
+  }
+}
+
+// --- direct/receiver.js ---
+// The receiving half of a channel: it delivers whole messages in their order, and sends receipts.
+//
+// Invariants:
+// * Each part before `awaitedSeq` has been released once, or the sender has withdrawn it.
+// * The last part of a message is released only if the message is delivered, so a receipt never
+//   confirms a message that has expired, or one for a room that the program has not opened.
+// * At most SPAN_PARTS parts are held behind a gap, and one message is unfinished.
+
+const PARTS_PER_RECEIPT = 4
+const UNFINISHED_PARTS = 10_000 // more than the largest message has
+
+/**
+ * @typedef {object} ReceiverHooks
+ * @property {Timers} timers
+ * @property {(receipt: Stamp, heldBits: Uint8Array, to: Endpoint) => void} sendReceipt
+ * @property {(packets: Decoded[], from: Endpoint) => void} deliver
+ * @property {(packet: Decoded) => boolean} isOfOpenRoom
+ */
+
+class Receiver {
+  #hooks
+  #awaitedSeq = 0
+  /** @type {number | undefined} of the last message for a room that is not open */
+  #refusedSeq
+  /** @type {Map<number, {packet: Decoded, stamp: Stamp}>} by `seq` */
+  #held = new Map()
+  /** @type {Decoded[]} */
+  #unfinished = []
+  /** @type {{serial: number, from: Endpoint}} of the last packet; its receipt takes its way back */
+  #latest
+  #owedParts = 0
+  #timer
+
+  /** @param {ReceiverHooks} hooks */
+  constructor(hooks) {
+    this.#hooks = hooks
+  }
+
+  /** @type {(packet: Decoded, stamp: Stamp, from: Endpoint) => void} a part or a probe */
+  read(packet, stamp, from) {
+    this.#latest = { serial: stamp.serial, from }
+    this.#skipTo(stamp.floor)
+    const isPart = stamp.kind !== KIND.probe
+    const offset = stamp.seq - this.#awaitedSeq
+    const isInOrder = isPart && offset === 0 && this.#held.size === 0
+    if (isPart && offset >= 0 && offset < SPAN_PARTS) this.#held.set(stamp.seq, { packet, stamp })
+    while (this.#held.has(this.#awaitedSeq)) this.#release()
+
+    this.#owedParts += 1
+    if (!isInOrder || this.#owedParts >= PARTS_PER_RECEIPT) this.#confirm()
+    else this.#timer ??= this.#hooks.timers.set(() => this.#confirm(), RECEIPT_DELAY_MS)
+  }
+
+  /** @param {number} floor */
+  #skipTo(floor) {
+    if (floor <= this.#awaitedSeq) return
+    this.#awaitedSeq = floor
+    this.#unfinished = []
+    for (const seq of this.#held.keys()) {
+      if (seq < floor) this.#held.delete(seq)
+    }
+  }
+
+  #release() {
+    const { packet, stamp } = this.#held.get(this.#awaitedSeq)
+    this.#held.delete(this.#awaitedSeq)
+    if (isPastItsTtl(stamp)) return // the sender withdraws it, or corrects its time
+    const beginsMessage = packet.index <= 0
+    if (beginsMessage && !this.#hooks.isOfOpenRoom(packet)) {
+      this.#refusedSeq = stamp.seq
+      return
+    }
+    this.#awaitedSeq += 1
+    if (beginsMessage || this.#unfinished.length === UNFINISHED_PARTS) this.#unfinished = []
+    this.#unfinished.push(packet)
+    if (stamp.kind === KIND.part) return
+    const packets = this.#unfinished.splice(0)
+    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from)
+  }
+
+  #confirm() {
+    if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
+    this.#timer = undefined
+    this.#owedParts = 0
+    const { serial, from } = this.#latest
+    const kind = this.#refusedSeq === this.#awaitedSeq ? KIND.refusal : KIND.receipt
+    const receipt = { kind, seq: this.#awaitedSeq, serial, timeMs: steadyMs() }
+    this.#hooks.sendReceipt(receipt, encodeHeld(this.#awaitedSeq, [...this.#held.keys()]), from)
+  }
+}
+
+/** @type {(stamp: Stamp) => boolean} its time has only the low 32 bits of our clock */
+function isPastItsTtl({ kind, timeMs }) {
+  return kind === KIND.lastPartWithTtl && ((timeMs - steadyMs()) | 0) < 0
+}
+
+// --- direct/sender.js ---
+// The sending half of a channel: it retransmits the parts of each message until they are confirmed.
+//
+// A part gets the next `seq` when it first goes out. Each transmission, also that of a probe, gets
+// the next `serial`, and a receipt echoes the last serial that has arrived. A part is in one state:
+//
+// flying  It counts against the window. A receipt for a later transmission shows it held or lost.
+// lost    It goes out again, before any new part.
+// held    The member has it, but waits for an earlier one.
+//
+// Invariants:
+// * Parts are numbered in the order of their messages, and those of one message without a gap.
+// * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
+// * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
+// * The timer runs exactly while a part is unconfirmed.
+
+const PART_HEADER_BYTES = 300 // on average
+const STALL_TIMEOUTS = 3
+const GIVE_UP_MS = 120_000
+const REORDERED_SERIALS = 3
+
+/**
+ * @typedef {object} SenderHooks
+ * @property {Timers} timers
+ * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
+ * @property {(message: DirectMessage) => void} onConfirmed
+ * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
+ * @property {(timeouts: number) => void} onStalled at each timeout, from STALL_TIMEOUTS on
+ * @property {() => void} onHopeless nothing has been confirmed for GIVE_UP_MS
+ */
+
+class Sender {
+  nextSeq
+  #hooks
+  #window = new CongestionWindow()
+  #roundTrip = new RoundTrip()
+  /** @type {Set<DirectMessage>} those with parts that have no number yet */
+  #unsent = new Set()
+  /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
+  #parts = new Map()
+  #serial = 0
+  #echoedSerial = 0
+  #clockLeadMs // of the member's clock over ours; never too large, because reports take time
+  #timer
+  #timeouts = 0 // in a row
+  #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
+
+  /**
+   * @param {SenderHooks} hooks
+   * @param {{firstSeq: number, itsClockMs: number}} start
+   */
+  constructor(hooks, { firstSeq, itsClockMs }) {
+    this.#hooks = hooks
+    this.nextSeq = firstSeq
+    this.#clockLeadMs = itsClockMs - steadyMs()
+  }
+
+  get isStalled() {
+    return this.#timeouts >= STALL_TIMEOUTS
+  }
+
+  /** @param {DirectMessage} message it holds up the later ones until it has its packets */
+  add(message) {
+    this.#unsent.add(message)
+  }
+
+  /** @param {DirectMessage} message one that is no longer worth sending */
+  withdraw(message) {
+    const floor = this.#floor
+    this.#unsent.delete(message)
+    for (const part of this.#parts.values()) {
+      if (part.message === message) this.#parts.delete(part.seq)
+    }
+    const mayReleaseOthers = this.#floor > floor && this.#parts.size > 0
+    if (mayReleaseOthers && !this.isStalled) this.probe()
+    if (this.#parts.size === 0) this.#restartTimer()
+  }
+
+  /** Sends what the window allows. */
+  flush() {
+    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    if (this.#timer !== undefined) return
+    this.#waitedMs = 0
+    // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
+    this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
+    this.#restartTimer()
+  }
+
+  /**
+   * Our peer closes, so nothing can wait for the window. An awaited emit leaves at most this much.
+   * The member takes parts beyond the span if they arrive in order.
+   */
+  sendRest() {
+    this.#transmitUpTo(SHORT_QUEUE_BYTES, Infinity)
+  }
+
+  /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
+  probe(way) {
+    this.#serial += 1
+    this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
+    return this.#serial
+  }
+
+  /** @type {(receipt: Stamp, heldBits: Uint8Array) => void} */
+  readReceipt({ kind, seq: awaitedSeq, serial, timeMs }, heldBits) {
+    const isFresh = serial > this.#echoedSerial
+    if (isFresh) this.#noteEcho(serial, timeMs)
+    const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
+    if (isFresh) this.#noteLosses(awaitedSeq)
+    if (hasProgressed) this.#waitedMs = 0
+    if (hasProgressed || (isFresh && this.isStalled)) {
+      this.#timeouts = 0
+      this.#restartTimer()
+    }
+    const refused = kind === KIND.refusal && this.#parts.get(awaitedSeq)
+    if (refused) this.#hooks.onRefused(refused.message)
+    this.flush()
+  }
+
+  get #floor() {
+    const [first] = this.#parts.keys()
+    return first ?? this.nextSeq
+  }
+
+  /** @type {(state: Part['state']) => Part[]} */
+  #listParts(state) {
+    return [...this.#parts.values()].filter(part => part.state === state)
+  }
+
+  #countFlyingBytes() {
+    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
+  }
+
+  /** @type {(windowBytes: number, spanParts: number) => void} */
+  #transmitUpTo(windowBytes, spanParts) {
+    let flyingBytes = this.#countFlyingBytes()
+    while (flyingBytes < windowBytes) {
+      const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
+      if (!part) break
+      this.#transmit(part)
+      flyingBytes += part.bytes
+    }
+  }
+
+  /** @type {(spanParts: number) => Part | undefined} */
+  #numberNextPart(spanParts) {
+    const [message] = this.#unsent
+    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
+    const packet = message.packets[message.numberedParts]
+    message.numberedParts += 1
+    const isLast = message.numberedParts === message.packets.length
+    if (isLast) this.#unsent.delete(message)
+    const part = { message, packet, isLast, seq: this.nextSeq, bytes: weighPacket(packet) }
+    this.#parts.set(part.seq, part)
+    this.nextSeq += 1
+    return part
+  }
+
+  /** @param {Part} part */
+  #transmit(part) {
+    this.#serial += 1
+    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
+    const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
+    const { expiresMs } = part.message
+    if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
+    const timeMs = stamp.kind === KIND.lastPartWithTtl ? expiresMs + this.#clockLeadMs : 0
+    this.#hooks.send(part.packet, { ...stamp, timeMs })
+  }
+
+  /** @type {(serial: number, itsClockMs: number) => void} */
+  #noteEcho(serial, itsClockMs) {
+    this.#echoedSerial = serial
+    this.#clockLeadMs = itsClockMs - steadyMs()
+    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
+    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
+  }
+
+  /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
+  #noteArrivals(awaitedSeq, heldBits) {
+    const flyingBytes = this.#countFlyingBytes()
+    let hasProgressed = false
+    for (const part of this.#parts.values()) {
+      const isConfirmed = part.seq < awaitedSeq
+      const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
+      if (!isConfirmed && !isNewlyHeld) continue
+      hasProgressed = true
+      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
+      part.state = 'held'
+      if (isConfirmed) this.#parts.delete(part.seq)
+      if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
+    }
+    return hasProgressed
+  }
+
+  /** @param {number} awaitedSeq */
+  #noteLosses(awaitedSeq) {
+    for (const part of this.#listParts('flying')) {
+      const overtakenBy = this.#echoedSerial - part.serial
+      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
+      const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
+      if (!isLost) continue
+      part.state = 'lost'
+      this.#window.noteLoss(part, this.#serial)
+    }
+    // The member drops a held part that seems to have expired.
+    const awaited = this.#parts.get(awaitedSeq)
+    if (awaited?.state === 'held') awaited.state = 'lost'
+  }
+
+  #restartTimer() {
+    if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
+    this.#timer = undefined
+    if (this.#parts.size === 0) return
+    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
+    this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
+  }
+
+  /** @param {number} waitMs */
+  #timeOut(waitMs) {
+    this.#waitedMs += waitMs
+    if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
+    this.#timeouts += 1
+    this.#restartTimer()
+    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
+    if (!this.isStalled) return
+    this.#window.restart()
+    this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
+  }
+}
+
+/** @type {(packet: Decoded) => number} about its bytes on the wire; a head has no buffer */
+function weighPacket({ message }) {
+  return PART_HEADER_BYTES + (message.length ?? 0)
+}
+
+// --- direct/stamps.js ---
+// The wire format of the channel. docs/internals/socket-channel.md describes it.
+//
+// Each packet has a stamp in `nextId`, which no peer reads. The stamp ends with a tag: a hash of the
+// packet under the IDs of both hellos. So only members of the room can write one, and it is void
+// after a restart of either end.
+
+const KIND = {
+  early: 0,
+  part: 1,
+  lastPart: 2,
+  lastPartWithTtl: 3,
+  probe: 4,
+  receipt: 5,
+  refusal: 6
+}
+const SPAN_PARTS = 256 // the most that may be numbered and unconfirmed
+
+const STAMP_NUMBERS = ['seq', 'floor', 'serial', 'timeMs'] // 32 bits each, after the kind
+const STAMP_HEAD_BYTES = 17
+const STAMP_TAG_BYTES = 12
+const STAMP_HASH_BYTES = 16 // the shortest that sodium computes
+const BARE_ID_BYTES = 8
+const TAGGED_FIELDS = ['subclusterId', 'usr1', 'usr2', 'sig']
+
+/** @type {(packet: Decoded) => boolean} */
+function isStamped({ nextId }) {
+  return nextId.length === STAMP_HEAD_BYTES + STAMP_TAG_BYTES
+}
+
+/** @type {(kind: number) => boolean} a refusal is a receipt that also rejects the awaited part */
+function isReceipt(kind) {
+  return kind === KIND.receipt || kind === KIND.refusal
+}
+
+/** @type {(packet: Decoded) => boolean} whether it has nothing of a message */
+function isProbeOrReceipt(packet) {
+  const [kind] = packet.nextId
+  return isStamped(packet) && (kind === KIND.probe || isReceipt(kind))
+}
+
+/**
+ * Returns a copy that other software delivers, and that a member with a channel drops.
+ * @type {(packet: Decoded) => Decoded}
+ */
+function markEarly(packet) {
+  return Object.assign(packet.copy(), { nextId: Buffer.alloc(STAMP_HEAD_BYTES + STAMP_TAG_BYTES) })
+}
+
+/**
+ * Returns a packet with only what a relay needs. It poses as a fragment without a head.
+ * @type {(route: Route, message?: Uint8Array) => Decoded}
+ */
+function makeBarePacket({ clusterId, usr3, usr4 }, message) {
+  return new Packet({ type: STREAM, index: 1, clusterId, usr3, usr4, message })
+}
+
+class Stamps {
+  #ourId
+  #itsId
+
+  /**
+   * @param {string} ourId of our hellos
+   * @param {string} itsId of the member's hellos
+   */
+  constructor(ourId, itsId) {
+    this.#ourId = ourId
+    this.#itsId = itsId
+  }
+
+  /** @type {(packet: Decoded, stamp: Stamp) => Decoded} returns a copy */
+  write(packet, stamp) {
+    const head = Buffer.alloc(STAMP_HEAD_BYTES)
+    head[0] = stamp.kind
+    STAMP_NUMBERS.forEach((name, at) => head.writeUInt32BE(stamp[name] >>> 0, 1 + 4 * at))
+    const tag = computeTag(`${this.#ourId} ${this.#itsId}`, head, packet)
+    // The peer would compute a longer ID for a bare packet.
+    const packetId = packet.index > 0 ? tag.slice(0, BARE_ID_BYTES) : packet.packetId
+    return { ...packet, packetId, nextId: Buffer.concat([head, tag]) }
+  }
+
+  /** @type {(packet: Decoded) => Stamp | undefined} none unless the member has written it */
+  read(packet) {
+    const head = packet.nextId.slice(0, STAMP_HEAD_BYTES)
+    const tag = computeTag(`${this.#itsId} ${this.#ourId}`, head, packet)
+    if (!tag.equals(packet.nextId.slice(STAMP_HEAD_BYTES))) return undefined
+    const numbers = STAMP_NUMBERS.map((name, at) => [name, head.readUInt32BE(1 + 4 * at)])
+    return { kind: head[0], ...Object.fromEntries(numbers) }
+  }
+}
+
+/** @type {(ids: string, head: Uint8Array, packet: Decoded) => any} */
+function computeTag(ids, head, packet) {
+  const content = packet.index === 0 ? JSON.stringify(packet.message) : packet.message
+  const fields = [...TAGGED_FIELDS.map(name => packet[name]), content].map(each =>
+    Buffer.from(each)
+  )
+  const layout = `${ids} ${packet.index} ${fields.map(each => each.length)};`
+  const hashed = Buffer.concat([Buffer.from(layout), head, ...fields])
+  return Buffer.from(sodium.crypto_generichash(STAMP_HASH_BYTES, hashed)).slice(0, STAMP_TAG_BYTES)
+}
+
+/**
+ * Returns the content of a receipt: a bit for each number from `awaitedSeq` on.
+ * @type {(awaitedSeq: number, heldSeqs: number[]) => Uint8Array}
+ */
+function encodeHeld(awaitedSeq, heldSeqs) {
+  const offsets = heldSeqs.map(seq => seq - awaitedSeq)
+  const bits = Buffer.alloc(1 + (Math.max(0, ...offsets) >> 3))
+  for (const offset of offsets) bits[offset >> 3] |= 1 << (offset & 7)
+  return bits
+}
+
+/** @type {(bits: Uint8Array, offset: number) => boolean} */
+function isHeldIn(bits, offset) {
+  return Boolean(bits[offset >> 3] & (1 << (offset & 7)))
+}
+
+// --- direct/ways.js ---
+// Knows the ways to each member, for its channel: the relays, and the direct path that it has had.
+//
+// The peer forgets a member's own endpoint as soon as a server relays one of its messages. It also
+// never punches towards a member that it lists, although NATs close a path that is not used.
+
+const FURTHER_PUNCHES = 2 // for each direct path that is lost
+const PING_EVERY_MS = 2000 // for all stalled channels together
+
+class Ways {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #partners
+  /** @type {Map<string, Way>} by peer ID */
+  #direct = new Map()
+  /** @type {Map<string, number>} by peer ID, since its direct path last worked */
+  #punches = new Map()
+  #pingedMs = -Infinity
+
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  constructor({ core, entries, relays, partners }) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#partners = partners
+  }
+
+  /** @type {(peerId: string) => Paths} */
+  bindTo(peerId) {
+    return {
+      checkOwnEndpoint: () => this.#checkOwnEndpoint(),
+      listDetours: attempt => this.#listDetours(peerId, attempt),
+      findUnusedDirect: () => this.#findUnusedDirect(peerId),
+      take: way => this.#partners.takePath(peerId, way)
+    }
+  }
+
+  /** @type {(peerId: string, from: Endpoint) => void} of a packet that the member has written */
+  noteSource(peerId, from) {
+    if (this.#isRelay(peerId, from)) return
+    const known = this.#direct.get(peerId)
+    const way = known && findAt([known], from) ? known : { ...from, isDirect: true }
+    way.socket = this.#partners.find(peerId)?.socket ?? way.socket
+    setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS)
+    if (this.#isInUse(peerId, way)) this.#punches.delete(peerId)
+  }
+
+  /**
+   * Lets the peer act on an introduction although it lists the member. Both ends get the same one.
+   * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
+   */
+  punchAgain({ message }, introduce) {
+    const { requesterPeerId: peerId, natType, address, port } = message
+    const { gate } = this.#core
+    const partner = this.#core.getPeer(peerId)
+    const isRelayed = partner && this.#isRelay(peerId, partner.proxy ?? partner)
+    const canPunch = NAT.connectionStrategy(this.#core.natType, natType) !== NAT.STRATEGY_PROXY
+    const punches = this.#punches.get(peerId) ?? 0
+    const isDue =
+      this.#direct.has(peerId) && punches < FURTHER_PUNCHES && !gate.has(`CONN${peerId}`)
+    if (!isRelayed || !canPunch || !isDue) return introduce()
+    setNewest(this.#punches, peerId, punches + 1, REMEMBERED_MEMBERS)
+    gate.delete(peerId + address + port) // it would skip this one if another has come lately
+    Object.assign(this.#core, { bdpCache: [] }) // it would guess the same ports as last time
+    partner.connected = false
+    const attempt = introduce()
+    partner.connected = true
+    return attempt
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => void} the peer has connected to the member there */
+  noteConnection(peerId, at) {
+    const partner = this.#partners.find(peerId)
+    // The peer takes the relay after 2 s, and keeps it even if its first punch then succeeds.
+    const isLatePunch = partner?.proxy && !this.#direct.has(peerId)
+    const isPunch = isLatePunch || this.#punches.has(peerId)
+    if (!isPunch || this.#isRelay(peerId, at)) return
+    const way = { ...at, isDirect: true, socket: partner?.socket }
+    setNewest(this.#direct, peerId, way, REMEMBERED_MEMBERS) // the channel probes a new way soon
+  }
+
+  /** @type {(peerId: string, data: Uint8Array, to?: Endpoint) => void} by default on its path */
+  send(peerId, data, to) {
+    const way = to ?? this.#partners.checkPath(peerId)
+    if (!way) return
+    const direct = this.#direct.get(peerId)
+    const socket = direct && findAt([direct], way) ? direct.socket : undefined
+    this.#core.send(data, way.port, way.address, socket)
+  }
+
+  /**
+   * A move stalls a channel, and a server's pong reveals it (moves.js). That file pings only after
+   * an emit, which may be long past amid a file.
+   */
+  #checkOwnEndpoint() {
+    if (steadyMs() - this.#pingedMs < PING_EVERY_MS) return
+    this.#pingedMs = steadyMs()
+    findLive(this.#core, this.#entries)?.ping(this.#core)
+  }
+
+  /** @type {(peerId: string) => Way | undefined} */
+  #findUnusedDirect(peerId) {
+    const direct = this.#direct.get(peerId)
+    return direct && !this.#isInUse(peerId, direct) ? direct : undefined
+  }
+
+  /**
+   * Returns the most promising relay, and each other one in turn.
+   * @type {(peerId: string, attempt: number) => Way[]}
+   */
+  #listDetours(peerId, attempt) {
+    const live = findLive(this.#core, this.#entries)
+    const best = live && this.#relays.choose(peerId, live)
+    const entries = this.#entries.filter(entry => !isLost(this.#core, entry))
+    const others = [...this.#relays.listLinked(), ...entries].filter(each => each !== best)
+    const ways = [this.#direct.get(peerId), best, others[attempt % others.length]]
+    return ways.filter(way => way && !this.#isInUse(peerId, way))
+  }
+
+  /** @type {(peerId: string, at: Endpoint) => boolean} a server or another member */
+  #isRelay(peerId, at) {
+    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    /** @type {Partner} */
+    const listed = findAt(this.#core.peers, at)
+    return Boolean(listed) && listed.peerId !== peerId
+  }
+
+  /** @type {(peerId: string, way: Way) => boolean} */
+  #isInUse(peerId, way) {
+    const partner = this.#partners.find(peerId)
+    return Boolean(partner && findAt([partner.proxy ?? partner], way))
+  }
+}
+
+// --- members/arrival.js ---
+// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+//
+// 1. The peer lists the member. We send it hellos at doubling intervals, until one is echoed.
+// 2. `#join` fires at that echo, or before the member's first message. Other software sends no
+//    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
+// 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
+//    ticks after the echo. It drops such copies.
+//
+// A server also introduces a member in the rooms that it had before a restart. So one that sends
+// hellos in other rooms must show itself in this room, or its arrival ends without any event.
+
+const ECHO_TICKS = 3
+const DOUBT_TICKS = 10
+const GREETING_TICKS = 32
+const GREETING_COPIES = 2
+const GREETING_PACKETS = 64
+
+class Arrival {
+  /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
+  introductions = new Map()
+  hasShownItself = false // with a hello or a message in this room
+  #member
+  #fire
+  #isHeard
+  #ticks = 0
+  #isEchoed = false
+  #isInDoubt = false
+  #hasFired = false
+  #copiesLeft = GREETING_COPIES
+  #greeting = []
+  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
+  #listening = Promise.resolve()
+
+  /**
+   * @param {Bus} member
+   * @param {(event: string) => void} fire calls the room's listeners
+   * @param {() => boolean} isHeard whether the room has a listener for `#join`
+   */
+  constructor(member, fire, isHeard) {
+    this.#member = member
+    this.#fire = fire
+    this.#isHeard = isHeard
+    wrap(this.#member, 'on', (on, ...values) => {
+      const added = on(...values)
+      this.#listening = Promise.allSettled([this.#listening, added])
+      return added
+    })
+  }
+
+  get needsHello() {
+    return !this.#isEchoed && Number.isInteger(Math.log2(this.#ticks))
+  }
+
+  get isMistaken() {
+    return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
+  }
+
+  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  tick(sendsHellos) {
+    this.#ticks += 1
+    this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
+    if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
+    if (this.#ticks > GREETING_TICKS) this.#copiesLeft = 0
+    if (this.#copiesLeft === 0) this.#greeting = []
+    if (!this.#isEchoed || this.#copiesLeft === 0) return []
+    this.#copiesLeft -= 1
+    return this.#greeting
+  }
+
+  noteEcho() {
+    this.#isEchoed = true
+    this.#announce()
+  }
+
+  /** @param {Decoded[]} packets of a direct message to the member */
+  noteSent(packets) {
+    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
+    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
+  }
+
+  /** @param {() => unknown} callHandlers of a message from the member */
+  async deliver(callHandlers) {
+    this.#announce()
+    await this.#listening
+    callHandlers()
+  }
+
+  end() {
+    if (this.#isInDoubt && !this.#hasFired) return
+    this.#announce()
+    this.#fire('#leave')
+  }
+
+  /** A program may add its listener long after subcluster(), and no repeat would tell it. */
+  #announce() {
+    if (this.#hasFired || !this.#isHeard()) return
+    this.#hasFired = true
+    this.#fire('#join')
+  }
+}
+
+// --- members/copies.js ---
+// Leaves it to a server to send each event to the members that it lists.
+//
+// The peer sends each new event to a few random members, and each of them does the same. We drop
+// such a copy only if all of this holds:
+//
+// * The server's roster lists the member, which has this module and reports no lossy line.
+// * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
+//
+// A sender cannot know the second in advance. So it holds its copies back, and sends them if the
+// event returns without that mark. After HOLD_MS, it also sends them if no server has got the
+// event, or if the roster is no longer valid, as after a restart of the server.
+//
+// A member needs up to a heartbeat to notice that it has lost its own way to the server. When it
+// then reports a lossy line, it gets the copies that we have dropped in the last SKIPPED_MS.
+
+const SERVED_HOPS = 15 // the mark
+const RELAYED_HOPS = 2 // what such a copy would have had
+const HOLD_MS = 1800 // the outbox asks for the event within a tick
+const SKIPPED_MS = 40_000
+const SKIPPED_COPIES = 1000 // a member fetches any others from the server
+const WHOLE_EVENT = -1 // as an index
+
+class Copies {
+  #parts
+  /** @type {WeakMap<Decoded, Entry>} the server that sends each event to its members */
+  #servers = new WeakMap()
+  /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
+  #held = new Map()
+  /** @type {Map<string, number>} how often the servers have sent each event of the last second */
+  #counts = new Map()
+  /** @type {{partner: Partner, packetId: string, untilMs: number}[]} oldest first */
+  #skipped = []
+
+  /** @param {Pick<Parts, 'core' | 'entries' | 'rosters' | 'direct' | 'beats' | 'outbox'>} parts */
+  constructor(parts) {
+    this.#parts = parts
+  }
+
+  /** @type {(event: Decoded, entry: Entry) => void} before the peer handles it */
+  read(event, entry) {
+    const isServed = event.hops === SERVED_HOPS
+    if (isServed) event.hops = RELAYED_HOPS
+    if (isServed) this.#servers.set(event, entry)
+    else this.#release(shortenId(event))
+    this.#countCopy(event, isServed)
+  }
+
+  /**
+   * Each identity of a server sends us the event, so a single copy shows a loss.
+   * @type {(event: Decoded, isServed: boolean) => void}
+   */
+  #countCopy(event, isServed) {
+    const { core, rosters } = this.#parts
+    const id = event.packetId.toString('hex')
+    if (this.#counts.has(id)) return void this.#counts.set(id, this.#counts.get(id) + 1)
+    if (!isServed || event.index !== WHOLE_EVENT || core.cache.data.has(id)) return
+    this.#counts.set(id, 1)
+    core._setTimeout(() => {
+      rosters.line.note(this.#counts.get(id) > 1)
+      this.#counts.delete(id)
+    }, TICK_MS)
+  }
+
+  /** @type {Wrapper} */
+  holdOwnCopies = (mcast, packet, ...rest) => {
+    const { core, entries, outbox, rosters } = this.#parts
+    const id = packet.type === PUBLISH && packet.hops === 0 && shortenId(packet)
+    const server = id && outbox.find(id) && !rosters.line.isLossy && findLive(core, entries)
+    if (!server || !rosters.find(server, packet)?.isWhole) return mcast(packet, ...rest)
+    this.#servers.set(packet, server)
+    this.#held.set(id, () => {
+      this.#servers.delete(packet)
+      return mcast(Object.assign(packet, { hops: 0 }), ...rest)
+    })
+    core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
+    return mcast(packet, ...rest)
+  }
+
+  /** @type {(id: string, server: Entry, event: Decoded) => void} */
+  #endHold(id, server, event) {
+    const { outbox, rosters } = this.#parts
+    const waiting = outbox.find(id)
+    if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
+    if (!rosters.find(server, event)?.isWhole) this.#release(id)
+    this.#held.delete(id)
+  }
+
+  /** @param {string} id */
+  #release(id) {
+    if (!this.#parts.core.closing) this.#held.get(id)?.()
+    this.#held.delete(id)
+  }
+
+  /**
+   * It thins out the peer's own choice, so that all others get as many copies as without it.
+   * @type {Wrapper}
+   */
+  skipServed = (getPeers, packet, ...rest) => {
+    const { core, entries, rosters } = this.#parts
+    const chosen = getPeers(packet, ...rest)
+    const server = this.#servers.get(packet)
+    const roster = server && rosters.find(server, packet)
+    if (!roster) return chosen
+    const unserved = chosen.filter(each => !this.#isServed(each, roster))
+    for (const each of chosen) if (!unserved.includes(each)) this.#noteSkipped(each, packet)
+    if (packet.hops > 0) return unserved
+    // A line may lose one copy, and the server may have died.
+    const identities = entries.filter(
+      each => each.address === server.address && !isLost(core, each)
+    )
+    return [...new Set([...identities, ...chosen.filter(each => each.indexed), ...unserved])]
+  }
+
+  /** @type {(partner: Partner, event: Decoded) => void} */
+  #noteSkipped(partner, event) {
+    if (partner.indexed) return
+    const packetId = event.packetId.toString('hex')
+    this.#skipped.push({ partner, packetId, untilMs: steadyMs() + SKIPPED_MS })
+    if (this.#skipped.length > SKIPPED_COPIES) this.#skipped.shift()
+  }
+
+  /** Runs once a tick. */
+  async check() {
+    const { core, beats } = this.#parts
+    const recent = this.#skipped.filter(each => steadyMs() < each.untilMs)
+    const wanted = recent.filter(each => beats.wantsCopies(each.partner))
+    this.#skipped = recent.filter(each => !beats.wantsCopies(each.partner))
+    for (const { partner, packetId } of wanted) {
+      const event = core.cache.get(packetId)
+      const data = event && (await Packet.encode({ ...event, hops: RELAYED_HOPS }))
+      if (data && !core.closing) core.send(data, partner.port, partner.address)
+    }
+  }
+
+  /** @type {(other: Partner, roster: Roster) => boolean} */
+  #isServed(other, { links, members }) {
+    const { beats, direct } = this.#parts
+    const shortId = shortenPeerId(other.peerId)
+    if (other.indexed) return links.has(shortId)
+    return members.has(shortId) && direct.sendsReceipts(other.peerId) && !beats.wantsCopies(other)
+  }
+}
+
+// --- members/gossip.js ---
+// Keeps joins, events and heartbeats among the members of each room, while a server serves us.
+//
+// The peer passes each join on, and introduces the joiner to its own partners. One shared member
+// thus merges two rooms, until all users of an application carry the events of all others.
+// Without a server that is the only way to meet, so the peer is then left alone.
+
+const SAMPLED_HEARTBEATS = 6 // a server takes only every second join
+const COMPARISON_MS = 30_000 // a member needs that long to send a full cache
+const HOPS_MAX = 16 // the peer would answer such a join with introductions that nobody accepts
+const NO_CLAIM = 0 // in `usr3`, which only srpnode's own clients and servers set
+const STRANGER_CLAIM = 1
+// In `usr4` of a pong, this asks a server for no strangers, and for no events of other rooms.
+// In a join, it says that the servers introduce the sender, so that nobody has to pass it on.
+const KEEPS_TO_ROOMS = 2
+
+/**
+ * Decides who gets a packet from us. It learns the members of our rooms from joins and
+ * introductions. It also notes the rooms that still need gossip, because a server introduces only a
+ * sample of their members.
+ */
+class Gossip {
+  #core
+  #entries
+  #roomsOf = new Map() // sets by peer ID, in the order of the last news
+  #sampledUntilMs = new Map() // by room
+  #comparedMs = new Map() // by endpoint, because a member may list us before we list it
+  #oldEvents = new WeakSet()
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   */
+  constructor(core, entries) {
+    this.#core = core
+    this.#entries = entries
+  }
+
+  get isLimited() {
+    return this.#entries.some(entry => !isSilent(this.#core, entry) && !entry.verdict.refusal)
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  read(packet, from) {
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, from)
+    const isFromServer = sender?.indexed // an entry, or one from addIndexedPeer()
+    const isCompared = steadyMs() < this.#comparedMs.get(endpointOf(from)) + COMPARISON_MS
+    if (packet.type === PUBLISH && isCompared && !isFromServer) this.#oldEvents.add(packet)
+    const isNews = packet.type === JOIN || (packet.type === INTRO && isFromServer)
+    if (!isNews || !this.#core.encryption.has(roomOf(packet))) return
+    const { requesterPeerId, rendezvousRequesterPeerId } = packet.message ?? {}
+    // A peer responds to a rendezvous with a join, also for a room that is not its own.
+    if (!requesterPeerId || rendezvousRequesterPeerId || packet.usr3[0] === STRANGER_CLAIM) return
+    this.#addMember(requesterPeerId, roomOf(packet))
+
+    // A server passes a join on only if it cannot introduce everybody: the room is too large for
+    // it, or has members on another server.
+    const { rendezvousAddress: address, rendezvousPort: port } = packet.message
+    const isPassedOn = port && (isFromServer || findAt(this.#entries, { address, port }))
+    if (!isPassedOn || packet.usr3[0] !== NO_CLAIM) return
+    const untilMs = steadyMs() + SAMPLED_HEARTBEATS * this.#core.config.keepalive
+    this.#sampledUntilMs.set(roomOf(packet), untilMs)
+  }
+
+  /** @type {(peerId: string, room: string) => void} */
+  #addMember(peerId, room) {
+    const rooms = this.#roomsOf.get(peerId) ?? new Set()
+    setNewest(this.#roomsOf, peerId, rooms.add(room), REMEMBERED_MEMBERS)
+  }
+
+  /**
+   * A comparison brings old events, which look like new ones. A server that has evicted them would
+   * take them again, so we do not pass on what this member sends next.
+   * @param {Endpoint | undefined} other
+   */
+  noteComparison(other) {
+    if (other) setNewest(this.#comparedMs, endpointOf(other), steadyMs(), REMEMBERED_MEMBERS)
+  }
+
+  /** @param {Decoded} packet */
+  isOld(packet) {
+    return this.#oldEvents.has(packet)
+  }
+
+  /** @param {Decoded} join our own */
+  mark(join) {
+    const isSampled = steadyMs() < this.#sampledUntilMs.get(roomOf(join))
+    if (this.isLimited && !isSampled) join.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+  }
+
+  /** @param {Partner} other */
+  isStranger(other) {
+    return this.isLimited && !other.indexed && !this.#roomsOf.has(other.peerId)
+  }
+
+  /** @type {(other: Partner, packet: Decoded) => boolean} */
+  isMember(other, packet) {
+    return Boolean(this.#roomsOf.get(other.peerId)?.has(roomOf(packet)))
+  }
+
+  /**
+   * Returns those who may get a packet from us, or be introduced to the sender of a join.
+   * @type {(packet: Decoded, others: Partner[]) => Partner[]}
+   */
+  listReceivers(packet, others) {
+    if (this.isOld(packet)) return others.filter(each => !each.indexed && !this.isLimited)
+    if (!this.isLimited || ![JOIN, PUBLISH].includes(packet.type)) return others
+    const isOwn = packet.hops === 0
+    const isMarked = packet.type === JOIN && packet.usr4[0] === KEEPS_TO_ROOMS
+    const isServed = isMarked && packet.hops <= 1 // unless a server has passed it on
+    const isReminder = packet.type === JOIN && packet.hops >= HOPS_MAX
+    const endsHere = isServed || isReminder || !this.#core.encryption.has(roomOf(packet))
+    if (endsHere && !isOwn) return []
+    return others.filter(other => other.indexed || this.isMember(other, packet))
+  }
+}
+
+/** @type {(packet: Decoded) => string} */
+function roomOf(packet) {
+  return Buffer.from(packet.subclusterId).toString('base64')
+}
+
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+function limitReceivers(core, entries, gossip) {
+  return (getPeers, packet, others, ...rest) => {
+    const chosen = new Set(getPeers(packet, gossip.listReceivers(packet, others), ...rest))
+    // The choice is random, so the members of a room might seldom reach the same server.
+    const isOwnJoin = packet.type === JOIN && packet.hops === 0
+    if (isOwnJoin) chosen.add(findLive(core, entries))
+    return [...chosen].filter(Boolean)
+  }
+}
+
+/**
+ * A stranger that gets no heartbeats and sends none expires. NAT discovery may need its help.
+ * @type {(core: Core, gossip: Gossip) => Wrapper}
+ */
+function skipStrangers(core, gossip) {
+  return async (ping, to, withRetry, fields, socket) => {
+    const isUnwanted = core.peers.includes(to) && gossip.isStranger(to)
+    if (!isUnwanted || fields.message.isReflection) return ping(to, withRetry, fields, socket)
+  }
+}
+
+// --- members/hellos.js ---
+// The hello, by which two members with this module agree that they have met in a room.
+//
+// It is a sealed direct message that poses as a fragment without a head, so no application sees it.
+// Its text has these words:
+//
+// sender  the start of the sender's peer ID, so that nobody can replay it under another name
+// id      random, and new whenever the sender begins to list the receiver; empty while it does not
+// echo    the last `id` that the sender has got from the receiver, or empty
+// asks    "1" if the receiver should respond. A response never asks.
+// clock   the low 32 bits of the sender's time in ms. This word offers receipts (channel.js).
+
+const HELLO_LABEL = 'srp/hello' // in `usr1`
+const HELLO_INDEX = 1
+const SENDER_DIGITS = 8
+
+/** @type {(packet: Decoded) => boolean} */
+function isHello({ usr1 }) {
+  return usr1?.length === HELLO_LABEL.length && String(usr1) === HELLO_LABEL
+}
+
+/**
+ * Returns the fields for a partner's write().
+ * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ */
+function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+  const sender = core.peerId.slice(0, SENDER_DIGITS)
+  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0].join(' ')
+  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+}
+
+/** @type {Wrapper} */
+async function disguiseHello(split, ...message) {
+  const packets = await split(...message)
+  if (isHello(packets[0])) packets[0].index = HELLO_INDEX
+  return packets
+}
+
+/** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
+function readHello(core, { message, subclusterId, usr4 }) {
+  try {
+    const opened = core.encryption.open(message, subclusterId.toString('base64'))
+    const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
+    const [sender, id, echo, asks, clock] = text.split(' ')
+    const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
+    const clockMs = clock ? Number(clock) : undefined
+    return isOwnName ? { id, echo, asks: asks === '1', clockMs } : undefined
+  } catch {
+    return undefined
+  }
+}
+
+// --- members/members.js ---
+// Keeps `room.peers` to those who are there, and fires `#join` and `#leave` in turn for each.
+//
+// The peer creates a member object, and fires `#join` again and again. We take the first of these
+// as an arrival (arrival.js). A member leaves all its rooms:
+//
+// * when its hello has a new ID, because it has restarted or has given us up;
+// * when it has been silent, and then responds to no hello while our server responds;
+// * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
+//
+// A server goes on introducing a member for minutes after it has vanished. So a member that has
+// not responded returns only with a sign of life.
+
+const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
+const QUESTION_EVERY_TICKS = 4 // after that silence
+const RESPONSE_TICKS = 35 // some NATs let nothing in until the member's next heartbeat
+const UNASKED_TICKS = 165 // the silence of a member that sends no hellos
+// A server introduces only some members of a large room at each join, so the limits grow with it.
+const ABSENT_TICKS_PER_MEMBER = 5
+const UNASKED_TICKS_PER_MEMBER = 30
+const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
+const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
+const ECHO_HOPS = 16 // of a join that a server writes about a member
+const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+
+class Members {
+  #peer
+  #core
+  #entries
+  #partners
+  #direct
+  #signingKey
+  /** @type {Map<string, Presence>} by peer ID */
+  #present = new Map()
+  #vanished = new Map() // its keys are peer IDs
+  #repaired = new WeakSet()
+  #joinedMs = 0
+  #lookedUpMs = new WeakMap() // by presence
+
+  /**
+   * @param {Bus} peer
+   * @param {{core: Core, entries: Entry[], partners: Partners, direct: DirectMessages}} parts
+   * @param {Uint8Array} signingKey our public one
+   */
+  constructor(peer, { core, entries, partners, direct }, signingKey) {
+    this.#peer = peer
+    this.#core = core
+    this.#entries = entries
+    this.#partners = partners
+    this.#direct = direct
+    this.#signingKey = signingKey
+  }
+
+  /** @type {Wrapper} */
+  repairRoom = async (subcluster, options) => {
+    const room = await subcluster(options)
+    if (this.#repaired.has(room)) return room
+    this.#repaired.add(room)
+    this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
+    wrap(room, 'emit', (emit, name, value, more) =>
+      emit(name, value, { ...more, [IS_EVENT]: true })
+    )
+    wrap(room, '_emit', (fire, event, ...values) => {
+      if (event === '#join') this.#list(room, values[0], later => fire(later, ...values))
+      else if (event !== '#leave') fire(event, ...values)
+    })
+    return room
+  }
+
+  /** @type {(room: Bus, member: Bus, fire: (event: string) => void) => void} */
+  #list(room, member, fire) {
+    const { peerId } = member
+    const presence = this.#present.get(peerId) ?? this.#admit(member)
+    if (presence?.arrivals.has(room)) return
+    // A listener that throws must not disturb the other members.
+    const fireSafely = async event => fire(event)
+    const isHeard = () => room.listenerCount('#join') > 0
+    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
+    else room.peers.delete(peerId)
+    if (presence) wrap(member, 'emit', this.#direct.makeEmitter(peerId))
+    if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
+  }
+
+  /** @type {(member: Bus) => Presence | undefined} */
+  #admit({ peerId, _peer: partner }) {
+    if (!partner.write || this.#vanished.has(peerId)) return undefined
+    if (this.#present.size === REMEMBERED_MEMBERS) {
+      warnOnce(`the rooms list only ${REMEMBERED_MEMBERS} members. All others still get events.`)
+      return undefined
+    }
+    const presence = { peerId, id: makeChallenge(), silentTicks: 0, arrivals: new Map() }
+    this.#present.set(peerId, presence)
+    this.#beginChannel(presence)
+    return presence
+  }
+
+  /** @param {Presence} presence */
+  #beginChannel({ peerId, arrivals }) {
+    this.#direct.beginChannel(peerId, () => {
+      const [room] = arrivals.keys()
+      const relay = findLive(this.#core, this.#entries)
+      if (room) this.#sayHello(room, peerId, { asks: true, relay })
+    })
+  }
+
+  /** @param {Presence} presence */
+  #endArrivals({ peerId, arrivals }) {
+    const ended = [...arrivals.values()]
+    for (const room of arrivals.keys()) room.peers.delete(peerId)
+    arrivals.clear()
+    for (const arrival of ended) arrival.end()
+  }
+
+  /** @param {Presence} presence */
+  #remove(presence) {
+    this.#present.delete(presence.peerId)
+    this.#direct.endChannel(presence.peerId)
+    if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
+    this.#endArrivals(presence)
+  }
+
+  /** @type {(room: Bus, peerId: string, hello: {asks: boolean, relay?: Entry}) => Promise<void>} */
+  async #sayHello(room, peerId, { asks, relay }) {
+    await Promise.resolve() // partners.js and the reader of a hello finish first
+    const { id, itsId: echo } = this.#present.get(peerId) ?? {}
+    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    const partner = this.#partners.find(peerId)
+    if (partner && relay)
+      await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
+    else await partner?.write(room.sharedKey, fields)
+  }
+
+  /** @type {Wrapper} */
+  takeHellos = async (onStream, packet, port, address, ...rest) => {
+    const isForUs = packet.usr3.toString('hex') === this.#core.peerId
+    if (isForUs && isHello(packet)) return this.#takeHello(packet, { address, port })
+    await onStream(packet, port, address, ...rest)
+    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
+  }
+
+  /** @type {(packet: Decoded, from: Endpoint) => void} */
+  #takeHello(packet, from) {
+    const peerId = packet.usr4.toString('hex')
+    const room = this.#findRoom(packet)
+    const partner = this.#core.getPeer(peerId)
+    const hello = room && partner && readHello(this.#core, packet)
+    if (!hello) return
+    const earlier = this.#present.get(peerId)
+    if (hello.id && earlier?.itsId && hello.id !== earlier.itsId) this.#meetAgain(earlier, room)
+    const wasListed = earlier?.arrivals.has(room)
+    const arrival = this.#listSender(packet, partner)
+    if (!arrival) return
+    const presence = this.#present.get(peerId)
+    if (hello.id) presence.itsId = hello.id
+    if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
+    if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
+    if (hello.echo === presence.id) arrival.noteEcho()
+  }
+
+  /**
+   * Our own ID stays, or the two would renew each other for ever. The member returns to its other
+   * rooms if it responds there.
+   * @type {(presence: Presence, room: Bus) => void}
+   */
+  #meetAgain(presence, room) {
+    const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    this.#beginChannel(presence)
+    this.#endArrivals(presence)
+    for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
+  }
+
+  /**
+   * Often only one of two members has learnt of the other in a room, above all on linked servers.
+   * @type {(packet: Decoded, partner: Partner) => Arrival | undefined}
+   */
+  #listSender(packet, partner) {
+    const room = this.#findRoom(packet)
+    const isListed = room?.peers.get(partner.peerId)?._peer === partner
+    if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) presence.signingKey = packet.usr2
+    const arrival = presence?.arrivals.get(room)
+    if (arrival) arrival.hasShownItself = true
+    return arrival
+  }
+
+  /** @type {(packet: Decoded) => Bus | undefined} */
+  #findRoom(packet) {
+    return this.#peer.subclusters.get(packet.subclusterId.toString('base64'))
+  }
+
+  /** @type {Wrapper} */
+  deliverMessage = (deliver, packet, partner, ...rest) => {
+    const callHandlers = () => deliver(packet, partner, ...rest)
+    const arrival = this.#listSender(packet, partner)
+    return arrival ? arrival.deliver(callHandlers) : callHandlers()
+  }
+
+  /**
+   * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
+   * @type {Wrapper}
+   */
+  deliverEvent = (deliver, packet, port, address, isOwn) => {
+    const callHandlers = () => deliver(packet, port, address, isOwn)
+    const room = this.#findRoom(packet)
+    const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
+    const sender = !isOwn && [...this.#present.values()].find(isSender)
+    if (!sender) return callHandlers()
+    packet.streamFrom = sender.peerId
+    return sender.arrivals.get(room).deliver(callHandlers)
+  }
+
+  /** @type {Wrapper} */
+  keepGreetings = async (split, ...message) => {
+    const packets = await split(...message)
+    const [first] = packets
+    if (first.type !== STREAM || isHello(first)) return packets
+    const peerId = first.usr3.toString('hex')
+    const arrival = this.#present.get(peerId)?.arrivals.get(this.#findRoom(first))
+    if (!this.#direct.sendsReceipts(peerId)) arrival?.noteSent(packets)
+    return packets
+  }
+
+  /** @type {Wrapper} */
+  noteJoin = (join, ...room) => {
+    this.#joinedMs = steadyMs()
+    return join(...room)
+  }
+
+  /** @type {(packet: Decoded, entry: Entry | undefined) => void} */
+  read(packet, entry) {
+    if (packet.type === INTRO && entry) this.#readIntroduction(packet, entry)
+    const author = findAuthor(packet)
+    this.#vanished.delete(author)
+    const presence = this.#present.get(author)
+    if (!presence) return
+    presence.silentTicks = 0
+    presence.isDirect = packet.type === PING || packet.type === PONG
+  }
+
+  /**
+   * An introduction follows the join of either end, and only the member's join shows that it lives.
+   * A symmetric NAT shows each entry another endpoint.
+   * @type {(packet: Decoded, entry: Entry) => void}
+   */
+  #readIntroduction(packet, entry) {
+    const presence = this.#present.get(packet.message?.requesterPeerId)
+    const arrival = presence?.arrivals.get(this.#findRoom(packet))
+    if (!arrival) return
+    const followsLookup = steadyMs() < this.#lookedUpMs.get(presence) + OWN_JOIN_MS
+    if (followsLookup) return
+    const { address, port } = packet.message
+    const earlier = arrival.introductions.get(entry)
+    arrival.introductions.set(entry, { address, port, atMs: steadyMs() })
+    const gapMs = steadyMs() - earlier?.atMs
+    const mayBeOurs = steadyMs() < this.#joinedMs + OWN_JOIN_MS
+    if (!presence.itsId && earlier && !findAt([earlier], { address, port })) {
+      this.#remove(presence)
+    } else if (!presence.itsId || !mayBeOurs) {
+      presence.silentTicks = 0
+    } else if (gapMs < REPEATED_JOIN_MS) {
+      presence.silentTicks = Math.min(presence.silentTicks, Math.floor(gapMs / TICK_MS))
+    }
+  }
+
+  /** @param {string | undefined} peerId its next introduction is no sign of life */
+  noteLookup(peerId) {
+    const presence = this.#present.get(peerId)
+    if (presence?.itsId) this.#lookedUpMs.set(presence, steadyMs())
+  }
+
+  /** @returns {string[]} peer IDs */
+  listPresent() {
+    return [...this.#present.keys()]
+  }
+
+  /** @type {(room: string) => string[]} the peer IDs in a room, whose ID is in base64 */
+  listMet(room) {
+    const bus = this.#peer.subclusters.get(room)
+    return this.listPresent().filter(peerId => this.#present.get(peerId).arrivals.has(bus))
+  }
+
+  /** @type {(peerId: string, silentTicks: number) => void} as a roster or a beat tells it */
+  noteAlive(peerId, silentTicks) {
+    const presence = this.#present.get(peerId)
+    if (!presence || silentTicks > presence.silentTicks) return
+    presence.silentTicks = silentTicks
+    presence.isDirect = true // the next sign comes as soon as a heartbeat would
+  }
+
+  /** Runs once a tick. Without a server, a member's silence means nothing. */
+  check() {
+    const server = findLive(this.#core, this.#entries)
+    for (const presence of this.#present.values()) {
+      for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
+      presence.silentTicks = server ? presence.silentTicks + 1 : 0
+      this.#checkSilence(presence, server)
+    }
+  }
+
+  /** @type {(presence: Presence, room: Bus) => void} */
+  #checkArrival({ peerId, itsId, arrivals }, room) {
+    const arrival = arrivals.get(room)
+    const greeting = arrival.tick(Boolean(itsId))
+    if (!this.#direct.sendsReceipts(peerId)) {
+      for (const packet of greeting) this.#sendAgain(peerId, packet)
+    }
+    if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
+    if (!arrival.isMistaken) return
+    arrivals.delete(room)
+    room.peers.delete(peerId)
+  }
+
+  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
+  async #sendAgain(peerId, packet) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
+  }
+
+  /** @type {(presence: Presence, server: Entry) => void} */
+  #checkSilence(presence, server) {
+    const { peerId, itsId, silentTicks, arrivals } = presence
+    const [room] = arrivals.keys()
+    const overdueTicks = silentTicks - allowedTicks(presence)
+    const isDue = overdueTicks >= 0 && overdueTicks % QUESTION_EVERY_TICKS === 0
+    if (itsId && room && isDue) this.#sayHello(room, peerId, { asks: true, relay: server })
+    if (overdueTicks < RESPONSE_TICKS) return
+    const isOurFault = Date.now() - server.lastUpdate > RESPONSE_TICKS * TICK_MS
+    if (isOurFault) presence.silentTicks = 0
+    else this.#remove(presence)
+  }
+}
+
+/** @type {(presence: Presence) => number} for how long the member may be silent */
+function allowedTicks({ itsId, isDirect, arrivals }) {
+  const sizes = [...arrivals.keys()].map(room => room.peers.size)
+  const members = isDirect && itsId ? 0 : Math.min(REMEMBERED_MEMBERS, ...sizes)
+  if (itsId) return Math.max(ABSENT_TICKS, members * ABSENT_TICKS_PER_MEMBER)
+  return Math.max(UNASKED_TICKS, members * UNASKED_TICKS_PER_MEMBER)
+}
+
+/**
+ * A server also writes connection pongs and joins in a member's name, which prove nothing.
+ * @type {(packet: Decoded) => string | undefined} the ID of the peer that has just sent it
+ */
+function findAuthor({ type, message, hops, usr4 }) {
+  if (type === STREAM) return usr4.toString('hex')
+  if (type === PONG && !message.isConnection) return message.responderPeerId
+  const isRealJoin = type === JOIN && (hops < ECHO_HOPS || message?.rendezvousPort)
+  return type === PING || isRealJoin ? message?.requesterPeerId : undefined
+}
+
+// --- members/moves.js ---
+// Keeps a conversation going when the device changes its network, or its NAT picks new ports.
+//
+// 1. A conversation falls silent, so we ping a server. Each pong shows our endpoint.
+// 2. A pong shows a new endpoint, so we send a challenge of this part.
+// 3. The echo shows the same new endpoint. We join again, and reach all partners through the relay.
+// 4. At a new address, we also discover the NAT type again.
+//
+// Only step 3 changes anything, and its pong never leads back to step 2. So a forged pong costs at
+// most a ping a tick, and a NAT with a new port for each datagram causes no move at all.
+
+const QUIET_TICKS = 2 // a sender pings after this long without a sign that it can be reached
+const STEADY_GAP_TICKS = 4 // a conversation is steady if its last two gaps were no longer
+const OVERDUE_PINGS = [1, 4, 7] // a listener pings so many ticks after a steady message was due
+const ACTIVE_TICKS = 60 // after a message in either direction
+const NUDGES = 3 // one a tick, because a restarted server first needs the joins of both ends
+
+class Moves {
+  #core
+  #entries
+  #relays
+  #partners
+  #conversation = new Conversation()
+  #endpoints
+  #lastMessages = new WeakMap() // the last direct message of each partner
+  #echoedMs = new Map() // by entry
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {Partners} partners
+   */
+  constructor(core, entries, relays, partners) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#partners = partners
+    this.#endpoints = new Endpoints(core, this.#conversation, endpoint => this.#moveTo(endpoint))
+  }
+
+  /** Runs once a tick, and pings a server when a conversation has fallen silent. */
+  check() {
+    this.#endpoints.mayChallenge = true
+    this.#conversation.tick()
+    if (!this.#conversation.needsPing || !isOnline()) return
+    this.#conversation.notePing()
+    findLive(this.#core, this.#entries)?.ping(this.#core)
+  }
+
+  /** @type {Wrapper} */
+  noteSent = (split, type, message, fields) => {
+    if (!isHello(fields)) this.#conversation.noteSent()
+    return split(type, message, fields)
+  }
+
+  /** An event of one of our rooms has arrived. */
+  noteEvent() {
+    this.#conversation.noteReceived()
+  }
+
+  /** @param {Decoded} message a direct one */
+  readMessage(message) {
+    if (isHello(message) || isProbeOrReceipt(message)) return
+    const sender = this.#core.getPeer(message.usr4.toString('hex'))
+    const namesRoom = message.index <= 0 // the further parts of a channel do not
+    if (sender && namesRoom) this.#lastMessages.set(sender, message)
+    this.#conversation.noteReceived()
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    this.#endpoints.readPong(entry, pong)
+    if (!entry.isEchoedIn(pong)) return
+    // A server connects a pair through its relay only if it has the joins of both.
+    const hasRestarted = pong.message.uptime < steadyMs() - this.#echoedMs.get(entry)
+    if (hasRestarted) entry.verdict.needsJoin = true
+    this.#echoedMs.set(entry, steadyMs())
+  }
+
+  /** @param {Endpoint} endpoint our new one */
+  #moveTo({ address, port }) {
+    if (address !== this.#core.address) discoverAgain(this.#core)
+    Object.assign(this.#core, { address, port })
+    for (const entry of this.#entries) entry.verdict.needsJoin = true
+    // A linked server that lists our old endpoint would not pass our joins on to its members.
+    for (const server of this.#relays.listLinked()) {
+      const message = { natType: this.#core.natType, isConnection: true }
+      this.#core.ping(server, false, { message })
+    }
+    this.#relays.forgetSigns()
+    this.#useRelay()
+  }
+
+  /**
+   * No partner's NAT is open for our new endpoint. A partner turns to the relay when the server
+   * relays a packet of ours, so each one that has been sending gets a nudge.
+   */
+  async #useRelay() {
+    const core = this.#core
+    const relay = findLive(core, this.#entries)
+    if (!relay) return
+    const cutOff = core.peers.filter(other => !other.indexed && !other.proxy?.indexed)
+    for (const partner of cutOff) this.#partners.updatePath(partner, { isBroken: true })
+    const messages = cutOff.map(partner => this.#lastMessages.get(partner)).filter(Boolean)
+    const nudges = await Promise.all(messages.map(encodeNudge))
+    for (let round = 0; round < NUDGES; round++) {
+      await waitOneTick(core)
+      if (core.closing) return
+      for (const data of nudges) core.send(data, relay.port, relay.address)
+    }
+  }
+}
+
+/** Decides when a silence is worth a ping. That is at most once for each message. */
+class Conversation {
+  #hasSent = false // since the last message or ping
+  #quietTicks = 0 // since then
+  #silentTicks = Infinity // since the last received message
+  #idleTicks = Infinity // since the last message in either direction
+  #gapTicks = [Infinity, Infinity] // between the last three received messages
+
+  get isActive() {
+    return this.#idleTicks < ACTIVE_TICKS
+  }
+
+  get needsPing() {
+    const paceTicks = Math.max(...this.#gapTicks)
+    const isOverdue =
+      paceTicks <= STEADY_GAP_TICKS && OVERDUE_PINGS.includes(this.#silentTicks - paceTicks)
+    return (this.#hasSent || isOverdue) && this.#quietTicks >= QUIET_TICKS
+  }
+
+  tick() {
+    this.#quietTicks += 1
+    this.#silentTicks += 1
+    this.#idleTicks += 1
+  }
+
+  noteSent() {
+    this.#hasSent = true
+    this.#idleTicks = 0
+  }
+
+  noteReceived() {
+    const isOfBurst = this.#silentTicks === 0
+    if (!isOfBurst) this.#gapTicks = [this.#gapTicks[1], this.#silentTicks]
+    this.#silentTicks = this.#idleTicks = 0
+    this.notePing()
+  }
+
+  notePing() {
+    this.#hasSent = false
+    this.#quietTicks = 0
+  }
+}
+
+/** Our endpoint as each entry sees it. A symmetric NAT shows each entry another one. */
+class Endpoints {
+  mayChallenge = true
+  #core
+  #conversation
+  #onMove
+  #known = new Map() // by entry
+  #suspected
+  #challenge = makeChallenge()
+
+  /**
+   * @param {Core} core
+   * @param {Conversation} conversation
+   * @param {(endpoint: Endpoint) => void} onMove
+   */
+  constructor(core, conversation, onMove) {
+    this.#core = core
+    this.#conversation = conversation
+    this.#onMove = onMove
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, pong) {
+    const { address, port, reflectionId } = pong.message
+    const seen = { address, port }
+    if (!address || !this.#core.natType) return
+    if (!this.#known.has(entry) && entry.isEchoedIn(pong)) this.#known.set(entry, seen)
+    const known = this.#known.get(entry)
+    if (!known || isSame(seen, known)) return
+
+    if (reflectionId === this.#challenge) {
+      if (!isSame(seen, this.#suspected)) return
+      this.#known = new Map([[entry, seen]]) // the pings that follow our joins teach the others
+      this.#onMove(seen)
+      return
+    }
+    // Some NATs pick a new port for each heartbeat. An idle program leaves that to the server.
+    const matters = address !== known.address || this.#conversation.isActive
+    if (!matters || !this.mayChallenge) return
+    this.mayChallenge = false
+    this.#suspected = seen
+    this.#core.ping(entry, false, { message: { reflectionId: this.#challenge } })
+  }
+}
+
+/** @type {(one: Endpoint, other: Endpoint) => boolean} */
+function isSame(one, other) {
+  return one.address === other.address && one.port === other.port
+}
+
+/**
+ * A nudge is a reply that no application sees: a fragment of a message that has no head.
+ * @type {(message: Decoded) => Promise<Uint8Array>}
+ */
+function encodeNudge({ clusterId, subclusterId, usr3, usr4 }) {
+  const fields = { clusterId, subclusterId, usr3: usr4, usr4: usr3, index: 1, message: usr3 }
+  return Packet.encode(new Packet({ type: STREAM, ...fields }))
+}
+
+// --- members/rooms.js ---
+// Lets the members of each room meet.
+
+const PARTNER_TICKS = 5 // hole punching falls back to the relay after two seconds
+const MEMBER_CLAIMS = [2, 3] // in `usr3` of an introduction; a server also introduces strangers
+
+/**
+ * Members of two linked servers may be introduced in only one of their rooms. Then only their own
+ * joins name the others. A response to a rendezvous proves nothing, because strangers send it too.
+ * @type {(core: Core, packet: Decoded, from: Endpoint) => boolean}
+ */
+function isOwnJoinOfPartner(core, { type, message }, from) {
+  const partner = type === JOIN && core.getPeer(message?.requesterPeerId)
+  return Boolean(partner && findAt([partner], from) && !message.rendezvousRequesterPeerId)
+}
+
+/**
+ * The peer ignores the introduction of a listed partner, and 0.5.4 its joins too. So `#join` would
+ * not fire in a further room, nor after a restart, when a pong without a room lists the partner.
+ * @type {(peer: Bus, core: Core, packet: Decoded) => Promise<void>} for a packet that we believe
+ */
+async function meetInEveryRoom(peer, core, packet) {
+  const isVersion054 = peer.peer === core // only 0.5.4 has `peer.peer`
+  const { type, usr3 } = packet
+  const namesMember =
+    type === INTRO ? MEMBER_CLAIMS.includes(usr3[0]) : type === JOIN && isVersion054
+  if (!namesMember) return
+  const members = peer.subclusters.get(packet.subclusterId.toString('base64'))?.peers
+  if (!members || !core.clusters[packet.clusterId.toString('base64')]) return
+  const peerId = packet.message?.requesterPeerId
+  for (let n = 0; n < PARTNER_TICKS && !core.getPeer(peerId); n++) await waitOneTick(core)
+  const partner = core.getPeer(peerId)
+  const isNew = partner?.write && members.get(peerId)?._peer !== partner
+  if (isNew && !core.closing) core.onJoin(packet, partner, partner.port, partner.address)
+}
+
+/**
+ * A room may name another cluster, but its events still carry that of the peer. A server sends them
+ * only to those who have joined the room there.
+ * @type {(core: Core) => Wrapper}
+ */
+function joinInOwnCluster(core) {
+  const own = Buffer.from(core.clusterId ?? '')
+  return (join, sharedKey, room) => {
+    const isElsewhere = room?.clusterId && !own.equals(Buffer.from(room.clusterId))
+    if (isElsewhere) join(sharedKey)
+    return join(sharedKey, room)
+  }
+}
+
+// --- members/routine.js ---
+// Replaces the joins of each heartbeat, and the introductions that follow them, with rosters.
+//
+// Any other join, as at the start or after a change of network, leaves at once. So do the room's
+// joins of the next UNSETTLED_HEARTBEATS. After that, a join waits for the rosters, and leaves only
+// if they cannot do its job:
+//
+// * A server takes no polls, has not responded, or has forgotten our membership.
+// * The room is too large for a roster, or a server is linked to one that we do not poll.
+// * A member does not have this module, and needs the introductions as signs of life.
+//
+// We ask for an introduction to each listed member that we have not met, and now and then to each
+// one that might get a direct path.
+
+const UNSETTLED_HEARTBEATS = 4 // a server takes only every second join
+const MEETING_MS = 4000 // by then we have met those that a join has introduced
+const PUNCH_HEARTBEATS = [2, 4, 8, 16] // since a member has no direct path
+const LATER_PUNCH_HEARTBEATS = 30 // and at each multiple of this, beginning with zero
+const WALK_HEARTBEATS_MAX = 5 // the times of a visit must not fall behind by an absence
+const RELISTING_MS = 2000 // after a heartbeat, so that it outlasts a late timer
+
+class Routine {
+  #parts
+  #heartbeats = 0
+  #heartbeatMs = -Infinity
+  #isOnTime = false
+  #refreshed = Promise.resolve()
+  /** @type {Map<string, RoomRoutine>} by room */
+  #rooms = new Map()
+  /** @type {Set<RoomRoutine>} those whose new join awaits a roster */
+  #awaiting = new Set()
+  /** @type {Map<string, number>} by peer ID: the heartbeat since which it has no direct path */
+  #relayedSince = new Map()
+
+  /** @param {Omit<Parts, 'routine'>} parts */
+  constructor(parts) {
+    this.#parts = parts
+  }
+
+  /** @type {Wrapper} the peer joins its rooms next */
+  beginHeartbeat = onInterval => {
+    const { core, rosters } = this.#parts
+    const { keepalive } = core.config
+    // Otherwise the device has slept or been offline, or rc.8 has discovered its NAT anew.
+    this.#isOnTime = Math.abs(steadyMs() - this.#heartbeatMs - keepalive) < keepalive / 2
+    this.#heartbeats += 1
+    this.#heartbeatMs = steadyMs()
+    this.#refreshed = rosters.refresh().then(() => this.#notePaths())
+    return onInterval()
+  }
+
+  #notePaths() {
+    const relayed = this.#parts.members.listPresent().filter(peerId => !this.#isDirect(peerId))
+    const findStart = peerId => this.#relayedSince.get(peerId) ?? this.#heartbeats
+    this.#relayedSince = new Map(relayed.map(peerId => [peerId, findStart(peerId)]))
+  }
+
+  /** @type {Wrapper} */
+  holdJoins = (mcast, packet, ...rest) => {
+    if (packet.type !== JOIN || packet.hops > 0) return mcast(packet, ...rest)
+    const room = this.#openRoom(packet)
+    const isOfHeartbeat = this.#isOnTime && steadyMs() < this.#heartbeatMs + TICK_MS
+    const isRoutine = isOfHeartbeat && room.joinedAt < this.#heartbeats
+    Object.assign(room, { join: packet, joinedAt: this.#heartbeats })
+    if (!isRoutine) {
+      this.#unsettle(room)
+      return mcast(packet, ...rest)
+    }
+    const isHeld = this.#heartbeats > room.unsettledUntil && this.#arePolled()
+    if (isHeld) this.#walkInTurn(room)
+    this.#refreshed.then(() => this.#followRosters(room, isHeld && (() => mcast(packet, ...rest))))
+    return isHeld ? Promise.resolve() : mcast(packet, ...rest)
+  }
+
+  /** @type {(join: Decoded) => RoomRoutine} */
+  #openRoom(join) {
+    const key = keyOfRoom(join)
+    const fresh = { join, joinedAt: this.#heartbeats, unsettledUntil: 0, walksDue: 0 }
+    if (!this.#rooms.has(key)) this.#rooms.set(key, { ...fresh, position: this.#rooms.size })
+    return this.#rooms.get(key)
+  }
+
+  /** @param {RoomRoutine} room a join introduces only some members of a large one */
+  #unsettle(room) {
+    const { core, rosters } = this.#parts
+    const isPlanned = this.#awaiting.size > 0
+    rosters.forget() // a server may have restarted, and then reaches fewer members
+    room.unsettledUntil = this.#heartbeats + UNSETTLED_HEARTBEATS
+    this.#awaiting.add(room)
+    if (isPlanned) return
+    core._setTimeout(async () => {
+      const rooms = [...this.#awaiting]
+      this.#awaiting.clear()
+      if (!core.closing) await rosters.refresh()
+      for (const each of rooms) this.#followRosters(each)
+    }, MEETING_MS)
+  }
+
+  /** Whether each server that responds takes polls, including those of addIndexedPeer(). */
+  #arePolled() {
+    const { core, rosters } = this.#parts
+    const polled = rosters.listPolled()
+    const servers = core.peers.filter(each => each.indexed && !isLost(core, each))
+    return polled.length > 0 && servers.every(each => polled.includes(each))
+  }
+
+  /** @type {(room: RoomRoutine, sendJoin?: false | (() => unknown)) => void} if its join is held */
+  #followRosters(room, sendJoin) {
+    const { core, members, rosters } = this.#parts
+    if (core.closing) return
+    const found = new Map(rosters.listPolled().map(each => [each, rosters.find(each, room.join)]))
+    const met = this.#listMet(room)
+    const asked = new Set()
+    for (const [entry, roster] of found) {
+      if (!roster) continue
+      this.#noteMembers(entry, roster, met)
+      const wanted = this.#listWanted(roster, met).filter(shortId => !asked.has(shortId))
+      for (const shortId of wanted) {
+        asked.add(shortId)
+        members.noteLookup(met.get(shortId))
+      }
+      for (const shortIds of splitInto(wanted, IDS_PER_LOOKUP)) {
+        this.#send(encodeLookup(room.join, shortIds), entry)
+      }
+      // The peer chooses the receivers of a join at random.
+      if (sendJoin && !roster.isJoined) this.#send(Packet.encode({ ...room.join, hops: 1 }), entry)
+    }
+    if (!sendJoin) return
+    if (this.#needsJoin(found, met)) sendJoin()
+    else this.#walkAfterNews(room, [...found.values()])
+  }
+
+  /** @type {(data: Promise<Uint8Array>, entry: Entry) => Promise<void>} */
+  async #send(data, entry) {
+    this.#parts.core.send(await data, entry.port, entry.address)
+  }
+
+  /**
+   * Returns the peer IDs, by short ID. A shared short ID maps to undefined, so the joins go on.
+   * @type {(room: RoomRoutine) => Map<string, string | undefined>}
+   */
+  #listMet({ join }) {
+    const met = new Map()
+    const room = Buffer.from(join.subclusterId).toString('base64')
+    for (const peerId of this.#parts.members.listMet(room)) {
+      met.set(shortenPeerId(peerId), met.has(shortenPeerId(peerId)) ? undefined : peerId)
+    }
+    return met
+  }
+
+  /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
+  #needsJoin(found, met) {
+    const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
+    const lacksModule = shortId =>
+      met.has(shortId) && !this.#parts.direct.sendsReceipts(met.get(shortId))
+    const suffices = roster =>
+      roster?.isWhole &&
+      [...roster.links].every(shortId => servers.includes(shortId)) &&
+      ![...roster.members.keys()].some(lacksModule)
+    return found.size === 0 || ![...found.values()].every(suffices)
+  }
+
+  /** @type {(entry: Entry, roster: Roster, met: Map<string, string>) => void} */
+  #noteMembers(entry, roster, met) {
+    const { core, direct, members, relays } = this.#parts
+    const relayed = []
+    for (const [shortId, { silentS, isHard }] of roster.members) {
+      const peerId = met.get(shortId)
+      if (!peerId || !direct.sendsReceipts(peerId)) continue
+      members.noteAlive(peerId, silentS)
+      relays.addSign(peerId, entry)
+      const partner = core.getPeer(peerId)
+      const mayStayRelayed = isHard || isHardNat(core.natType) || partner?.address === core.address
+      if (partner && mayStayRelayed && !this.#isDirect(peerId)) relayed.push(partner)
+    }
+    // rc.8 would remove these partners, and tell the program. 0.5.4 does so to punch again.
+    const isRc8 = Boolean(core.dgram)
+    const keepListed = () => relayed.forEach(partner => (partner.lastUpdate = Date.now()))
+    if (isRc8 && relayed.length > 0) core._setTimeout(keepListed, RELISTING_MS)
+  }
+
+  /** @type {(roster: Roster, met: Map<string, string>) => string[]} */
+  #listWanted({ members }, met) {
+    const isHard = isHardNat(this.#parts.core.natType)
+    const mayPunch = shortId => !(isHard && members.get(shortId).isHard)
+    const isWanted = shortId =>
+      !met.has(shortId) || (mayPunch(shortId) && this.#isPunchDue(met.get(shortId)))
+    return [...members.keys()].filter(isWanted)
+  }
+
+  /** @param {string} peerId */
+  #isPunchDue(peerId) {
+    const heartbeats = this.#heartbeats - this.#relayedSince.get(peerId)
+    return PUNCH_HEARTBEATS.includes(heartbeats) || heartbeats % LATER_PUNCH_HEARTBEATS === 0
+  }
+
+  /** @param {string} peerId */
+  #isDirect(peerId) {
+    const { core, entries, relays } = this.#parts
+    const partner = core.getPeer(peerId)
+    return partner && !partner.proxy && !findAt(entries, partner) && !relays.findLinked(partner)
+  }
+
+  /**
+   * A join would have begun a walk (catchup.js). Idle rooms take turns.
+   * @param {RoomRoutine} room
+   */
+  #walkInTurn(room) {
+    const period = Math.min(this.#rooms.size, WALK_HEARTBEATS_MAX)
+    const isDue = room.walksDue > 0 || (this.#heartbeats + room.position) % period === 0
+    room.walksDue = Math.max(room.walksDue - 1, 0)
+    if (isDue) this.#walk(room)
+  }
+
+  /**
+   * A walk reads one identity, so each one gets its turn after a room's packets have changed.
+   * @type {(room: RoomRoutine, found: Roster[]) => void}
+   */
+  #walkAfterNews(room, found) {
+    const digests = found.map(roster => roster.digest).join()
+    if (digests === room.digests) return
+    Object.assign(room, { digests, walksDue: found.length - 1 })
+    if (room.walkedAt !== this.#heartbeats) this.#walk(room)
+  }
+
+  /** @param {RoomRoutine} room */
+  #walk(room) {
+    room.walkedAt = this.#heartbeats
+    this.#parts.catchUp.begin(room.join)
+  }
+}
+
+/** @param {number} natType */
+function isHardNat(natType) {
+  return NAT.connectionStrategy(natType, natType) === NAT.STRATEGY_PROXY
+}
+
+// --- access/admission.js ---
+// Acts on the verdicts of the servers: joins again, renews the token, and tells the program.
+
+const TOKEN_REMEDY = "Give connect() a valid `token`, or ask the server's operator."
+const OTHER_REMEDY = "It keeps trying. Ask the server's operator."
+
+/**
+ * Returns a check that settles doubts, and joins the rooms where a server may have forgotten them.
+ * It runs once a tick, so forged pongs cannot cause more.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function rejoinWhenAdmitted(core, entries) {
+  let known = {}
+  let hasRejoined = false
+  return () => {
+    const rooms = listRooms(core)
+    const added = Object.keys(rooms).filter(key => !(key in known))
+    known = rooms
+    // Only a later pong tells whether a server has refused a join.
+    const hasJoined = hasRejoined || added.length > 0
+    for (const entry of entries) {
+      const { isInDoubt, doubtedMs } = entry.verdict
+      const mayRespond = !isSilent(core, entry) || steadyMs() - doubtedMs < GRACE_MS
+      if (mayRespond && (isInDoubt || hasJoined) && isOnline()) entry.ping(core)
+    }
+
+    const forgetful = entries.filter(entry => entry.verdict.needsJoin)
+    for (const entry of forgetful) entry.verdict.needsJoin = false
+    hasRejoined = forgetful.length > 0 && Boolean(core.natType)
+    for (const entry of hasRejoined ? forgetful : []) {
+      core.ping(entry, false, { message: { natType: core.natType, isConnection: true } })
+    }
+    // The first join of a room may be lost, and the next one would wait for the heartbeat.
+    for (const key of hasRejoined ? Object.keys(rooms) : added) {
+      core.join(rooms[key].sharedKey, rooms[key])
+    }
+  }
+}
+
+/** @type {(core: Core) => Record<string, {sharedKey: Uint8Array}>} by cluster and subcluster */
+function listRooms({ clusters }) {
+  const listIn = id => Object.entries(clusters[id]).map(([key, room]) => [`${id} ${key}`, room])
+  return Object.fromEntries(Object.keys(clusters).flatMap(listIn))
+}
+
+/**
+ * Returns a check that sends our challenge when no heartbeat gets a pong. A server that has used up
+ * its quota ignores heartbeats, but still sends pings. A NAT discovery sends the challenge itself.
+ * @type {(core: Core, entries: Entry[]) => () => void}
+ */
+function askAboutQuota(core, entries) {
+  let askedMs = 0
+  return () => {
+    const sinceMs = Math.max(askedMs, ...entries.map(entry => entry.verdict.lastPongMs))
+    const isOverdue = steadyMs() - sinceMs > core.config.keepalive + GRACE_MS
+    if (!isOverdue || !core.natType || core.reflectionId || !isOnline()) return
+    askedMs = steadyMs()
+    for (const entry of entries) entry.ping(core)
+  }
+}
+
+/**
+ * Returns a check that renews the token, and fires `#error` if all servers that respond refuse us.
+ * @type {(core: Core, entries: Entry[], credential: TokenSupply) => () => void}
+ */
+function reportRefusals(core, entries, credential) {
+  let reported
+  let refusedBefore = false
+  return () => {
+    const responds = entry => !isSilent(core, entry) || entry.verdict.refusal === 'quota'
+    const verdicts = entries.filter(responds).map(entry => entry.verdict)
+    const refusing = verdicts.filter(verdict => verdict.refusal)
+    credential.renewIfDue(refusing.some(verdict => verdict.isDenied))
+
+    // A ping between two heartbeats reaches only one entry, so the other verdicts may be stale.
+    const isNews = refusing.length > 0 && !refusedBefore
+    refusedBefore = refusing.length > 0
+    if (isNews) verdicts.filter(verdict => verdict.isAdmitted).forEach(verdict => verdict.doubt())
+
+    if (verdicts.some(verdict => verdict.isAdmitted)) {
+      reported = undefined
+      if (refusing.length > 0) warnOnce('only some servers admit this program.')
+    }
+    if (refusing.length === 0 || refusing.length < verdicts.length) return
+    const [{ isDenied, refusal }] = refusing
+    const code = isDenied && !credential.token ? 'token_missing' : refusal
+    const report = `${code} ${credential.serial}`
+    if (report === reported || (isDenied && credential.isAwaited)) return
+    reported = report
+    const remedy = isDenied ? TOKEN_REMEDY : OTHER_REMEDY
+    const text = `the server does not admit this program (${code}). ${remedy}`
+    reportError(core, text, { name: 'AccessError', code })
+  }
+}
+
+// --- access/credential.js ---
+// Keeps the access token fresh.
+
+const RETRY_MAX_MS = 30_000
+const RENEW_AT = 0.8 // of the time that a token has left
+// ISSUER:EXPIRY:SUBJECT in at most 52 characters, a guest's /EXPIRY, and .KEY
+const TOKEN = /^(?=[^/.]{1,52}[/.])([\w-]+:(\d{1,10}):[\w-]+(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
+
+/**
+ * What the next call of a function does to the current token. With `keep`, the token serves until a
+ * call succeeds. With `end`, a call that fails ends it too. With `same user`, the token has come
+ * after the function, which stays only if its next token is for that user.
+ * @typedef {'keep' | 'end' | 'same user'} Handover
+ */
+
+/** One text or function that the program has given us, and when to call that function. */
+class TokenSource {
+  dueMs = 0
+  earliestMs = 0
+  pauseMs = TICK_MS
+  awaitedUntilMs = 0
+  wasRefused = false
+
+  /**
+   * @param {Function | undefined} fetch
+   * @param {Handover} handover
+   */
+  constructor(fetch, handover) {
+    this.fetch = fetch
+    this.handover = handover
+    this.startAfresh()
+  }
+
+  /** The next call is due at once, and a refusal is no error until that call has ended. */
+  startAfresh() {
+    this.earliestMs = 0
+    this.pauseMs = TICK_MS
+    if (this.fetch) this.awaitedUntilMs = steadyMs() + RETRY_MAX_MS
+  }
+}
+
+/** The token, and its current source. */
+class TokenSupply {
+  /** @type {ReturnType<typeof readToken> | null} */
+  token = null
+  onChange = () => {}
+  onUser = () => {}
+  serial = 0 // counts the sources
+  /** @type {TokenSource} */
+  #source
+
+  /** @param {import('../index.js').Token} given */
+  constructor(given) {
+    this.use(given)
+  }
+
+  /** @returns {string | undefined} '' without a token, and undefined until a function has one */
+  get user() {
+    const { fetch, handover } = this.#source
+    const isUnknown = fetch && (!this.token || handover === 'end')
+    return isUnknown ? undefined : (this.token?.user ?? '')
+  }
+
+  get isAwaited() {
+    return steadyMs() < this.#source.awaitedUntilMs
+  }
+
+  /**
+   * @param {import('../index.js').Token} given
+   * @param {Handover} [handover]
+   */
+  use(given, handover = 'keep') {
+    const isFunction = typeof given === 'function'
+    const token = given && !isFunction ? readToken(given) : null
+    this.serial += 1
+    this.#source = new TokenSource(isFunction ? given : undefined, handover)
+    if (isFunction) this.onUser()
+    else this.#change(token)
+  }
+
+  /**
+   * Like `use()`, but a text for the current user neither ends the renewal nor shortens the access.
+   * @param {import('../index.js').Token} given
+   */
+  offer(given) {
+    const token = typeof given === 'string' && readToken(given)
+    if (!token || (this.token && token.user !== this.token.user)) return this.use(given)
+    this.#source.handover = 'same user'
+    if (!this.token || token.expiresMs >= this.token.expiresMs) this.#change(token)
+  }
+
+  /** @param {boolean} isRefused */
+  async renewIfDue(isRefused) {
+    const source = this.#source
+    const isDue = steadyMs() >= source.dueMs
+    // A new refusal proves that the network works. Earlier calls may have failed in an outage.
+    if (isDue && isRefused && !source.wasRefused && !this.isAwaited) source.startAfresh()
+    source.wasRefused = isRefused
+    if (!source.fetch || !(isDue || isRefused) || steadyMs() < source.earliestMs) return
+    source.earliestMs = steadyMs() + RETRY_MAX_MS // in case the call hangs
+    const token = await fetchToken(source.fetch)
+    if (source !== this.#source) return // another user has logged in meanwhile
+    source.awaitedUntilMs = 0
+
+    if (token && source.handover === 'same user' && token.user !== this.token.user) {
+      source.fetch = undefined
+      return
+    }
+    if (token || source.handover === 'end') {
+      source.handover = 'keep'
+      if (token || this.token) this.#change(token)
+    }
+    if (token) {
+      const leftMs = token.expiresMs - Date.now() // negative if our clock is ahead
+      source.dueMs = steadyMs() + (leftMs > 0 ? RENEW_AT * leftMs : RETRY_MAX_MS)
+      if (!isRefused) source.pauseMs = TICK_MS
+    }
+    source.earliestMs = steadyMs() + source.pauseMs
+    source.pauseMs = Math.min(2 * source.pauseMs, RETRY_MAX_MS)
+  }
+
+  /** @param {TokenSupply['token']} token */
+  #change(token) {
+    this.token = token
+    this.onUser()
+    this.onChange()
+  }
+}
+
+/** @type {(fetch: Function) => Promise<TokenSupply['token']>} */
+async function fetchToken(fetch) {
+  try {
+    return readToken(await fetch())
+  } catch (error) {
+    warnOnce('the token function failed, and will be called again.', error)
+    return null
+  }
+}
+
+/** @type {(text: string) => {claims: string, user: string, key: Uint8Array, expiresMs: number}} */
+function readToken(text) {
+  const match = TOKEN.exec(String(text).trim())
+  if (!match) throw new RangeError('this is no access token: pass all that `srpnode token` prints')
+  const [, claims, expiry, guestExpiry = expiry, key] = match
+  const expiresMs = 1000 * Math.min(Number(expiry), Number(guestExpiry))
+  const [issuer, , subject] = claims.split(/[:/]/)
+  return { claims, user: `${issuer}:${subject}`, key: Buffer.from(key, 'hex'), expiresMs }
+}
+
+// --- access/proof.js ---
+// Proves the access token to the servers.
+
+const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
+const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
+const PULLS_FRAGMENTS = 1 // in `previousId`: we fetch the rest of a large event at our own pace
+
+/**
+ * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
+ * linked server also serves us without being an entry. Only those to a server have the proof.
+ * We add no cookie, because the server would then stop working around the faults of this peer.
+ */
+class Prover {
+  #core
+  /** @type {Entry[]} */
+  #entries
+  #relays
+  #credential
+  #lastResponses = new Map() // by entry, without a proof
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Relays} relays
+   * @param {TokenSupply} credential
+   */
+  constructor(core, entries, relays, credential) {
+    this.#core = core
+    this.#entries = entries
+    this.#relays = relays
+    this.#credential = credential
+    // A server accepts a further response to its last ping, so a new token need not wait.
+    credential.onChange = () => {
+      if (core.closing) return
+      for (const [entry, data] of this.#lastResponses) core.send(data, entry.port, entry.address)
+      for (const entry of entries) entry.verdict.reset()
+    }
+  }
+
+  /**
+   * Returns the changed datagram, or undefined if it is no such response.
+   * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
+   */
+  prove(data, to) {
+    const pong = data[TYPE_AT] === PONG && Packet.decode(data)
+    if (!pong?.message?.pingId) return undefined
+    pong.usr2 = Buffer.from([HAS_OUTBOX])
+    pong.nextId = Buffer.from([REQUESTS_PAGES])
+    pong.previousId = Buffer.from([PULLS_FRAGMENTS])
+    pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
+    pong.message.cacheSize = countCurrent(this.#core)
+    const entry = findAt(this.#entries, to)
+    if (entry) this.#lastResponses.set(entry, data)
+    const { token } = this.#credential
+    if (!token || !(entry ?? this.#relays.findLinked(to))) return Packet.encode(pong)
+    // Only a shipped entry gets a proof without its endpoint. Any other host, such as one that a
+    // false DNS answer or a join names, must not be able to pass the proof on to the real server.
+    const isShipped = entry?.isAsShipped(pong.message.requesterPeerId)
+    return addProof(pong, token, isShipped ? undefined : to)
+  }
+}
+
+/**
+ * The size of the cache for a pong. A server that has lost its own cache invites uploads while ours
+ * seems larger, so the expired packets that we keep but never offer must not count.
+ * @type {(core: Core) => number}
+ */
+function countCurrent({ cache }) {
+  const isCurrent = ({ timestamp, ttl }) => Date.now() < timestamp + Math.min(ttl, Packet.ttl)
+  return [...cache.data.values()].filter(isCurrent).length
+}
+
+/**
+ * @param {Decoded} pong
+ * @param {TokenSupply['token']} token
+ * @param {Endpoint | undefined} destination where alone the proof is valid
+ * @returns {Promise<Uint8Array>}
+ */
+async function addProof(pong, { claims, key }, destination) {
+  const { pingId, requesterPeerId, responderPeerId } = pong.message
+  const ids = Buffer.from(requesterPeerId + responderPeerId, 'hex')
+  const context = [Buffer.from(`srp-access1${pingId}`), ids]
+  if (destination) {
+    const { address, port } = destination
+    const mappedAddress = [...Array(10).fill(0), 0xff, 0xff, ...address.split('.')]
+    pong.usr3 = Buffer.from([...mappedAddress, port >> 8, port & 0xff].map(Number))
+    context.push(pong.usr3)
+  }
+  return Packet.encode({ ...pong, sig: Buffer.from(claims), usr1: await hmac(key, context) })
+}
+
+/**
+ * HMAC-SHA-256 of RFC 2104, for a key of at most one block.
+ * @type {(key: Uint8Array, parts: Uint8Array[]) => Promise<Uint8Array>}
+ */
+async function hmac(key, parts) {
+  const pad = byte => Buffer.from(Array.from({ length: 64 }, (_, at) => (key[at] ?? 0) ^ byte))
+  const hash = async (...all) => Buffer.from(await sha256(Buffer.concat(all), { bytes: true }))
+  return hash(pad(0x5c), await hash(pad(0x36), ...parts))
+}
+
+// --- sending/confirmations.js ---
+// Asks the servers about each packet of the outbox, until one confirms it.
+//
+// The first question leaves in the next tick, and the further ones after growing pauses. The
+// response (lists.js) says that the packet is
+//
+//   confirmed   It leaves the outbox.
+//   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
+//               and never give up. The same holds if no response comes.
+//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, we give up.
+//
+// A refusal stops the pauses, so neither a refusal nor an outage makes us give up.
+// A partner's packet gets no question if the server sends it to us first, and only that minute.
+
+// The ticks after each question. A refusal shows within this minute. A server recognizes a copy
+// for three minutes, even if it has evicted the packet.
+const PAUSE_TICKS = [1, 1, 2, 4, 8, 16, 32, 2, 2]
+const LONG_PAUSE_TICKS = 60
+const LONG_BULKY_PAUSE_TICKS = 300
+const QUESTIONS_BEFORE_TURNS = 2 // a sound server has confirmed by then
+const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
+const QUICK_COPIES = 3 // further ones wait for a question
+// An event asks for a probe in two ticks, because a probe that is still running ignores the first.
+const PROBE_WITHIN_MS = 2 * TICK_MS
+const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+
+class Confirmations {
+  #core
+  #entries
+  #outbox
+  #uploads
+  #probe
+  #servedTicks = 0
+  #probeUntilMs = 0
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {{outbox: Outbox, uploads: Uploads}} parts
+   * @param {(entry: Entry) => unknown} probe
+   */
+  constructor(core, entries, { outbox, uploads }, probe) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+    this.#uploads = uploads
+    this.#probe = probe
+  }
+
+  /** The peer has just sent one of our events, perhaps to a dead server. */
+  noteSent() {
+    this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const core = this.#core
+    const live = isOnline() && findLive(core, this.#entries)
+    if (!live) return
+    if (steadyMs() < this.#probeUntilMs) this.#probe(live)
+    if (!core.natType) return // the peer would drop the responses
+    if (live.verdict.isAdmitted) this.#servedTicks += 1
+    const events = this.#outbox.list()
+    const due = events.flatMap(each => [...each.packets.values()].filter(this.#isDue))
+    const servers = this.#listServers(live)
+    const turns = servers.map((_, turn) => due.filter(each => findTurn(each, servers) === turn))
+    for (const [turn, server] of servers.entries()) this.#ask(server, turns[turn])
+  }
+
+  /**
+   * A server that refuses one of our clusters is still live, but may never take the packet. The
+   * identities at one address share a disk, so the others come first.
+   * @type {(live: Entry) => Entry[]}
+   */
+  #listServers(live) {
+    const usable = this.#entries.filter(
+      each => !isSilent(this.#core, each) && !each.verdict.refusal
+    )
+    const [first = live, ...others] = usable
+    const isSibling = each => each.address === first.address
+    return [first, ...others.filter(each => !isSibling(each)), ...others.filter(isSibling)]
+  }
+
+  /** @param {WaitingPacket} packet */
+  #isDue = ({ event, isInFlight, isOwed, mayBeKnown, dueTick }) => {
+    if (isInFlight || (isOwed && !(mayBeKnown && event.isBulky))) return false
+    if (event.isCarried && event.ageMs < SENDERS_TURN_MS) return false
+    return dueTick <= this.#servedTicks
+  }
+
+  /** @type {(server: Entry, due: WaitingPacket[]) => Promise<void>} */
+  async #ask(server, due) {
+    const size = takesLists(server) ? LISTED_IDS : 1
+    const asked = due.slice(0, size * QUESTIONS_PER_TICK)
+    for (const each of asked) this.#planNextQuestion(each)
+    for (let at = 0; at < asked.length; at += size) {
+      const question = size > 1 ? encodeList(asked.slice(at, at + size)) : encodeQuestion(asked[at])
+      this.#core.send(await question, server.port, server.address)
+    }
+  }
+
+  /** @param {WaitingPacket} packet */
+  #planNextQuestion(packet) {
+    const { event, misses, questions } = packet
+    const pauseTicks = PAUSE_TICKS[misses + questions]
+    const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+    if (!pauseTicks && event.isCarried) this.#outbox.giveUp(event)
+    packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
+    packet.questions += 1
+  }
+
+  /**
+   * Returns false if the sync packet is no response to one of our questions.
+   * @type {(sync: Decoded, from: Endpoint) => boolean}
+   */
+  readResponse(sync, from) {
+    const server = findAt(this.#entries, from)
+    const states = server && decodeStates(sync)
+    if (!states) return false
+    const followsUpload = this.#uploads.endBatch(server, states)
+    // The peer takes only so many packets a minute from a sender, but we have asked for these.
+    if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
+    let needsUpload = followsUpload
+    for (const [id, state] of states) {
+      const packet = this.#outbox.find(id)
+      if (!packet) continue
+      packet.mayBeKnown = false
+      if (state === CONFIRMED) this.#outbox.confirm(packet)
+      else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
+      else if (state === LACKING) this.#noteLack(packet, followsUpload)
+      needsUpload ||= state === LACKING
+    }
+    if (needsUpload) this.#uploads.sendTo(server)
+    return true
+  }
+
+  /** @type {(packet: WaitingPacket, followsUpload: boolean) => void} */
+  #noteArrival(packet, followsUpload) {
+    if (followsUpload || packet.misses > 0) Object.assign(packet, { questions: 0, dueTick: 0 })
+    packet.misses = 0
+    packet.hasArrived = true
+    packet.event.owed.delete(packet)
+  }
+
+  /** @type {(packet: WaitingPacket, followsUpload: boolean) => void} */
+  #noteLack(packet, followsUpload) {
+    if (packet.isInFlight || packet.isOwed) return // the response is older than that
+    packet.hasArrived = false
+    if (followsUpload) {
+      if (packet.copies < QUICK_COPIES) packet.owe()
+      return
+    }
+    packet.questions = 0
+    packet.dueTick = Math.min(packet.dueTick, this.#servedTicks + PAUSE_TICKS[packet.misses])
+    packet.misses += 1
+    if (packet.misses < PAUSE_TICKS.length) packet.owe()
+    else this.#outbox.giveUp(packet.event)
+  }
+}
+
+/** @type {(packet: WaitingPacket, servers: Entry[]) => number} which of them gets the question */
+function findTurn({ questions, event }, servers) {
+  if (event.isCarried) return 0
+  return Math.max(questions + 1 - QUESTIONS_BEFORE_TURNS, 0) % servers.length
+}
+
+/** @type {(confirmations: Confirmations) => Wrapper} */
+function takeConfirmations(confirmations) {
+  return async (onSync, packet, port, address) => {
+    if (!confirmations.readResponse(packet, { address, port })) await onSync(packet, port, address)
+  }
+}
+
+// --- sending/database.js ---
+// A table of large values in IndexedDB, which may be missing, forbidden, full or unresponsive.
+
+const DATABASE = 'srpOutbox'
+const TABLE = 'events'
+const DATABASE_TIMEOUT_MS = 20_000
+
+/**
+ * Each call resolves, to undefined if it has failed. The calls take effect in their order.
+ *
+ * Each has a connection of its own. WebKit closes those of a suspended application, as after a
+ * visit to the camera, and an open one would keep the program from deleting the database.
+ */
+class Database {
+  #core
+
+  /** @param {Core} core for its timers */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** @returns {Promise<string[] | undefined>} */
+  listKeys() {
+    return this.#run('readonly', table => table.getAllKeys())
+  }
+
+  /** @type {(key: string) => Promise<any>} null without such a key */
+  read(key) {
+    return this.#run('readonly', table => table.get(key))
+  }
+
+  /** @type {(key: string, value: unknown) => Promise<string | undefined>} the key */
+  write(key, value) {
+    return this.#run('readwrite', table => table.put(value, key))
+  }
+
+  /** @param {string} key */
+  remove(key) {
+    return this.#run('readwrite', table => table.delete(key))
+  }
+
+  /**
+   * @param {IDBTransactionMode} mode
+   * @param {(table: IDBObjectStore) => IDBRequest} ask
+   * @returns {Promise<any>}
+   */
+  async #run(mode, ask) {
+    let timer
+    const timeout = new Promise(
+      (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
+    )
+    try {
+      return await Promise.race([transact(mode, ask), timeout])
+    } catch {
+      return undefined
+    } finally {
+      this.#core._clearTimeout(timer)
+    }
+  }
+}
+
+/**
+ * @param {IDBTransactionMode} mode
+ * @param {(table: IDBObjectStore) => IDBRequest} ask
+ * @returns {Promise<any>}
+ */
+async function transact(mode, ask) {
+  const connection = await openDatabase()
+  try {
+    const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
+    const request = ask(transaction.objectStore(TABLE))
+    await awaitCommit(transaction)
+    return request.result ?? null
+  } finally {
+    connection.close()
+  }
+}
+
+/** @returns {Promise<IDBDatabase>} */
+function openDatabase() {
+  return new Promise((resolve, reject) => {
+    const request = globalThis.indexedDB.open(DATABASE)
+    request.onupgradeneeded = () => request.result.createObjectStore(TABLE)
+    request.onsuccess = () => resolve(request.result)
+    request.onerror = () => reject(request.error)
+  })
+}
+
+/** @type {(transaction: IDBTransaction) => Promise<unknown>} */
+function awaitCommit(transaction) {
+  return new Promise((resolve, reject) => {
+    transaction.oncomplete = resolve
+    transaction.onabort = () => reject(transaction.error)
+  })
+}
+
+// --- sending/deadlines.js ---
+// Makes an event's ttl a deadline that counts from its emit.
+//
+// The peer cuts a ttl to six hours, which is also its value for none, and passes a packet on with
+// the whole ttl, however long it has held it. We keep the program's ttl, and send the time that is
+// left. A server takes any ttl between 5.5 and 6 hours for none, so we never send such a value.
+
+const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer does not cut it
+const TTL_AT = 19 // in a datagram
+const SHORT_TTL_MAX_MS = 19_799_999
+const TTL_MAX_MS = 2 ** 32 - 1
+const KEPT_WEEK_MS = 604_800_000
+const UNCOUNTED_MS = 1000 // a server counts whole seconds
+
+const roomsWithTtl = new WeakSet()
+
+/** @type {Wrapper} */
+function keepTtl(emit, name, value, options) {
+  return emit(name, value, options?.ttl > 0 ? { ...options, [GIVEN_TTL]: options.ttl } : options)
+}
+
+/** @type {Wrapper} */
+async function keepTtlInRoom(subcluster, options) {
+  const room = await subcluster(options)
+  if (!roomsWithTtl.has(room)) wrap(room, 'emit', keepTtl)
+  roomsWithTtl.add(room)
+  return room
+}
+
+/** @type {(fields: any) => number | undefined} the ttl for an emit(); 0 means none */
+function readGivenTtl(fields) {
+  return fields[GIVEN_TTL] ? encodeTtl(Number(fields[GIVEN_TTL])) : fields.ttl || undefined
+}
+
+/** @type {(ms: number) => number} */
+function encodeTtl(ms) {
+  if (ms >= Packet.ttl) return Math.min(Math.floor(ms) + Number(ms < Packet.ttl + 1), TTL_MAX_MS)
+  return Math.min(Math.max(Math.floor(ms), 1), SHORT_TTL_MAX_MS)
+}
+
+/**
+ * Returns a datagram with the time that is left, or none if that has run out.
+ * @param {Uint8Array} data
+ * @param {number} ttlMs
+ * @param {number} heldMs for how long we have had the packet
+ * @param {Entry[]} entries
+ * @returns {Uint8Array | undefined}
+ */
+function countDownTtl(data, ttlMs, heldMs, entries) {
+  if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
+  let leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
+  if (leftMs <= 0) return undefined
+  const isLong = leftMs > SHORT_TTL_MAX_MS && leftMs < KEPT_WEEK_MS
+  if (isLong && entries.some(ignoresLongTtl)) {
+    warnOnce('a server is too old for a ttl above 5.5 hours, so the ttl is cut. Update srpnode.')
+    leftMs = SHORT_TTL_MAX_MS
+  }
+  if (leftMs === ttlMs) return data
+  const copy = Buffer.from(data)
+  copy.writeUInt32BE(encodeTtl(leftMs), TTL_AT)
+  return copy
+}
+
+/** @type {(entry: Entry) => boolean} a server of 0.19.0 would keep such an event for a week */
+function ignoresLongTtl({ verdict }) {
+  return verdict.features !== undefined && !(verdict.features & TAKES_LISTS)
+}
+
+// --- sending/emits.js ---
+// Wraps the methods through which the peer makes, receives and sends events, for the outbox.
+
+const KEEP_EVENT = Symbol('keep') // in the fields of an event
+const PAYLOAD_PER_PACKET = 1024
+const SEALING_BYTES = 160
+
+/**
+ * An event is stored when its `emit()` resolves, and `sent()` takes the result.
+ * @type {(core: Core, outbox: Outbox, uploads: Uploads) => Wrapper}
+ */
+function admitEvents(core, outbox, uploads) {
+  return async (publish, sharedKey, fields) => {
+    const bytes = fields.message?.length ?? 0
+    checkMessageSize(bytes)
+    return outbox.admit(estimatePackets(bytes), async admission => {
+      let event
+      let made = []
+      const keep = async packets => {
+        made = packets
+        event = await outbox.add(packets, admission, () => uploads.isCutOff)
+      }
+      const ttl = readGivenTtl(fields)
+      const result = await publish(sharedKey, { ...fields, ttl, [KEEP_EVENT]: keep })
+      if (event.isHeld)
+        for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
+      if (event.isHeld) uploads.wake()
+      if (core.closing) event.settle('closed')
+      trackSending(result, () => event.outcome)
+      return result
+    })
+  }
+}
+
+/** @param {number} bytes */
+function estimatePackets(bytes) {
+  const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
+  return fragments > 1 ? fragments + 1 : 1
+}
+
+/**
+ * The peer sends the packets of an event as soon as this returns.
+ * @type {Wrapper}
+ */
+async function keepOwnEvents(split, type, message, fields) {
+  const packets = await split(type, message, fields)
+  await fields[KEEP_EVENT]?.(packets)
+  return packets
+}
+
+/** @type {(outbox: Outbox) => Wrapper} */
+function skipHeldEvents(outbox) {
+  return async (mcast, packet, ...rest) => {
+    const isHeld = packet.type === PUBLISH && outbox.find(shortenId(packet))?.event.isHeld
+    if (!isHeld) await mcast(packet, ...rest)
+  }
+}
+
+/**
+ * Each copy of an event passes here. It must be of the current user, and before its deadline.
+ * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
+ */
+function releaseEvents(core, entries, outbox) {
+  return (send, data, ...rest) => {
+    const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
+    if (!packet) return send(data, ...rest)
+    const event = outbox.find(shortenId(packet))?.event
+    if (event && !outbox.mayLeave(event)) return
+    const cached = core.cache.get(packet.packetId.toString('hex'))
+    const heldMs = event?.ageMs ?? (cached ? measureAgeMs(cached, cached.timestamp) : 0)
+    const released = countDownTtl(data, packet.ttl, heldMs, entries)
+    if (released) send(released, ...rest)
+  }
+}
+
+/**
+ * An event with one hop comes from its sender, unless a comparison of caches has brought it.
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
+ */
+function carryFreshEvents(outbox, core, gossip) {
+  return (onPublish, packet, port, address, data) => {
+    const isFromServer = findAt(core.peers, { address, port })?.indexed
+    const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
+    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
+    if (isFromServer) outbox.stopCarrying(shortenId(packet))
+    else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
+    return onPublish(packet, port, address, data)
+  }
+}
+
+// --- sending/lists.js ---
+// The questions of an outbox to a server, and their responses.
+//
+// A server takes a list of packet IDs (core/cache/outbox_lists.pxd). One of 0.19.0 takes only a
+// summary that covers one ID, and is silent in place of WITHHELD.
+
+const LISTED_IDS = 128
+const LACKING = 1
+const WITHHELD = 2 // the server has the packet, but not on its disk
+const CONFIRMED = 3
+const OUTBOX_LIST_LABEL = 9 // in `usr1`
+const OUTBOX_STATES_LABEL = 10
+const LIST_ITEM = /(.{12})(..)/g // in hex: a short ID and its state
+const NO_HASH = '00'.repeat(20) // it differs from the server's, so the server responds
+
+/** @type {(server: Entry) => boolean} */
+function takesLists(server) {
+  return Boolean(server.verdict.features & TAKES_LISTS)
+}
+
+/** @type {(packets: WaitingPacket[]) => Promise<Uint8Array>} */
+function encodeList(packets) {
+  const message = Buffer.from(packets.map(({ id }) => `${id}00`).join(''), 'hex')
+  return Packet.encode(new Packet({ type: SYNC, usr1: [OUTBOX_LIST_LABEL], message }))
+}
+
+/**
+ * The summary has one bucket, for the last digit. A server responds with its summary of the bucket.
+ * @type {(packet: WaitingPacket) => Promise<Uint8Array>}
+ */
+function encodeQuestion({ id }) {
+  const buckets = [...'0123456789abcdef'].map(digit => (id.endsWith(digit) ? NO_HASH : null))
+  const message = Cache.encodeSummary({ prefix: id.slice(0, -1), hash: NO_HASH, buckets })
+  return Packet.encode(new Packet({ type: SYNC, message }))
+}
+
+/** @type {(sync: Decoded) => Map<string, number> | undefined} by short ID, if it is a response */
+function decodeStates({ message, usr1 }) {
+  if (usr1.length === 1 && usr1[0] === OUTBOX_STATES_LABEL) {
+    const items = [...message.toString('hex').matchAll(LIST_ITEM)]
+    return new Map(items.map(([, id, state]) => [id, parseInt(state, 16)]))
+  }
+  if (usr1.some(Boolean) || message?.[0] !== SHORT_ID_DIGITS) return undefined
+  const { prefix, buckets } = Cache.decodeSummary(message)
+  return new Map([[prefix, buckets.some(Boolean) ? CONFIRMED : LACKING]])
+}
+
+// --- sending/outbox.js ---
+// Keeps each of the program's events until a server has confirmed it, even if the program closes.
+//
+// The peer sends an event once, to three random others, which can all be dead or out of reach. So
+// each event waits here. confirmations.js asks the servers about it, and uploads.js brings them
+// what they lack. These rules hold:
+//
+// * An event that waits here is also on the device's storage (storage.js), and in the saved state
+//   as `config.srpOutbox`. If IndexedDB has it, the state has only its ID, in `config.srpStored`.
+//   Any window may send it, and the first confirmation removes it.
+// * An event leaves only under the token of the user who has emitted it. One that was emitted
+//   without a token belongs to the next user. If a token function has not responded by the next
+//   login, logout or start, as in an outage, its events belong to the last user of the device.
+// * An event is held back from the peer if it is bulky, if no server is in reach, or if it would
+//   overtake an earlier one. A bulky event delays no other.
+// * An event with a ttl of its own waits no longer than that.
+// * A full outbox refuses new events. Bulky ones have a limit of their own.
+// * We also carry what a partner has just emitted, because it may quit before a server responds.
+//   Such packets have a limit of their own, stay out of the storage, and nobody waits for them.
+
+const WAITING_PACKETS = 10_000 // at most 14 MB
+const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
+const CARRIED_PACKETS = 2000
+const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
+const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
+const REPORTED_TTL_MS = 60_000
+const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not have arrived.'
+const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
+
+class Outbox {
+  restoredCopies = new RestoredCopies()
+  /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
+  #own = new Map()
+  /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
+  #packets = new Map()
+  /** @type {Map<string, WaitingPacket>} */
+  #carried = new Map()
+  /** @type {Set<WaitingEvent>} those of `#own` that have left only through the peer so far */
+  #unheld = new Set()
+  /** @type {Set<Admission>} the emits whose packets the peer is still making */
+  #admitted = new Set()
+  /** @type {Set<Promise<unknown>>} these may add events */
+  #additions = new Set()
+  #core
+  #credential
+  #eviction
+  #storage
+  #hasUntoldLoss = false
+  #hasUntoldExpiry = false
+  #lastAddedMs = 0
+  #emits = 0
+  #highestSerial = 0 // in `#own`
+  #ticks = 0
+
+  /**
+   * @param {Core} core
+   * @param {TokenSupply} credential
+   * @param {Eviction} eviction
+   */
+  constructor(core, credential, eviction) {
+    this.#core = core
+    this.#credential = credential
+    this.#eviction = eviction
+    this.#storage = new OutboxStorage(core)
+    if (credential.user === undefined) this.#adopt()
+    else this.#noteUser()
+    credential.onUser = () => this.#noteUser()
+    this.#uncacheStored()
+    this.#restoreState()
+    addToSavedState(core, 'srpStored', () => this.#storage.listIdsInDatabase())
+    addToSavedState(core, 'srpOutbox', () => this.#describeAll())
+  }
+
+  /** @returns {WaitingEvent[]} those that may leave now, in the order in which they should */
+  list() {
+    const own = this.#listOwn()
+    const carried = [...this.#carried.values()].map(each => each.event)
+    return [...own.filter(each => !each.isBulky), ...carried, ...own.filter(each => each.isBulky)]
+  }
+
+  #listOwn() {
+    return [...this.#own.values()].filter(each => this.mayLeave(each))
+  }
+
+  /** @type {(id: string) => WaitingPacket | undefined} */
+  find(id) {
+    return this.#packets.get(id) ?? this.#carried.get(id)
+  }
+
+  /** @param {WaitingEvent} event */
+  mayLeave({ user }) {
+    return !user || user === this.#credential.token?.user
+  }
+
+  // --- new events ---
+
+  /**
+   * Runs an emit, which calls `add()` with the admission. Throws if the outbox is full.
+   * @type {<T>(packets: number, emit: (admission: Admission) => Promise<T>) => Promise<T>}
+   */
+  async admit(packets, emit) {
+    const isBulky = packets > BULKY_FRAGMENTS + 1
+    if (!this.#hasRoom(packets, isBulky)) throw makeSendError('outbox_full')
+    const { user } = this.#credential
+    this.#emits += 1
+    const admission = { packets, isBulky, addedMs: this.#drawTime(), user, serial: this.#emits }
+    this.#admitted.add(admission)
+    return this.#track(emit(admission)).finally(() => this.#admitted.delete(admission))
+  }
+
+  /** @type {(packets: number, isBulky: boolean) => boolean} */
+  #hasRoom(packets, isBulky) {
+    let free = (isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS) - packets
+    for (const each of this.#admitted) if (each.isBulky === isBulky) free -= each.packets
+    if (this.#packets.size <= free) return true // a loop of emits must not take quadratic time
+    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.packets.size
+    return free >= 0
+  }
+
+  #drawTime() {
+    const isSame = Date.now() === Math.floor(this.#lastAddedMs)
+    this.#lastAddedMs = isSame ? this.#lastAddedMs + SAME_TIME_MS : Date.now()
+    return this.#lastAddedMs
+  }
+
+  /** @type {<T>(addition: Promise<T>) => Promise<T>} */
+  #track(addition) {
+    this.#additions.add(addition)
+    return addition.finally(() => this.#additions.delete(addition))
+  }
+
+  /**
+   * Resolves when the event is stored.
+   * @param {Decoded[]} packets
+   * @param {Admission} admission
+   * @param {() => boolean} isCutOff
+   * @returns {Promise<WaitingEvent>}
+   */
+  async add(packets, admission, isCutOff) {
+    const event = new WaitingEvent(findEventId(packets[0]), admission.addedMs)
+    for (const packet of packets) event.add(packet, await Packet.encode({ ...packet, hops: 1 }))
+    event.serial = admission.serial
+    event.user = admission.user || this.#credential.user
+    if (event.isBulky || isCutOff() || this.#hasDelayed()) this.#hold(event)
+    else this.#unheld.add(event)
+    this.#admitted.delete(admission)
+    this.#insert(event)
+    await this.#storage.put(event)
+    return event
+  }
+
+  /** @param {WaitingEvent} event the peer may have made the packets of later, smaller ones first */
+  #insert(event) {
+    const isOvertaken = event.serial < this.#highestSerial
+    const later = isOvertaken ? this.#listLater(event) : []
+    this.#highestSerial = Math.max(this.#highestSerial, event.serial)
+    for (const each of [event, ...later]) setNewest(this.#own, each.id, each, Infinity)
+    for (const each of event.packets.values()) this.#packets.set(each.id, each)
+  }
+
+  /** @param {WaitingEvent} event */
+  #listLater({ serial }) {
+    return [...this.#own.values()].filter(each => each.serial > serial)
+  }
+
+  /** Whether a small event that left now could overtake another. */
+  #hasDelayed() {
+    for (const each of this.#own.values()) {
+      if (!each.isBulky && this.mayLeave(each) && each.isDelayed) return true
+    }
+    return false
+  }
+
+  #listUnheld() {
+    return [...this.#unheld].filter(each => this.mayLeave(each))
+  }
+
+  /** @param {WaitingEvent} event */
+  #hold(event) {
+    event.isHeld = true
+    event.oweUnheard()
+    if (!event.isBulky) this.#oweUnheard()
+  }
+
+  /** All of them, or an upload would change their order. */
+  #oweUnheard() {
+    for (const each of this.#listUnheld()) {
+      each.oweUnheard()
+      this.#unheld.delete(each)
+    }
+  }
+
+  /** @type {(data: Uint8Array, addedMs?: number) => void} */
+  carry(data, addedMs = Date.now()) {
+    const packet = Packet.decode(data)
+    const event = new WaitingEvent(shortenId(packet), addedMs)
+    if (this.find(event.id)) return
+    event.isCarried = true
+    setNewest(this.#carried, event.id, event.add(packet, data), CARRIED_PACKETS)
+  }
+
+  // --- their ends ---
+
+  /** @param {string} id of a packet that a server has sent to us */
+  stopCarrying(id) {
+    this.#carried.delete(id)
+  }
+
+  /** @param {WaitingPacket} packet */
+  confirm(packet) {
+    this.#remove(packet)
+    if (packet.event.packets.size === 0) this.#end(packet.event, 'confirmed')
+  }
+
+  /** @param {WaitingEvent} event */
+  giveUp(event) {
+    this.#end(event, 'unconfirmed')
+    if (event.isCarried) return
+    this.#hasUntoldLoss = true
+    warnOnce('a server does not confirm some events, so they may be lost.')
+  }
+
+  /** @param {WaitingEvent} event one that the peer must not send from its cache either */
+  #expire(event) {
+    for (const { data } of event.packets.values()) this.#uncache(Packet.decode(data))
+    this.#hasUntoldExpiry ||= event.reportsExpiry
+    this.#end(event, 'expired')
+  }
+
+  /** @param {Decoded} packet */
+  #uncache(packet) {
+    const id = packet.packetId.toString('hex')
+    this.#eviction.remember(packet) // a member may send it back
+    this.#core.cache.data.delete(id)
+    delete this.#core.unpublished[id]
+  }
+
+  /** @type {(event: WaitingEvent, outcome: Outcome) => void} */
+  #end(event, outcome) {
+    for (const each of event.packets.values()) this.#remove(each)
+    if (event.isCarried) return
+    this.#own.delete(event.id)
+    this.#unheld.delete(event)
+    this.#storage.removeEvent(event.id)
+    event.settle(outcome)
+  }
+
+  /** @param {WaitingPacket} packet */
+  #remove(packet) {
+    packet.event.remove(packet)
+    this.#carried.delete(packet.id)
+    if (this.#packets.delete(packet.id)) this.#storage.removePacket(packet.id)
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    for (const each of this.#own.values()) each.settle('closed')
+    return close()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    // A server that has got such a packet from its sender may have forgotten it by now.
+    for (const { event } of this.#carried.values()) {
+      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.#end(event, 'expired')
+    }
+    for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
+    if (this.#listUnheld().some(each => each.seemsLost)) this.#oweUnheard()
+    if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
+    this.#hasUntoldExpiry = false
+    this.restoredCopies.expire()
+    this.#ticks += 1
+    if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
+  }
+
+  // --- what the program can ask ---
+
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
+  async awaitConfirmations() {
+    const core = this.#core
+    await waitOneTick(core) // for an emit() that the program has not awaited
+    await Promise.allSettled(this.#additions)
+    const earlier = [...this.#own.values()]
+    // The events of another user would wait for ever, so we must know who is logged in.
+    const isInDoubt = each => each.user && this.#credential.user === undefined && each.packets.size
+    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
+    const awaited = earlier.filter(each => !this.#isOfOtherUser(each))
+    if (core.closing && awaited.length > 0) return 'closed'
+    const outcomes = await Promise.all(awaited.map(each => each.outcome))
+    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
+    this.#hasUntoldLoss = false
+    const failure = outcomes.find(outcome => outcome !== 'confirmed')
+    return failure === 'expired' ? 'unconfirmed' : (failure ?? 'confirmed')
+  }
+
+  /** @param {{user?: string}} event */
+  #isOfOtherUser({ user }) {
+    return Boolean(user) && (this.#credential.user ?? user) !== user
+  }
+
+  /** @returns {Promise<Unsent>} the events of all windows of the device */
+  async countUnsent() {
+    await Promise.allSettled(this.#additions)
+    const events = [...(await this.#storage.listEvents()), ...this.#own.values()]
+    const unsent = { own: 0, others: new Map() }
+    for (const event of new Map(events.map(each => [each.id, each])).values()) {
+      if (isTooLate(event)) continue
+      const subject = event.user?.split(':')[1]
+      if (!event.user || event.user === this.#credential.user) unsent.own += 1
+      else unsent.others.set(subject, (unsent.others.get(subject) ?? 0) + 1)
+    }
+    return unsent
+  }
+
+  // --- users, other windows and earlier starts ---
+
+  /** Runs before a login or a logout. */
+  endSession() {
+    for (const each of this.#own.values()) each.user ??= this.#storage.lastUser
+  }
+
+  #noteUser() {
+    const { user } = this.#credential
+    this.#storage.noteUser(user)
+    for (const each of this.#own.values()) {
+      if (each.user || !user) continue
+      each.user = user
+      this.#storage.put(each)
+    }
+    this.#adopt()
+  }
+
+  /** Takes the stored events of an earlier start, or of another window. */
+  #adopt() {
+    const isOurs = ({ user }) => !user || user === this.#credential.user
+    const isNew = each => isOurs(each) && !this.#own.has(each.id)
+    const packets = this.#storage.listPackets(id => !this.#packets.has(id))
+    this.#restore(packets.filter(isOurs))
+    const adoption = this.#storage.adopt(isNew, loaded => this.#restore(loaded))
+    this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
+  }
+
+  #tellLoss() {
+    this.#hasUntoldLoss = true
+    return this.#tell(LOST_EVENT, 'unconfirmed')
+  }
+
+  /** @type {(text: string, code: string) => Promise<void>} */
+  async #tell(text, code) {
+    await waitOneTick(this.#core) // the program adds its listener after connect()
+    reportError(this.#core, text, { code })
+  }
+
+  /** Only IndexedDB knows the user of these events, so the cache of a state must not offer them. */
+  #uncacheStored() {
+    const { cache, config } = this.#core
+    const ids = new Set(config.srpStored)
+    for (const each of cache.data.values()) if (ids.has(findEventId(each))) this.#uncache(each)
+  }
+
+  /**
+   * A program often saves its state just before the confirmation. Hours later, a server might take
+   * such a packet for new. If it had no confirmation after all, the storage has it.
+   */
+  #restoreState() {
+    const { config, cache, unpublished } = this.#core
+    const listUnsent = () => Object.keys(unpublished).flatMap(id => cache.get(id) ?? [])
+    const unsentIds = new Set(listUnsent().map(shortenId))
+    const restored = []
+    for (const saved of config.srpOutbox ?? []) {
+      const data = Buffer.from(saved.datagram, 'base64')
+      const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
+      const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
+      if (saved.isCarried) this.carry(data, saved.addedMs)
+      else if (isDue) restored.push({ ...saved, data })
+      else if (!this.#storage.exists) {
+        warnOnce('the state was saved before a server confirmed an event, which has now expired.')
+      }
+    }
+    this.#restore(restored)
+    this.#track(this.#restoreUnsent(listUnsent()))
+  }
+
+  /** @param {Decoded[]} packets from a state that a program without the module has saved */
+  async #restoreUnsent(packets) {
+    const restored = []
+    for (const packet of packets) {
+      // mcast() reports a packet that cannot be encoded.
+      const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
+      const addedMs = packet.ttl === Packet.ttl ? Date.now() : packet.timestamp
+      if (data) restored.push({ data, addedMs })
+      else this.#hasUntoldLoss = true
+    }
+    for (const event of this.#restore(restored)) this.#storage.put(event)
+  }
+
+  /** @type {(stored: StoredPacket[]) => Set<WaitingEvent>} */
+  #restore(stored) {
+    const events = new Set()
+    for (const { data, addedMs, user, isOverdue = true } of stored) {
+      const packet = Packet.decode(data)
+      if (this.#packets.has(shortenId(packet))) continue
+      const id = findEventId(packet)
+      const event =
+        this.#own.get(id) ?? new WaitingEvent(id, addedMs, user || this.#credential.user)
+      const waiting = event.add(packet, data)
+      waiting.mayBeKnown = true
+      waiting.owe()
+      event.isHeld = true
+      // A program that keeps emitting always closes before its last position has been confirmed.
+      event.reportsExpiry = isOverdue || event.ttlMs >= REPORTED_TTL_MS
+      this.#packets.set(waiting.id, waiting)
+      this.#own.set(id, event)
+      events.add(event)
+    }
+    for (const each of events) if (isTooLate(each)) this.#expire(each)
+    for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
+    const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
+    if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
+    return events
+  }
+
+  /** @returns {SavedPacket[]} */
+  #describeAll() {
+    const own = [...this.#packets.values()].filter(each => !this.#storage.isInDatabase(each.event))
+    return [...own, ...this.#carried.values()].map(each => this.#storage.describe(each))
+  }
+}
+
+// --- sending/outgoing.js ---
+// Wraps the methods through which the peer sends.
+
+/** @type {(core: Core, prover: Prover) => Wrapper} */
+function proveAndRoute(core, prover) {
+  return (send, data, port, address, given) => {
+    const socket = chooseSocket(core, { address, port }, given)
+    const proven = prover.prove(data, { address, port })
+    if (proven) proven.then(proof => send(proof, port, address, socket))
+    else send(data, port, address, socket)
+  }
+}
+
+/**
+ * A timer takes one datagram at a time from the peer's queue. After a close, the runtime would send
+ * the rest from a new port, which no NAT or server knows.
+ * @type {(core: Core) => Wrapper} for `close`
+ */
+function emptySendQueue(core) {
+  return close => {
+    while (core.sendQueue.length > 0) {
+      try {
+        core._dequeue()
+      } catch (error) {
+        // The runtime throws for an invalid port. That datagram has left the queue by then.
+        warnOnce('a datagram could not be sent before the peer closed.', error)
+      }
+    }
+    return close()
+  }
+}
+
+/** @type {(core: Core) => Wrapper} for `send`, which would bind a closed socket again */
+function dropAfterClose(core) {
+  return (send, ...datagram) => {
+    if (!core.closing) send(...datagram)
+  }
+}
+
+/**
+ * Behind a symmetric NAT, a partner knows only the socket that has punched the hole, and a server
+ * only the main one. NAT discovery needs its probe socket, or it misjudges the NAT.
+ * @type {(core: Core, to: Endpoint, given: unknown) => unknown}
+ */
+function chooseSocket(core, to, given) {
+  if (given === core.probeSocket) return given
+  /** @type {Partner} */
+  const receiver = findAt(core.peers, to)
+  return receiver ? (receiver.socket ?? core.socket) : given
+}
+
+/** @type {(gossip: Gossip, confirmations: Confirmations, catchUp: CatchUp) => Wrapper} */
+function noteOwnPackets(gossip, confirmations, catchUp) {
+  return (mcast, packet, ...rest) => {
+    const isOwn = packet.hops === 0
+    if (isOwn && packet.type === PUBLISH) confirmations.noteSent()
+    if (isOwn && packet.type === JOIN) gossip.mark(packet)
+    if (isOwn && packet.type === JOIN) catchUp.begin(packet)
+    return mcast(packet, ...rest)
+  }
+}
+
+// --- sending/restored.js ---
+// Keeps the datagrams of restored bulky events, so that their sender need not download them.
+//
+// A start without a saved state hands the program its own earlier events too. A walk takes each
+// packet from here when a server lists it (catchup.js), which is often after its confirmation.
+// These are the outbox's own datagrams, so they cost memory only from the confirmation on.
+
+const RESTORED_KEPT_MS = 600_000 // after an event's end; an open room has had a walk by then
+
+class RestoredCopies {
+  /** @type {Map<WaitingEvent, {datagrams: Map<string, Uint8Array>, endedMs?: number}>} */
+  #events = new Map()
+
+  /** @param {WaitingEvent} event */
+  add(event) {
+    const datagrams = this.#events.get(event)?.datagrams ?? new Map()
+    for (const { id, data } of event.packets.values()) datagrams.set(id, data)
+    this.#events.set(event, { datagrams })
+  }
+
+  /** @type {(ids: string[]) => Uint8Array[]} returns each datagram only once */
+  take(ids) {
+    const taken = []
+    for (const { datagrams } of this.#events.values()) {
+      for (const id of ids) {
+        if (datagrams.has(id)) taken.push(datagrams.get(id))
+        datagrams.delete(id)
+      }
+    }
+    return taken
+  }
+
+  /** Runs once a tick. */
+  expire() {
+    for (const [event, kept] of this.#events) {
+      if (event.packets.size === 0) kept.endedMs ??= steadyMs()
+      if (steadyMs() > kept.endedMs + RESTORED_KEPT_MS) this.#events.delete(event)
+    }
+  }
+}
+
+// --- sending/sharing.js ---
+// Gives the members the events that the outbox holds back, while no server responds.
+//
+// A silent server may mean that our own line is down. An event that we sent now could then be the
+// first to get through, and overtake the earlier ones. So we ping some members too. If one responds
+// and no server does, the members get all waiting events in order, and each new one at once, until
+// a server responds again.
+
+const ASKED_MEMBERS = 3
+const SERVERS_TURN_MS = 700 // after a member's response
+// Nothing tells us what the members get, so bulky events leave at a pace that most lines can bear.
+const SHARED_FRAGMENTS = 4
+const SHARING_PAUSE_MS = 100
+
+class Sharing {
+  #core
+  #entries
+  #outbox
+  #challenge = makeChallenge()
+  #askedMs = -Infinity
+  #serverHeardMs = -Infinity
+  #hasOnlyMembers = false
+  #isPausing = false
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {Outbox} outbox
+   */
+  constructor(core, entries, outbox) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+  }
+
+  /** A server that admits us has responded. */
+  noteServer() {
+    this.#serverHeardMs = steadyMs()
+    this.#hasOnlyMembers = false
+  }
+
+  /**
+   * Packets are owed, and no upload is running.
+   * @returns {boolean} whether we have asked members, so that the servers must be asked too
+   */
+  wake() {
+    if (this.#hasOnlyMembers) this.#share()
+    if (this.#hasOnlyMembers || steadyMs() < this.#askedMs + TICK_MS / 2) return false
+    const [packet] = this.#listEvents().find(each => each.isHeld)?.unshared ?? []
+    const members = packet ? this.#chooseMembers(packet).slice(0, ASKED_MEMBERS) : []
+    for (const each of members) {
+      this.#core.ping(each, false, { message: { reflectionId: this.#challenge } })
+      this.#askedMs = steadyMs()
+    }
+    return members.length > 0
+  }
+
+  /** @param {Decoded} pong one that no server has sent */
+  readPong(pong) {
+    if (pong.message.reflectionId !== this.#challenge) return
+    const askedMs = this.#askedMs
+    this.#core._setTimeout(() => {
+      this.#hasOnlyMembers = this.#serverHeardMs < askedMs
+      this.#share()
+    }, SERVERS_TURN_MS)
+  }
+
+  #listEvents() {
+    return this.#outbox.list().filter(each => !each.isCarried && each.unshared.size > 0)
+  }
+
+  /** @type {(packet: WaitingPacket) => Partner[]} rc.8 lists a relayed member at its relay */
+  #chooseMembers({ data }) {
+    const direct = this.#core.peers.filter(each => !each.indexed && !findAt(this.#entries, each))
+    const packet = Object.assign(Packet.decode(data), { hops: 0 })
+    return this.#core.getPeers(packet, direct, [])
+  }
+
+  #share() {
+    if (!this.#hasOnlyMembers || this.#core.closing) return
+    const events = this.#listEvents()
+    for (const each of events) if (!each.isBulky) this.#shareSome(each, Infinity)
+    const bulky = events.find(each => each.isBulky)
+    if (!bulky || this.#isPausing || !this.#shareSome(bulky, SHARED_FRAGMENTS)) return
+    this.#isPausing = true
+    this.#core._setTimeout(() => {
+      this.#isPausing = false
+      this.#share()
+    }, SHARING_PAUSE_MS)
+  }
+
+  /** @type {(event: WaitingEvent, count: number) => boolean} false if no member is there */
+  #shareSome({ unshared }, count) {
+    let shared = 0
+    for (const packet of unshared) {
+      const members = this.#chooseMembers(packet)
+      if (members.length === 0) return false
+      for (const { port, address } of members) this.#core.send(packet.data, port, address)
+      unshared.delete(packet)
+      if (++shared === count) break
+    }
+    return true
+  }
+}
+
+// --- sending/storage.js ---
+// The outbox's copy on the device, which all windows and users of an application share.
+//
+// An event is stored whole or not at all, and never in place of another. A small one goes to
+// localStorage and a bulky one to IndexedDB, and each takes what the other cannot.
+//
+// In localStorage:
+//   srpOutbox CLUSTER ID   a packet, as JSON with these fields:
+//                            datagram   the encoded packet, in base64
+//                            addedMs    when it began to wait, as by `Date.now()`
+//                            user       as in TokenSupply
+//                            isCarried  whether a partner has emitted it
+//                            isOverdue  whether it is known to have missed its confirmation
+//   srpClaim CLUSTER ID    {user, window, seenMs} for an event that is not in localStorage. While
+//                          its window renews the claim, no other one uploads the event. A claim
+//                          that is left without its event shows a loss.
+//   srpUser CLUSTER        the user of the last token, until a logout
+//
+// In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
+// has all datagrams as `bytes`, and their `sizes`.
+
+const PACKET_KEY = 'srpOutbox '
+const CLAIM_KEY = 'srpClaim '
+const KEPT_DAYS = 30
+const DAY_MS = 86_400_000
+const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
+const SPARE_CHARACTERS = 250_000 // of these, which only events of one packet take
+const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a minute
+const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
+const UNSTORED =
+  'neither localStorage nor IndexedDB takes an event, which is lost if the program closes too soon.'
+
+class OutboxStorage {
+  exists = useStorage(Boolean) // Node.js has none
+  #cluster
+  #database
+  #characters = 0
+  /** @type {Map<string, string>} the key in IndexedDB, by event ID */
+  #keys = new Map()
+  /** @type {Set<string>} the IDs of the events that IndexedDB is known to have */
+  #committed = new Set()
+  /** @type {Map<string, string | undefined>} the user of each of our claims, by event ID */
+  #claims = new Map()
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#cluster = Buffer.from(core.clusterId ?? '').toString('hex')
+    this.#database = new Database(core)
+    /** @type {string | undefined} */
+    this.lastUser = readItem(this.#userKey)
+  }
+
+  get #userKey() {
+    return `srpUser ${this.#cluster}`
+  }
+
+  /** @type {(kind: string, id?: string) => string} */
+  #nameItem(kind, id = '') {
+    return `${kind}${this.#cluster} ${id}`
+  }
+
+  /** @param {string | undefined} user */
+  noteUser(user) {
+    this.lastUser = user
+    removeItem(this.#userKey)
+    if (user) writeItem(this.#userKey, user)
+  }
+
+  /** @type {(packet: WaitingPacket) => SavedPacket} */
+  describe({ data, event }) {
+    const { addedMs, user = this.lastUser } = event
+    const datagram = Buffer.from(data).toString('base64')
+    const isOverdue = (event.isHeld && event.owed.size > 0) || event.ageMs > OVERDUE_MS
+    return { datagram, addedMs, user, isCarried: event.isCarried || undefined, isOverdue }
+  }
+
+  /** @param {WaitingEvent} event */
+  isInDatabase({ id }) {
+    return this.#committed.has(id)
+  }
+
+  listIdsInDatabase() {
+    return [...this.#committed]
+  }
+
+  // --- writing ---
+
+  /**
+   * An earlier copy must not stay in the other storage, where any user would adopt it.
+   * @param {WaitingEvent} event a new one, or one with a new user
+   */
+  async put(event) {
+    if (!this.exists) return
+    if (!event.isBulky && this.#writePackets(event)) this.removeEvent(event.id)
+    else await this.#putElsewhere(event)
+  }
+
+  /** @param {WaitingEvent} event */
+  async #putElsewhere(event) {
+    this.#claim(event.id, event.user ?? this.lastUser)
+    if (await this.#writeRecord(event)) this.#removePackets(event)
+    else if (this.#writePackets(event)) this.#unclaim(event.id)
+    else warnOnce(UNSTORED)
+  }
+
+  /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
+  #writePackets(event) {
+    const { packets } = event
+    const limit = STORED_CHARACTERS - (packets.size > 1 ? SPARE_CHARACTERS : 0)
+    for (const each of packets.values()) {
+      this.removePacket(each.id)
+      const text = JSON.stringify(this.describe(each))
+      const fits = this.#characters + text.length <= limit
+      if (!fits || !writeItem(this.#nameItem(PACKET_KEY, each.id), text)) {
+        this.#removePackets(event)
+        return false
+      }
+      this.#characters += text.length
+    }
+    return true
+  }
+
+  /** @type {(event: WaitingEvent) => Promise<boolean>} whether IndexedDB has taken the event */
+  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, packets }) {
+    const key = JSON.stringify({ cluster: this.#cluster, id, addedMs, ttlMs, user })
+    const datagrams = [...packets.values()].map(each => each.data)
+    const value = { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
+    this.#removeRecord(id)
+    this.#keys.set(id, key)
+    const isWritten = Boolean(await this.#database.write(key, value))
+    if (isWritten && this.#keys.get(id) === key) this.#committed.add(id)
+    return isWritten
+  }
+
+  /** @type {(id: string, user: string | undefined) => void} */
+  #claim(id, user) {
+    this.#claims.set(id, user)
+    const claim = { user, window: globalThis.__args?.index, seenMs: Date.now() }
+    writeItem(this.#nameItem(CLAIM_KEY, id), JSON.stringify(claim))
+    const [oldestId] = this.#claims.keys()
+    if (this.#claims.size > CLAIMS_MAX) this.#unclaim(oldestId)
+  }
+
+  // --- removing ---
+
+  /** @param {string} id */
+  removePacket(id) {
+    const key = this.#nameItem(PACKET_KEY, id)
+    const text = readItem(key)
+    if (text === undefined) return
+    this.#characters -= text.length
+    removeItem(key)
+  }
+
+  /** @param {WaitingEvent} event */
+  #removePackets({ packets }) {
+    for (const id of packets.keys()) this.removePacket(id)
+  }
+
+  /** @param {string} id of an event whose claim and record in IndexedDB must go */
+  removeEvent(id) {
+    this.#unclaim(id)
+    this.#removeRecord(id)
+  }
+
+  /** @param {string} id */
+  #unclaim(id) {
+    this.#claims.delete(id)
+    removeItem(this.#nameItem(CLAIM_KEY, id))
+  }
+
+  /** @param {string} id */
+  #removeRecord(id) {
+    if (this.#keys.has(id)) this.#database.remove(this.#keys.get(id))
+    this.#keys.delete(id)
+    this.#committed.delete(id)
+  }
+
+  // --- reading, which also deletes what is aged or damaged ---
+
+  /** @type {(isWanted: (id: string) => boolean) => StoredPacket[]} those in localStorage */
+  listPackets(isWanted) {
+    const prefix = this.#nameItem(PACKET_KEY)
+    const wanted = []
+    this.#characters = 0
+    for (const key of listKeys(PACKET_KEY)) {
+      const text = readItem(key)
+      if (text === undefined) continue // another window has just had its confirmation
+      const stored = parsePacket(key, text)
+      if (!checkStored(stored, 'localStorage')) {
+        removeItem(key)
+        continue
+      }
+      this.#characters += text.length
+      if (key.startsWith(prefix) && isWanted(key.slice(prefix.length))) wanted.push(stored)
+    }
+    return wanted.sort((one, other) => one.index - other.index)
+  }
+
+  /** @returns {Promise<Map<string, StoredEvent> | undefined>} those in IndexedDB, by key */
+  async #listRecords() {
+    const keys = await this.#database.listKeys()
+    if (!keys) return undefined
+    const records = new Map()
+    for (const key of keys) {
+      const stored = parseJson(key)
+      if (!checkStored(stored, 'IndexedDB')) this.#database.remove(key)
+      else if (stored.cluster === this.#cluster) records.set(key, stored)
+    }
+    return records
+  }
+
+  /** @returns {Promise<StoredEvent[]>} of all users; an event may be listed several times */
+  async listEvents() {
+    const records = (await this.#listRecords())?.values() ?? []
+    return [...records, ...this.listPackets(() => true)]
+  }
+
+  /**
+   * Renews our claims, and loads each wanted event from IndexedDB that no open window claims.
+   * @param {(event: {id: string, user?: string}) => boolean} isWanted
+   * @param {(packets: StoredPacket[]) => void} take
+   * @returns {Promise<boolean>} whether a wanted event has been lost
+   */
+  async adopt(isWanted, take) {
+    if (!this.exists) return false
+    for (const [id, user] of this.#claims) this.#claim(id, user)
+    const records = await this.#listRecords()
+    for (const [key, event] of records ?? []) {
+      if (!isWanted(event) || isOfOpenWindow(this.#readClaim(event.id))) continue
+      const value = await this.#database.read(key)
+      if (!value || !isWanted(event)) continue
+      const packets = splitRecord(event, value)
+      if (!checkStored(packets && event, 'IndexedDB')) {
+        this.#database.remove(key)
+        records.delete(key)
+        continue
+      }
+      this.#keys.set(event.id, key)
+      this.#committed.add(event.id)
+      this.#claim(event.id, event.user)
+      take(packets)
+    }
+    const storedIds = new Set([...(records?.values() ?? [])].map(each => each.id))
+    return this.#takeLosses(event => isWanted(event) && !storedIds.has(event.id))
+  }
+
+  /** @type {(id: string) => Claim | undefined} */
+  #readClaim(id) {
+    return parseJson(readItem(this.#nameItem(CLAIM_KEY, id)))
+  }
+
+  /** @type {(isWanted: (event: {id: string, user?: string}) => boolean) => boolean} */
+  #takeLosses(isWanted) {
+    const prefix = this.#nameItem(CLAIM_KEY)
+    let hasLost = false
+    for (const key of listKeys(CLAIM_KEY)) {
+      const claim = parseJson(readItem(key))
+      const id = key.slice(prefix.length)
+      const isLeft = key.startsWith(prefix) && claim && !isOfOpenWindow(claim)
+      const isLost = isLeft && isWanted({ id, user: claim.user })
+      if (isLost || !(Date.now() - claim?.seenMs < KEPT_DAYS * DAY_MS)) removeItem(key)
+      if (isLost) hasLost = true
+    }
+    return hasLost
+  }
+}
+
+/** @type {(claim: Claim | undefined) => boolean} whether a window other than ours renews it */
+function isOfOpenWindow(claim) {
+  if (!claim || claim.window === globalThis.__args?.index) return false
+  return Math.abs(Date.now() - claim.seenMs) < CLAIM_MS
+}
+
+/** @type {(stored: {addedMs: number} | undefined, where: string) => boolean} warns if not */
+function checkStored(stored, where) {
+  if (!Number.isFinite(stored?.addedMs)) {
+    warnOnce(`an event in ${where} is damaged, and is given up.`)
+    return false
+  }
+  const isAged = Date.now() - stored.addedMs > KEPT_DAYS * DAY_MS
+  if (isAged) warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
+  return !isAged
+}
+
+/** @type {(text: string | undefined) => any} undefined if it is damaged */
+function parseJson(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+/**
+ * Returns undefined if the item is damaged.
+ * @type {(key: string, text: string) => StoredPacket & StoredEvent & {index: number}}
+ */
+function parsePacket(key, text) {
+  try {
+    const { datagram, addedMs, user, isOverdue } = JSON.parse(text)
+    const data = Buffer.from(datagram, 'base64')
+    const packet = Packet.decode(data)
+    if (!key.endsWith(` ${shortenId(packet)}`)) return undefined
+    const { index, ttl: ttlMs } = packet
+    return { id: findEventId(packet), index, ttlMs, data, addedMs, user, isOverdue }
+  } catch {
+    return undefined
+  }
+}
+
+/** @type {(event: StoredEvent, value: any) => StoredPacket[] | undefined} none if it is damaged */
+function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
+  try {
+    const packets = []
+    let at = 0
+    for (const size of sizes) {
+      packets.push({ data: Buffer.from(bytes.subarray(at, at + size)), addedMs, user })
+      at += size
+    }
+    const isWhole = packets.every(({ data }) => findEventId(Packet.decode(data)) === id)
+    return isWhole && at === bytes.length ? packets : undefined
+  } catch {
+    return undefined
+  }
+}
+
+// --- sending/uploads.js ---
+// Sends a server the packets that the outbox owes it, in order, and as fast as the line allows.
+//
+//   idle      While packets are owed, we ping a server once a tick. That also lets a server that
+//             has forgotten us validate us. Its echo begins the upload, and so does its response
+//             that it lacks a packet.
+//   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
+//             which have come. A full queue often drops the last list, so a late response gets one
+//             more. The upload ends when nothing is owed, or a response is overdue.
+//
+// A window limits the packets without a response. It grows with each response, and shrinks at a
+// loss or when the line's queue grows, so that the program's other messages do not wait.
+// A server that takes no lists gets a ping after each batch, and a small, fixed window.
+
+const BATCH_PACKETS_MIN = 4 // also the smallest window
+const BATCHES_PER_WINDOW = 4
+const UPLOAD_WINDOW_MAX = 128
+const UPLOAD_WINDOW_FIXED = 8
+const UPLOAD_WINDOW_CUT = 0.7
+const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
+const BATCH_TIMEOUT_MIN_MS = 1000
+const BATCH_TIMEOUT_MAX_MS = 16_000
+const ROUND_TRIPS_PER_TIMEOUT = 3
+const ROUND_TRIPS_PER_PROBE = 2
+const TAIL_PROBE_MIN_MS = 100
+
+/** The congestion window of one upload, in packets. */
+class UploadWindow {
+  size = BATCH_PACKETS_MIN
+  #shortestMs = Infinity
+  #cutMs = -Infinity
+
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  noteResponse({ packets, sentMs }, hasLoss) {
+    const roundTripMs = steadyMs() - sentMs
+    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs)
+    const isCongested = hasLoss || roundTripMs > this.#shortestMs + QUEUE_DELAY_MS
+    if (sentMs < this.#cutMs) return // the last cut has had no effect on this batch
+    if (isCongested) {
+      this.size = Math.max(this.size * UPLOAD_WINDOW_CUT, BATCH_PACKETS_MIN)
+      this.#cutMs = steadyMs()
+    } else {
+      const isSlowStart = this.#cutMs === -Infinity
+      const growth = isSlowStart ? packets.length : packets.length / this.size
+      this.size = Math.min(this.size + growth, UPLOAD_WINDOW_MAX)
+    }
+  }
+}
+
+class Uploads {
+  #core
+  #entries
+  #outbox
+  #sharing
+  /** @type {Entry | undefined} none while we are idle */
+  #server
+  #window = new UploadWindow()
+  /** @type {Batch[]} those without a response, oldest first */
+  #batches = []
+  #timer
+  #timeoutMs = BATCH_TIMEOUT_MIN_MS
+  #roundTripMs = Infinity
+  #challenge = makeChallenge()
+  #pingedMs = -Infinity
+  #pings = 0 // since the last echo
+
+  /**
+   * @param {Core} core
+   * @param {Entry[]} entries
+   * @param {{outbox: Outbox, sharing: Sharing}} parts
+   */
+  constructor(core, entries, { outbox, sharing }) {
+    this.#core = core
+    this.#entries = entries
+    this.#outbox = outbox
+    this.#sharing = sharing
+  }
+
+  /** Whether an event that left now would probably reach no server. */
+  get isCutOff() {
+    return !isOnline() || !findLive(this.#core, this.#entries)
+  }
+
+  /** Runs once a tick. The heartbeats find a server that has been silent. */
+  check() {
+    if (!isOnline() || !this.#hasOwed) return
+    const hasAskedMembers = this.#server ? false : this.#sharing.wake()
+    if (hasAskedMembers || !this.isCutOff) this.#resume()
+  }
+
+  /** The outbox has held an event back. Until the peer is ready, its own pings find a server. */
+  wake() {
+    if (!isOnline() || (this.isCutOff && !this.#core.natType)) return
+    if (!this.#server) this.#sharing.wake()
+    this.#resume()
+  }
+
+  get #hasOwed() {
+    return this.#outbox.list().some(each => each.owed.size > 0)
+  }
+
+  #resume() {
+    if (this.#server) return this.#fillWindow()
+    if (steadyMs() < this.#pingedMs + TICK_MS / 2) return
+    const live = findLive(this.#core, this.#entries)
+    const usable = this.#entries.filter(each => each.address && !each.verdict.refusesAll)
+    for (const each of live && this.#pings === 0 ? [live] : usable)
+      this.#ping(each, this.#challenge)
+    this.#pingedMs = steadyMs()
+    this.#pings += 1
+  }
+
+  /** @type {(server: Entry, reflectionId: string) => Promise<unknown>} */
+  #ping(server, reflectionId) {
+    return this.#core.ping(server, false, { message: { reflectionId } })
+  }
+
+  /** @type {(pong: Decoded, entry: Entry | undefined) => void} */
+  readPong(pong, entry) {
+    if (!entry) return this.#sharing.readPong(pong)
+    if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
+    this.#sharing.noteServer()
+    const echo = pong.message.reflectionId
+    const batch = entry === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, false)
+    if (batch || echo === this.#challenge) this.sendTo(entry)
+    else if (!this.#server && this.#hasOwed) this.#ping(entry, this.#challenge)
+  }
+
+  /** @param {Entry} server one that has just responded. A running upload keeps its own. */
+  sendTo(server) {
+    this.#sharing.noteServer()
+    this.#pings = 0
+    this.#pingedMs = -Infinity
+    if (!this.#server) this.#window = new UploadWindow()
+    this.#server ??= server
+    this.#fillWindow()
+  }
+
+  #fillWindow() {
+    const hasLists = takesLists(this.#server) && Boolean(this.#core.natType)
+    const window = hasLists ? this.#window.size : UPLOAD_WINDOW_FIXED
+    const size = Math.max(Math.floor(window / BATCHES_PER_WINDOW), BATCH_PACKETS_MIN)
+    let free = window - this.#batches.reduce((sum, each) => sum + each.packets.length, 0)
+    for (; free >= size; free -= size) {
+      const packets = this.#takeOwed(size)
+      if (packets.length === 0) break
+      this.#sendBatch(packets, hasLists)
+    }
+    if (this.#batches.length === 0) this.#server = undefined
+  }
+
+  /** @type {(count: number) => WaitingPacket[]} */
+  #takeOwed(count) {
+    const packets = []
+    for (const { owed } of this.#outbox.list()) {
+      for (const each of owed) {
+        owed.delete(each)
+        if (packets.push(each) === count) return packets
+      }
+    }
+    return packets
+  }
+
+  /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
+  #sendBatch(packets, hasLists) {
+    const server = this.#server
+    const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
+    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    this.#batches.push(batch)
+    if (this.#batches.length === 1) this.#restartTimer()
+    for (const each of packets) {
+      each.isInFlight = true
+      this.#core.send(each.data, server.port, server.address)
+    }
+    return this.#askAbout(batch)
+  }
+
+  /** @param {Batch} batch */
+  async #askAbout({ packets, echo, hasLists }) {
+    const server = this.#server
+    if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
+    else await this.#ping(server, echo)
+  }
+
+  /**
+   * Returns false if the states respond to no batch.
+   * @type {(server: Entry, states: Map<string, number>) => boolean}
+   */
+  endBatch(server, states) {
+    const echo = listIds([...states.keys()])
+    const batch = server === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, [...states.values()].includes(LACKING))
+    return Boolean(batch)
+  }
+
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  #end(batch, hasLoss) {
+    const skipped = this.#batches.splice(0, this.#batches.indexOf(batch))
+    this.#batches.shift()
+    this.#takeBack(skipped)
+    for (const each of batch.packets) {
+      each.isInFlight = false
+      each.copies += 1
+    }
+    this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
+    this.#roundTripMs = steadyMs() - batch.sentMs
+    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
+    this.#restartTimer()
+  }
+
+  /** @param {Batch[]} batches whose fate we will not learn */
+  #takeBack(batches) {
+    for (const each of batches.flatMap(batch => batch.packets)) {
+      each.isInFlight = false
+      each.owe()
+    }
+  }
+
+  /** @param {number} ms */
+  #setTimeout(ms) {
+    this.#timeoutMs = Math.min(Math.max(ms, BATCH_TIMEOUT_MIN_MS), BATCH_TIMEOUT_MAX_MS)
+  }
+
+  #restartTimer() {
+    if (this.#timer) this.#core._clearTimeout(this.#timer)
+    const lateMs = Math.max(ROUND_TRIPS_PER_PROBE * this.#roundTripMs, TAIL_PROBE_MIN_MS)
+    const probeMs = Math.min(lateMs, this.#timeoutMs / 2)
+    const isAwaiting = this.#batches.length > 0
+    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#probeTail(probeMs), probeMs)
+  }
+
+  /** @param {number} waitedMs */
+  #probeTail(waitedMs) {
+    this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
+    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
+  }
+
+  #abort() {
+    this.#takeBack(this.#batches.splice(0))
+    this.#setTimeout(2 * this.#timeoutMs)
+    this.#server = undefined
+    if (!this.#core.closing) this.wake()
+  }
+}
+
+/** @type {(ids: string[]) => string} */
+function listIds(ids) {
+  return ids.join(' ')
+}
+
+// --- sending/waiting.js ---
+// An event in the outbox, and its packets.
+
+/** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
+const BULKY_FRAGMENTS = 64
+const OVERDUE_MS = 5000 // a confirmation normally takes less
+const SEEMS_LOST_MS = 3000
+const FRESH_MS = 500
+
+class WaitingEvent {
+  /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
+  packets = new Map()
+  /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
+  owed = new Set()
+  /** @type {Set<WaitingPacket>} those that may not have gone to the members (sharing.js) */
+  unshared = new Set()
+  ttlMs = Packet.ttl
+  /** Its number among the emits of this start. */
+  serial = 0
+  isBulky = false
+  /** Whether a partner has emitted it. */
+  isCarried = false
+  /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
+  isHeld = false
+  /** Whether `#error` tells if it expires, because no `emit()` has a result for it. */
+  reportsExpiry = false
+  /** @type {(outcome: Outcome) => void} */
+  settle
+  /** @type {Promise<Outcome>} */
+  outcome = new Promise(resolve => (this.settle = resolve))
+
+  /**
+   * @param {string} id as from `findEventId()`
+   * @param {number} addedMs when it began to wait, as by `Date.now()`
+   * @param {string} [user] as in TokenSupply
+   */
+  constructor(id, addedMs, user) {
+    this.id = id
+    this.addedMs = addedMs
+    this.user = user
+    startAge(this)
+  }
+
+  get ageMs() {
+    return measureAgeMs(this, this.addedMs)
+  }
+
+  /** Whether an event that left now could reach the members before this one. */
+  get isDelayed() {
+    if (this.owed.size > 0) return true
+    const isOnItsWay = this.ageMs > FRESH_MS && this.#has(each => each.isInFlight)
+    return isOnItsWay || this.seemsLost
+  }
+
+  get seemsLost() {
+    return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
+  }
+
+  /** @param {(packet: WaitingPacket) => boolean} test */
+  #has(test) {
+    return [...this.packets.values()].some(test)
+  }
+
+  /** @type {(packet: Decoded, data: Uint8Array) => WaitingPacket} */
+  add(packet, data) {
+    const waiting = new WaitingPacket(shortenId(packet), data, this)
+    this.packets.set(waiting.id, waiting)
+    this.unshared.add(waiting)
+    this.ttlMs = packet.ttl
+    this.isBulky ||= packet.index > BULKY_FRAGMENTS
+    return waiting
+  }
+
+  /** @param {WaitingPacket} packet */
+  remove(packet) {
+    this.packets.delete(packet.id)
+    this.owed.delete(packet)
+    this.unshared.delete(packet)
+  }
+
+  /** Asks for a copy of each packet that no server is known to have. */
+  oweUnheard() {
+    for (const each of this.packets.values()) if (each.isUnheardOf) this.owed.add(each)
+  }
+}
+
+class WaitingPacket {
+  /** Whether it is in an upload that the server has not responded to yet. */
+  isInFlight = false
+  /** Whether a server has said that it has the packet in its memory. */
+  hasArrived = false
+  /** Whether an earlier start or another window may have uploaded it. */
+  mayBeKnown = false
+  /** How often it has been uploaded. */
+  copies = 0
+  // confirmations.js keeps these three.
+  questions = 0
+  misses = 0
+  dueTick = 0
+
+  /**
+   * @param {string} id a short one
+   * @param {Uint8Array} data its datagram
+   * @param {WaitingEvent} event
+   */
+  constructor(id, data, event) {
+    this.id = id
+    this.data = data
+    this.event = event
+  }
+
+  get isUnheardOf() {
+    return !this.hasArrived && !this.isInFlight && this.copies === 0
+  }
+
+  get isOwed() {
+    return this.event.owed.has(this)
+  }
+
+  /** Asks for a copy, unless the packet has left the outbox. */
+  owe() {
+    if (this.event.packets.has(this.id)) this.event.owed.add(this)
+  }
+}
+
+/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
+function findEventId(packet) {
+  const id = packet.index > 0 ? packet.previousId : packet.packetId
+  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * Even a short ttl leaves the time for a confirmation.
+ * @type {(event: {addedMs: number, ttlMs: number}) => boolean}
+ */
+function isTooLate(event) {
+  const { addedMs, ttlMs } = event
+  return ttlMs !== Packet.ttl && measureAgeMs(event, addedMs) > Math.max(ttlMs, OVERDUE_MS)
+}
+
+// --- catchup/catchup.js ---
+// Fetches the events that the program lacks.
+//
+// An event that a server holds reaches the program, however long that was away. Only the device
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
+// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
+// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
+// event begins walks too. This file has what the walks of all rooms share.
+
+const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
+const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+
+class CatchUp {
+  window = new RequestWindow()
+  #core
+  #eviction
+  #visits
+  #largeEvents
+  #outbox
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {Map<string, Walk>} by room */
+  #walks = new Map()
+  /** @type {Set<Waiter>} */
+  #waiters = new Set()
+  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
+  #pageless = new WeakSet()
+  #noticedMs = -Infinity
+
+  /**
+   * @param {Core} core
+   * @param {Eviction} eviction
+   * @param {Visits} visits
+   * @param {LargeEvents} largeEvents
+   * @param {Outbox} outbox
+   */
+  constructor(core, eviction, visits, largeEvents, outbox) {
+    this.#core = core
+    this.#eviction = eviction
+    this.#visits = visits
+    this.#largeEvents = largeEvents
+    this.#outbox = outbox
+  }
+
+  /** @param {RoomIds} join our own */
+  begin({ clusterId, subclusterId }) {
+    this.#followUser()
+    const key = nameRoom({ clusterId, subclusterId })
+    if (!this.#walks.has(key)) {
+      const room = { clusterId, subclusterId }
+      this.#eviction.dropUnread(room)
+      this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
+    }
+    this.#walks.get(key).begin()
+  }
+
+  /** Each user has times of their own, so a new one begins all walks anew. */
+  #followUser() {
+    if (!this.#visits.followUser()) return
+    const rooms = [...this.#walks.values()].map(each => each.room)
+    this.#walks.clear()
+    for (const room of rooms) this.begin(room)
+  }
+
+  /**
+   * Waits for the end of a walk whose last page we request from now on.
+   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
+   */
+  async awaitEnd(subclusterId) {
+    if (this.#core.closing) return 'closed'
+    const outcome = await new Promise(settle => {
+      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
+      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+    })
+    if (outcome !== 'complete') return outcome
+    await this.#largeEvents.awaitDeliveries()
+    // The peer opens each event in a promise of its own.
+    if (!this.#core.closing) await new Promise(resolve => this.#core._setTimeout(resolve, 0))
+    return outcome
+  }
+
+  /** @type {(room: RoomIds) => Waiter[]} */
+  #listWaiters({ subclusterId }) {
+    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
+  noteEnd(room, askedMs) {
+    // The room's events carry the peer's cluster, also if the program has joined it in another one.
+    if (!Buffer.from(room.clusterId).equals(Buffer.from(this.#core.clusterId ?? ''))) return
+    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
+    this.#release(served, 'complete')
+  }
+
+  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
+  #release(waiters, outcome) {
+    for (const waiter of waiters) {
+      this.#waiters.delete(waiter)
+      waiter.settle(outcome)
+    }
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    this.#release([...this.#waiters], 'closed')
+    return close()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const isGrowing = ({ grownMs }) =>
+      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
+    const isAwaited = room => this.#listWaiters(room).length > 0
+    this.#resumeWalks(({ room }) => isAwaited(room) || this.listUnfinished(room).some(isGrowing))
+
+    const servers = this.#core.peers.filter(each => each.indexed)
+    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
+    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
+  }
+
+  /** @param {(walk: Walk) => boolean} isDue */
+  #resumeWalks(isDue) {
+    if (!this.#core.natType) return // the peer would drop the responses
+    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
+  }
+
+  /** @type {(pong: Decoded, from: Endpoint) => void} */
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) {
+      this.#sources.delete(server)
+      this.#pageless.add(server)
+      return
+    }
+    this.#pageless.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, { server })
+    const news = { cookie: pong.clock, skewS: readSkewS(pong), canOmitBulk: canOmitBulk(pong) }
+    Object.assign(this.#sources.get(server), news)
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    if (this.#visits.awaitsUser) return
+    this.#followUser()
+    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
+    if (!walk) return
+    liftRateLimit(this.#core, from) // we have asked for these packets
+    this.#receiveOwnCopies(listing, from)
+    walk.readListing(listing)
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} as if that server had sent them */
+  #receiveOwnCopies({ ids }, { port, address }) {
+    for (const data of this.#outbox.restoredCopies.take(ids)) {
+      const packet = Object.assign(Packet.decode(data), { hops: this.#core.maxHops })
+      this.#core._onPublish(packet, port, address, data)
+    }
+  }
+
+  /** @returns {Source[]} those that respond, and admit us */
+  listSources() {
+    const live = this.#core.peers.filter(each => this.#sources.has(each))
+    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
+  }
+
+  countWalks() {
+    return [...this.#walks.values()].filter(each => each.isUnderWay).length
+  }
+
+  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
+  listUnknown(ids) {
+    const isElsewhere = id => this.#eviction.hasDropped(id) || this.#largeEvents.has(id)
+    const unknown = new Set(ids.filter(id => !isElsewhere(id)))
+    for (const id of this.#core.cache.data.keys()) {
+      if (unknown.size === 0) break
+      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
+    }
+    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
+  }
+
+  /** @param {RoomIds} room */
+  listUnfinished(room) {
+    return this.#largeEvents.listUnfinished(room)
+  }
+
+  reportGap() {
+    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
+    this.#noticedMs = steadyMs()
+    const text = 'the server does not reach back far enough, so events may be missing.'
+    reportError(this.#core, text, { code: 'events_missed' })
+  }
+}
+
+/** @type {(room: RoomIds) => string} */
+function nameRoom({ clusterId, subclusterId }) {
+  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
+  return `${shorten(clusterId)} ${shorten(subclusterId)}`
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function takeListings(catchUp) {
+  return async (onSync, packet, port, address) => {
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    if (listing) catchUp.readListing(listing, { address, port })
+  }
+}
+
+// --- catchup/comparisons.js ---
+// Limits a comparison of caches with a member to the rooms that the two have in common.
+//
+// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
+
+const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
+
+/**
+ * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
+ * command whose ttl has passed.
+ * @type {(core: Core) => Wrapper}
+ */
+function withholdRetained(core) {
+  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
+  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
+  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
+  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
+  return (isCurrent, packet) => restrict(isCurrent)(packet)
+}
+
+/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
+function offerCommonRooms(core, entries, gossip) {
+  return async (sync, to, sinceMs) => {
+    const other = typeof to === 'string' ? core.getPeer(to) : to
+    gossip.noteComparison(other)
+    const isRequested = sinceMs === undefined // by the program, or by us
+    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
+    // For a relayed partner, the peer would compare its cache with the server, again and again.
+    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
+    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
+  }
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} */
+function compareCommonRooms(core, gossip) {
+  return async (onSync, packet, port, address) => {
+    const other = findAt(core.peers, { address, port })
+    gossip.noteComparison({ address, port })
+    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
+    if (gossip.isStranger(other)) return
+    const restricted = restrictTo(other, core, gossip)
+    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
+  }
+}
+
+/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
+function isLimitedFor(other, gossip) {
+  return Boolean(other) && !other.indexed && gossip.isLimited
+}
+
+/**
+ * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
+ * Several comparisons may run at once, so the core keeps its own.
+ * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
+ */
+function restrictTo(other, core, gossip) {
+  // The partner gets our large events from a server, at its own pace.
+  const isShared = packet => gossip.isMember(other, packet) && packet.index <= GOSSIPED_FRAGMENTS
+  const restrict = isCurrent => packet => isCurrent(packet) && isShared(packet)
+  const predicate = core.dgram
+    ? ms => restrict(core.cachePredicate(ms))
+    : restrict(core.cachePredicate)
+  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
+}
+
+// --- catchup/eviction.js ---
+// Keeps a full cache quiet.
+//
+// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
+// same, for ever. We drop the oldest packets instead, and send nothing.
+//
+// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
+// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
+// IDs, we no longer ask the servers for packets of that time (visits.js).
+//
+// The peer also caches the events of rooms that the program has not opened, above all in an outage.
+// No handler has got these, so they have the mark `srpUnread`, and never count as known.
+
+const EVICTED_SHARE = 1 / 8
+const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
+
+class Eviction {
+  #core
+  #cache
+  #ids
+  #visits
+
+  /**
+   * @param {Core} core
+   * @param {Visits} visits
+   * @param {boolean} hasState
+   */
+  constructor(core, visits, hasState) {
+    this.#visits = visits
+    this.#core = core
+    this.#cache = core.cache
+    // A program that has kept only the `config` of its state expects all events again.
+    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
+    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
+  }
+
+  /** @param {string} id a short one */
+  hasDropped(id) {
+    return this.#ids.has(id)
+  }
+
+  /** Leaves room for one more packet. */
+  makeRoom() {
+    const { data, maxSize } = this.#cache
+    const excess = data.size - maxSize
+    if (excess < 0) return
+    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
+      data.delete(id)
+      this.remember(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
+  keep(packet) {
+    this.makeRoom()
+    this.#cache.data.set(packet.packetId.toString('hex'), packet)
+    this.noteCached(packet)
+  }
+
+  /** @param {Decoded} packet one that has just entered the cache */
+  noteCached(packet) {
+    startAge(packet)
+    if (!findRoomKey(this.#core, packet)) packet.srpUnread = true
+  }
+
+  /** @param {RoomIds} room one that the program has just opened; a walk then fetches its events */
+  dropUnread({ subclusterId }) {
+    for (const packet of this.#cache.data.values()) {
+      const isDue = packet.srpUnread && !Buffer.compare(packet.subclusterId, subclusterId)
+      if (isDue) this.#forget(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that the peer must take for new if it comes again */
+  #forget({ packetId }) {
+    this.#cache.data.delete(packetId.toString('hex'))
+    this.#core.gate.delete(packetId.toString('hex'))
+  }
+
+  /** @param {Decoded} packet one that leaves the cache, or never enters it */
+  remember(packet) {
+    if (packet.srpUnread) return this.#forget(packet)
+    this.#ids.add(shortenId(packet))
+    if (this.#ids.size <= REMEMBERED_IDS) return
+    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
+    this.#visits.closePast()
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function evictFirst(eviction) {
+  return (insert, id, packet) => {
+    eviction.makeRoom()
+    const isNew = insert(id, packet)
+    if (isNew) eviction.noteCached(packet)
+    return isNew
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function skipEvicted(eviction) {
+  return async (onPublish, packet, ...rest) => {
+    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
+  }
+}
+
+/**
+ * After a NAT discovery, rc.8 deletes the packets whose ttl has passed, or that it has had for six
+ * to twelve hours. It sends each one a last time, with the whole ttl.
+ * @type {Wrapper}
+ */
+async function skipExpired(mcast, packet, ...rest) {
+  const endMs = packet.timestamp + Math.min(packet.ttl, Packet.ttl)
+  const hasExpired = packet.type === PUBLISH && endMs <= Date.now()
+  return hasExpired ? undefined : mcast(packet, ...rest)
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function rememberExpired(eviction) {
+  return (onDelete, packet) => {
+    eviction.remember(packet)
+    onDelete?.(packet) // from the program's options
+  }
+}
+
+// --- catchup/pages.js ---
+// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+
+const FIRST_CURSOR = '00'.repeat(8)
+const TOKEN_BYTES = 8
+const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
+const SERVES_PAGES = 0x80 // among the traits in a pong
+const REQUEST_LABEL = 8 // in `usr1`
+const LISTING_LABEL = 2
+const HAS_STATE = 1 // the flags of a request
+const FIRST_VISIT = 2
+const OMITS_BULK = 4
+const OMITS_IDS = 8
+const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
+const LISTING =
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
+
+/** @type {(pong: Decoded) => boolean} */
+function servesPages(pong) {
+  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(pong: Decoded) => boolean} a server of 0.19.0 knows neither lists nor OMITS_BULK */
+function canOmitBulk(pong) {
+  return Boolean(readFeatures(pong) & TAKES_LISTS)
+}
+
+/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
+function readSkewS({ packetId }) {
+  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
+}
+
+/** @type {(packet: Decoded) => boolean} of a sync packet */
+function isListing({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === LISTING_LABEL
+}
+
+/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
+function encodeRequest(room, request, omitsIds) {
+  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
+  const flags =
+    (hasState ? HAS_STATE : 0) |
+    (isFirstVisit ? FIRST_VISIT : 0) |
+    (omitsBulk ? OMITS_BULK : 0) |
+    (omitsIds ? OMITS_IDS : 0)
+  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
+  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
+  const message = Buffer.from(text + toHex(flags, 1), 'hex')
+  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(packet: Decoded) => Listing | undefined} */
+function decodeListing({ message }) {
+  const fields = LISTING.exec(message?.toString('hex'))?.groups
+  if (!fields) return undefined
+  const { token, cursor, more, sent, listed, times } = fields
+  const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
+  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
+  const hasMore = more !== '00'
+  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+}
+
+// --- catchup/preview.js ---
+// Lets small events pass the large ones of a long walk.
+//
+// A page follows the order of arrival, so a line would wait for all photos before it. While a walk
+// fetches a large event, it therefore leaves its place once a second, and reads on to the end of
+// the room in pages that omit the bulk of such events. These pages move neither the place nor the
+// times of the visit: the walk lists their packets again when it gets there.
+
+const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
+const PREVIEWED_PACKETS = 2048
+
+class Preview {
+  /** @type {Set<string>} those ahead of the walk; the cache may forget them before it gets there */
+  #ids = new Set()
+  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} during a large event */
+  #place
+  #isRunning = false
+
+  /** @param {Source} source */
+  isRunningAt(source) {
+    return this.#isRunning && source === this.#place.source
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} what changes in the next request */
+  redirect(source) {
+    return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
+  }
+
+  /** @param {string} id a short one */
+  has(id) {
+    return this.#ids.has(id)
+  }
+
+  /** @param {Listing} listing of the preview, whose packets have all come */
+  finishPage({ cursor, hasMore, ids }) {
+    for (const id of ids) this.#ids.add(id)
+    Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
+    this.#isRunning = hasMore && this.#ids.size < PREVIEWED_PACKETS
+  }
+
+  /**
+   * The walk has finished a page of its own. A preview begins if it is due.
+   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => void}
+   */
+  followWalk(source, { cursor, hasMore, ids }, unfinished) {
+    for (const id of ids) this.#ids.delete(id)
+    if (!hasMore) this.#ids.clear()
+    const isAmidBulk = hasMore && unfinished.some(({ parts }) => parts.size > GOSSIPED_FRAGMENTS)
+    if (!isAmidBulk || !source.canOmitBulk) this.#place = undefined
+    else if (source !== this.#place?.source) {
+      this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
+    }
+    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#ids.size < PREVIEWED_PACKETS
+    if (this.#isRunning) this.#place.cursor ??= cursor
+  }
+}
+
+// --- catchup/progress.js ---
+// Knows how far we have read one room, and so where each walk resumes.
+//
+// Within a start we have a place at each source: a cursor, before which we have had every packet,
+// and a time for a server that does not know the cursor. Between starts we keep only the room's
+// times (visits.js), because beginning at a time costs no more than some listings.
+//
+// A finished page moves the place and the times on, with four exceptions:
+//
+// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
+//   the cursor, and the next walk reads it all again.
+// * A server may say that each start reads everything, because the application has just got a
+//   `cache_retention`. If we have begun later, we begin again.
+// * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
+// * A start without a saved state has lost the fragments of an unfinished event. So the next start
+//   begins no later than it would have when we first saw that event.
+
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
+const ABSENCE_MS = 180_000 // without a listing
+const IDLE_EVENT_MS = 60_000 // an event without a new fragment
+const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
+
+class Progress {
+  #visits
+  #times
+  /** @type {Partial<Times>} where a new place begins */
+  #start
+  #skewS = 0 // of the source that we are reading
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
+  #timesBefore = new WeakMap()
+  /** @type {WeakSet<Unfinished>} */
+  #judged = new WeakSet()
+  /** @type {WeakMap<Source, number>} how far we had read, if the source still reached that far */
+  #readS = new WeakMap()
+  #hasSkipped = false
+  #listedMs = -Infinity
+
+  /**
+   * @param {Visits} visits
+   * @param {string} key of the room
+   */
+  constructor(visits, key) {
+    this.#visits = visits
+    this.#times = visits.open(key)
+    this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
+  }
+
+  /** @param {Source} source */
+  hasBegun(source) {
+    return this.#places.has(source)
+  }
+
+  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} for the next request */
+  resumeAt(source) {
+    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
+    const place = this.#places.get(source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(source, place)
+    this.#skewS = source.skewS
+    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
+    return {
+      cursor: place.cursor,
+      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
+      hasState: this.#visits.hasState,
+      isFirstVisit: this.#times.completeS === 0
+    }
+  }
+
+  /**
+   * Returns whether the server has lost packets that we lack.
+   * @type {(listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  noticeGap({ completeS, reachS, hasMore }, unfinished) {
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
+    if (completeS === 0) return false
+    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS || this.#wasHeldBack(completeS)
+    this.#listedMs = steadyMs()
+    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
+    return broken.length > 0 || (wasAway && this.#isOutOfReach(this.#times, reachS))
+  }
+
+  /**
+   * While a server's link is cut, our time stands still, and the other side's events pass us by.
+   * @type {(completeS: number) => boolean}
+   */
+  #wasHeldBack(completeS) {
+    const { completeS: lastS, skewS = this.#skewS } = this.#times
+    return lastS !== 0 && completeS - this.#skewS - (lastS - skewS) > ABSENCE_MS / 1000
+  }
+
+  /**
+   * Returns true once for an event whose fragments the server may have evicted.
+   * @type {(event: Unfinished, reachS: number) => boolean}
+   */
+  #judgeLost(event, reachS) {
+    if (this.#judged.has(event) || Date.now() - event.grownMs < IDLE_EVENT_MS) return false
+    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
+    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
+    if (isLost || !hasHead(event)) this.#judged.add(event)
+    return isLost
+  }
+
+  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
+  #isOutOfReach(times, reachS) {
+    if (times.completeS === 0) return reachS === INCOMPLETE_S
+    return readTimeS(times, 'completeS', this.#skewS) < reachS
+  }
+
+  /**
+   * A server of 0.19.0 numbers its packets from zero at each start. After a lost cache, our cursor
+   * may match an uploaded one by chance, and would hide those before it. Such a server no longer
+   * reaches our last page.
+   * @type {(source: Source, listing: Listing) => void}
+   */
+  #dropStaleCursor(source, { completeS, reachS }) {
+    if (this.#readS.get(source) < reachS) this.#places.get(source).cursor = FIRST_CURSOR
+    this.#readS.set(source, completeS >= reachS ? completeS : Infinity)
+  }
+
+  noteSkipped() {
+    this.#hasSkipped = true
+  }
+
+  /**
+   * Returns whether the page was the last one, and the source can have no older packet for us.
+   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  finishPage(source, listing, unfinished) {
+    const place = this.#places.get(source)
+    const { cursor, hasMore, completeS, sinceS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    this.#dropStaleCursor(source, listing)
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+      return false
+    }
+    if (sinceS === 0 && place.sinceS !== 0) {
+      this.#start = { sinceS }
+      Object.assign(place, { cursor: FIRST_CURSOR, sinceS })
+      return false
+    }
+    if (this.#hasSkipped) return !hasMore
+    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
+    const heldS = unfinished
+      .filter(each => !isTail(each))
+      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
+    const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
+    this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
+    return !hasMore
+  }
+}
+
+/** @type {(event: Unfinished) => boolean} */
+function hasHead({ parts }) {
+  return parts.has(0)
+}
+
+/**
+ * Whether we have only the end of an event, because this start has begun amid one that an earlier
+ * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
+ * @type {(event: Unfinished) => boolean}
+ */
+function isTail({ parts }) {
+  const packets = [...parts.values()]
+  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
+  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
+}
+
+// --- catchup/readers.js ---
+// Keeps the visits of a program without a saved state in localStorage.
+//
+// All windows and users share that storage, but each must get the whole week. So each reader has a
+// key of its own, with the user of its token if it has one:
+//
+//   srpVisits PEER_ID SIGNER USER       if the program has kept its peer ID and its signing keys
+//   srpVisits PEER_ID USER              if it has drawn one of them in this start
+//   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
+//   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
+//
+// The value is {rooms, lastS, owner, signer}: the times of visits.js, the newest of them, the
+// second of these keys, and the public signing key.
+//
+// Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
+// ID or key comes back, the program stores it, and the copy must not serve another user.
+
+const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
+const READER_KEY = 'srpVisits '
+const COPY_KEY = `${READER_KEY}window `
+const READERS_MAX = 32
+const DRAWN_IDS_MAX = 1024
+
+/** @type {Map<string, boolean>} peer IDs and public signing keys */
+const drawnIds = new Map()
+
+wrap(Encryption, 'createId', async (createId, seed) => {
+  const id = await createId(seed)
+  if (!seed) setNewest(drawnIds, id, true, DRAWN_IDS_MAX)
+  return id
+})
+
+// A further `await` would let subcluster() resolve before the peer has the room's keys.
+wrap(Encryption, 'createKeyPair', (createKeyPair, seed) => {
+  const made = createKeyPair(seed)
+  const note = ({ publicKey }) => setNewest(drawnIds, nameSigner(publicKey), true, DRAWN_IDS_MAX)
+  if (!seed) made.then(note, () => {}) // the caller gets the error
+  return made
+})
+
+/** @type {(publicKey: Uint8Array) => string} */
+function nameSigner(publicKey) {
+  return Buffer.from(publicKey).toString('hex')
+}
+
+/**
+ * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
+ * place of the last one in the start that drew the signing keys.
+ * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
+ */
+function nameReader(peerId, signingKey, user = '') {
+  const index = globalThis.__args?.index
+  const signer = nameSigner(signingKey)
+  const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
+  const owner = makeKey(peerId)
+  const needsCopy = drawnIds.has(peerId) && index >= 0
+  const lasting = needsCopy ? `window ${index}` : peerId
+  const keys = needsCopy ? [owner] : []
+  if (drawnIds.has(signer)) return { signer, owner, keys: [...keys, makeKey(lasting)] }
+  const ofSigner = makeKey(`${lasting} ${signer}`)
+  return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
+}
+
+/**
+ * Also deletes the other readers that have not come for a long time, or are too many.
+ * @type {(reader: Reader) => Record<string, Times> | undefined}
+ */
+function loadReader(reader) {
+  const { keys } = reader
+  claimFirstVisits(reader)
+  const readers = listKeys(READER_KEY).map(parseReader)
+  readers.sort((one, other) => other.lastS - one.lastS)
+  for (const [rank, { key, lastS, owner }] of readers.entries()) {
+    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
+    const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
+    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
+  }
+  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+}
+
+/**
+ * Moves the visits under `firstKey` to the signer that has written them. 0.19.0 names no signer.
+ * @param {Reader} reader
+ */
+function claimFirstVisits({ keys, signer, firstKey }) {
+  const text = firstKey && readItem(firstKey)
+  if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
+  removeItem(firstKey)
+  if (!readItem(keys.at(-1))) writeItem(keys.at(-1), text)
+}
+
+/** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
+function parseReader(key) {
+  try {
+    const { lastS, owner, signer, rooms } = JSON.parse(readItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, signer, rooms }
+  } catch {
+    return { key, lastS: 0 } // a damaged value makes a first visit
+  }
+}
+
+/** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
+function storeReader({ keys, owner, signer }, visits) {
+  const text = JSON.stringify({ ...visits, owner, signer })
+  // If the storage is full, the next start gets more events again.
+  for (const key of keys) writeItem(key, text)
+}
+
+// --- catchup/visits.js ---
+// Remembers how far the program has read each room, so that its next start continues there.
+//
+// All times are seconds of the servers' wall clock. Each room has three:
+//
+//   completeS  We have had all packets that arrived before it.
+//   sinceS     The next start begins there: at the first unread packet, but at least six hours
+//              back. 0 gets all that the server has.
+//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
+//
+// A server's clock may have been ahead, or another server's may be behind. The next request would
+// then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
+// back by as much as this has fallen. If the device's clock was set instead, we only read more.
+//
+// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
+
+const ROOMS_MAX = 256
+const TIME_MAX = 2 ** 32 - 1
+const SKEW_SLACK_S = 60 // a smaller change may be a delay, and the six hours cover it
+
+class Visits {
+  #core
+  #credential
+  #hasState
+  #signingKey
+  /** @type {Reader | undefined} */
+  #reader
+  /** @type {Record<string, Times>} */
+  #rooms = {}
+  #isStoreDue = false
+
+  /**
+   * @param {Core} core
+   * @param {TokenSupply} credential
+   * @param {boolean} hasState
+   * @param {Uint8Array} signingKey our public one
+   */
+  constructor(core, credential, hasState, signingKey) {
+    this.#signingKey = signingKey
+    this.#core = core
+    this.#credential = credential
+    this.#hasState = hasState
+    if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
+    addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
+  }
+
+  get hasState() {
+    return this.#hasState
+  }
+
+  /** Until a token function has responded, we do not know whose times apply. */
+  get awaitsUser() {
+    return !this.#hasState && this.#credential.user === undefined && this.#credential.isAwaited
+  }
+
+  /** Loads the times of the current user. Returns whether that is another one than before. */
+  followUser() {
+    const reader = nameReader(this.#core.peerId, this.#signingKey, this.#credential.token?.user)
+    if (this.#hasState || reader.keys[0] === this.#reader?.keys[0]) return false
+    this.#reader = reader
+    this.#rooms = selectRecent(loadReader(reader))
+    // This start has forgotten no IDs.
+    for (const times of Object.values(this.#rooms)) times.floorS = 0
+    return true
+  }
+
+  /** @type {(room: string) => Times} it follows the later changes */
+  open(room) {
+    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
+  }
+
+  /**
+   * Only the last page may turn the times back, which follows a clock that was set back.
+   * @type {(times: Times, listing: Listing, skewS: number) => void} for a finished page
+   */
+  advance(times, { hasMore, completeS, sinceS }, skewS) {
+    if (hasMore && completeS < readTimeS(times, 'completeS', skewS)) return
+    const floorS = Math.min(readTimeS(times, 'floorS', skewS), completeS)
+    Object.assign(times, { completeS, sinceS, floorS, skewS })
+    if (this.#hasState || this.#isStoreDue) return
+    this.#isStoreDue = true
+    this.#core._setTimeout(() => this.#store(), TICK_MS) // once for all rooms of a heartbeat
+  }
+
+  #store() {
+    this.#isStoreDue = false
+    const rooms = selectRecent(this.#rooms)
+    const [newest] = Object.values(rooms)
+    if (newest) storeReader(this.#reader, { lastS: newest.completeS, rooms })
+  }
+
+  /** We have forgotten IDs, so we would take earlier packets for new. */
+  closePast() {
+    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
+  }
+}
+
+/**
+ * Returns one of the times for a server whose clock now has this skew.
+ * @type {(times: Partial<Times>, name: keyof Times, skewS: number) => number}
+ */
+function readTimeS(times, name, skewS) {
+  const setBackS = Math.round((times.skewS ?? skewS) - skewS)
+  const isMoved = times[name] !== 0 && setBackS > SKEW_SLACK_S
+  return isMoved ? Math.max(times[name] - setBackS, 1) : times[name]
+}
+
+/**
+ * Returns a copy of the rooms that are worth keeping, newest first.
+ * @type {(rooms: Record<string, Times> | undefined) => Record<string, Times>}
+ */
+function selectRecent(rooms) {
+  const isTime = value => Number.isInteger(value) && value >= 0 && value <= TIME_MAX
+  const isSound = times => [times?.sinceS, times?.completeS, times?.floorS].every(isTime)
+  const read = Object.entries(rooms ?? {}).filter(([, times]) => isSound(times) && times.completeS)
+  read.sort(([, one], [, other]) => other.completeS - one.completeS)
+  const recent = read.filter(([, times]) => times.completeS > read[0][1].completeS - KEPT_S)
+  return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
+}
+
+// --- catchup/walk.js ---
+// Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
+//
+// 1. We request the page, and the server lists the IDs of its packets.
+// 2. We request the same page again, with the packets that we lack, until we have them all.
+//    On a slow line this takes many bursts, so their listings omit the IDs, except for the last.
+// 3. The cursor moves on, and we continue while more follows.
+//
+// So we have had each packet before a cursor, and at most one request is under way.
+// Each identity of a server has a cache of its own, and we have a place in each. The first walk
+// reads them all, and later walks take one in turn. progress.js has these places.
+// During a large event, preview.js lets the walk fetch later small ones first.
+
+const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
+const LEAST_TIMEOUT_MS = 400
+const TIMEOUT_GROWTH = 1.5
+const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
+const TIMEOUTS_PER_SOURCE = 2
+const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+
+class Walk {
+  #core
+  #catchUp
+  #progress
+  #preview = new Preview()
+  /** @type {Source | undefined} */
+  #source
+  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown} | undefined} */
+  #request
+  #timeouts = 0
+  /** @type {Listed[]} the packets that we have requested since the last listing */
+  #burst = []
+  /** @type {Map<string, number>} how often a server has sent each packet of the page */
+  #copies = new Map()
+
+  /**
+   * @param {Core} core
+   * @param {CatchUp} catchUp
+   * @param {RoomIds} room
+   * @param {Progress} progress
+   */
+  constructor(core, catchUp, room, progress) {
+    this.#core = core
+    this.#catchUp = catchUp
+    this.room = room
+    this.#progress = progress
+  }
+
+  get isUnderWay() {
+    return Boolean(this.#request)
+  }
+
+  begin() {
+    if (this.isUnderWay && this.#timeouts === 0) return
+    if (!this.isUnderWay) this.#turnToNextSource()
+    this.#timeouts = 0
+    this.#requestPage()
+  }
+
+  #turnToNextSource() {
+    const sources = this.#catchUp.listSources()
+    this.#source = sources[(sources.indexOf(this.#source) + 1) % sources.length]
+  }
+
+  /**
+   * @param {Listed[]} wanted
+   * @param {string[]} [ids] those of the page, if the listing may omit them
+   */
+  async #requestPage(wanted = [], ids) {
+    const source = this.#source
+    this.#rest()
+    if (!source || !isOnline() || this.#core.closing) return
+    const token = randomBytes(TOKEN_BYTES).toString('hex')
+    const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
+    const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
+    this.#request = { token, wanted, ids, sentMs: steadyMs(), timer }
+
+    const { server, cookie } = source
+    const place = { ...this.#progress.resumeAt(source), ...this.#preview.redirect(source) }
+    const request = { token, wanted, cookie, ...place }
+    const data = await encodeRequest(this.room, request, Boolean(ids))
+    this.#core.send(data, server.port, server.address)
+  }
+
+  #rest() {
+    if (this.#request) this.#core._clearTimeout(this.#request.timer)
+    this.#request = undefined
+  }
+
+  /** It asks only for the listing, because the packets may still be on a slow line. */
+  #repeat() {
+    this.#timeouts += 1
+    if (this.#timeouts === TIMEOUTS_MAX) return this.#rest()
+    if (this.#timeouts % TIMEOUTS_PER_SOURCE === 0) this.#turnToNextSource()
+    this.#requestPage()
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => boolean} */
+  isAnsweredBy({ token }, from) {
+    return token === this.#request?.token && Boolean(findAt([this.#source.server], from))
+  }
+
+  /** @param {Listing} listing it follows the packets that the server has sent */
+  readListing(listing) {
+    const { wanted, sentMs } = this.#request
+    this.#request.token = undefined
+    this.#timeouts = 0
+    noteRoundTrip(this.#source, steadyMs() - sentMs)
+    const unfinished = this.#catchUp.listUnfinished(this.room)
+    const isPreview = this.#preview.isRunningAt(this.#source)
+    if (!isPreview && this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
+
+    const countCopies = id => this.#copies.get(id) ?? 0
+    for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
+    const isBrief = Boolean(this.#request.ids) && listing.ids.length === 0
+    const ids = isBrief ? this.#request.ids : listing.ids
+    const unknown = this.#catchUp.listUnknown(ids).filter(({ id }) => !this.#preview.has(id))
+    const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
+    const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
+    this.#adjustWindow(unknown)
+    if (lacking.length === 0 && isBrief) return void this.#requestPage() // it may have changed
+    if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
+    if (lacking.length === 0 && isPreview) this.#finishPreviewPage(listing)
+    else if (lacking.length === 0) this.#finishPage(listing, unfinished)
+    else if (!isServerAtLimit) this.#requestBurst(lacking, ids)
+  }
+
+  /**
+   * If a packet has not come, the page may have changed, so we ask for its IDs again.
+   * @type {(lacking: Listed[], ids: string[]) => void}
+   */
+  #requestBurst(lacking, ids) {
+    this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
+    const isLast = this.#burst.length === lacking.length
+    const isRepeated = this.#burst.some(({ id }) => this.#copies.has(id))
+    this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)
+  }
+
+  /** @type {(unknown: Listed[]) => void} */
+  #adjustWindow(unknown) {
+    const { window } = this.#catchUp
+    const hasArrived = ({ id }) => !unknown.some(each => each.id === id)
+    const passed = this.#burst.map(hasArrived).lastIndexOf(true) + 1
+    const isRepeated = this.#request.wanted !== this.#burst
+    if (isRepeated) window.shrink(passed, this.#catchUp.countWalks())
+    else window.grow()
+    this.#burst = []
+  }
+
+  #noteSkipped() {
+    if (this.#core.firewall) return
+    this.#progress.noteSkipped()
+    warnOnce('some events of a server never arrive. The next start tries again.')
+  }
+
+  /** @param {Listing} listing */
+  #finishPreviewPage(listing) {
+    this.#preview.finishPage(listing)
+    this.#copies.clear()
+    this.#requestPage()
+  }
+
+  /** @type {(listing: Listing, unfinished: Unfinished[]) => void} */
+  #finishPage(listing, unfinished) {
+    const askedMs = this.#request.sentMs
+    const isFinal = this.#progress.finishPage(this.#source, listing, unfinished)
+    this.#preview.followWalk(this.#source, listing, unfinished)
+    this.#copies.clear()
+    if (listing.hasMore) return void this.#requestPage()
+    const unread = this.#catchUp.listSources().find(each => !this.#progress.hasBegun(each))
+    if (unread) {
+      this.#source = unread
+      this.#requestPage()
+    } else {
+      this.#rest()
+      if (isFinal) this.#catchUp.noteEnd(this.room, askedMs)
+    }
+  }
+}
+
+/** @type {(source: Source) => number} */
+function chooseTimeoutMs({ roundTripMs }) {
+  return roundTripMs === undefined ? FIRST_TIMEOUT_MS : Math.max(2 * roundTripMs, LEAST_TIMEOUT_MS)
+}
+
+/**
+ * The samples include the time that the packets need on the line. One across a sleep is cut short.
+ * @type {(source: Source, sampleMs: number) => void}
+ */
+function noteRoundTrip(source, sampleMs) {
+  const cutMs = Math.min(sampleMs, chooseTimeoutMs(source) * TIMEOUT_GROWTH ** TIMEOUTS_MAX)
+  source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
+}
+
+// --- catchup/window.js ---
+// Decides how many packets the walks may request at once.
+//
+// A server sends them in one burst, and then the listing. A slow line with a short queue drops the
+// end of that burst, and each live event that arrives meanwhile. So when a listing is lost, the
+// window shrinks to what has got through. It grows slowly while the listings arrive.
+
+const WINDOW_MAX = 32 // packets on their way, for all rooms together
+const WINDOW_MIN = 2
+const WINDOW_GROWTH = 1.02
+
+class RequestWindow {
+  #packets = WINDOW_MAX
+
+  /** @type {(walks: number) => number} how many packets each of these walks may request */
+  share(walks) {
+    return Math.ceil(Math.floor(this.#packets) / walks)
+  }
+
+  /** A burst has arrived with its listing. */
+  grow() {
+    this.#packets = Math.min(WINDOW_GROWTH * this.#packets, WINDOW_MAX)
+  }
+
+  /** @type {(passed: number, walks: number) => void} a burst has ended after so many packets */
+  shrink(passed, walks) {
+    if (passed === 0) return // the request itself was lost
+    this.#packets = Math.max(Math.min(passed * walks, this.#packets) - 1, WINDOW_MIN)
+  }
+}
+
+// --- leftovers.js ---
+// Deletes what the peer would keep for ever.
+
+const LEFTOVER_MS = 120_000 // the peer counts its rates for each minute
+
+/**
+ * The peer has a rate for each sender. For each former partner, 0.5.4 has a connection, and rc.8
+ * the time of a comparison.
+ * @param {Core} core
+ */
+function dropLeftovers({ connections, peers, rates, syncs }) {
+  const isOld = ms => Date.now() - ms > LEFTOVER_MS
+  for (const [sender, rate] of rates) {
+    if (isOld(rate.mtime)) rates.delete(sender)
+  }
+  for (const partner of connections?.keys() ?? []) {
+    if (isOld(partner.lastUpdate) && !peers.includes(partner)) connections.delete(partner)
+  }
+  for (const [endpoint, comparedMs] of Object.entries(syncs ?? {})) {
+    if (isOld(comparedMs)) delete syncs[endpoint]
+  }
+}
+
+// --- start.js ---
+// Creates the peer, also from stored options or a saved state.
+
+let lastStart = Promise.resolve()
+
+/**
+ * Returns the peer, and the `Peer` object behind it as `core` if this call has created one.
+ * @param {any} options
+ * @param {Entry[]} entries
+ * @param {(core: Core) => void} onCore is called before the peer binds its ports
+ * @returns {Promise<{peer: Bus, core?: Core}>}
+ */
+function startPeer(options, entries, onCore) {
+  // 0.5.4 means to have one peer in a page, but creates two if the calls overlap. rc.8 may have
+  // several, so its next start waits only until this one has read its options.
+  const earlier = lastStart
+  let release
+  lastStart = new Promise(resolve => (release = resolve))
+  const onCreated = (/** @type {Core} */ core) => {
+    if (core.dgram) release()
+    onCore(core)
+  }
+  return earlier.then(() => createPeer(options, entries, onCreated)).finally(release)
+}
+
+/** @type {typeof startPeer} */
+async function createPeer(options, entries, onCore) {
+  // If `config` exists, the peer ignores `peers` beside it, and contacts Socket's public servers.
+  const config = options.config ?? options
+  config.peers = entries.filter(entry => entry.address)
+  restoreBuffer(options, 'clusterId')
+  restoreBuffer(config, 'clusterId')
+
+  // The core takes its options as properties. rc.8 must run it outside its worker thread.
+  let core
+  options.worker = false
+  config._listen = function () {
+    core = this
+    delete core._listen
+    removeOurKeys(core.config)
+    restoreCache(core)
+    onCore(core)
+    return listen(core)
+  }
+  const peer = await network(options).finally(() => removeOurKeys(config))
+  return { peer, core }
+}
+
+/**
+ * The state could not be saved with these keys.
+ * @param {any} config
+ */
+function removeOurKeys(config) {
+  delete config.peers
+  delete config._listen
+}
+
+/**
+ * IndexedDB returns a buffer as a plain Uint8Array, and JSON as an object.
+ * @type {(holder: any, key: string) => void}
+ */
+function restoreBuffer(holder, key) {
+  const value = holder[key]
+  if (value instanceof Uint8Array || value?.type === 'Buffer') holder[key] = Buffer.from(value)
+}
+
+/** @param {Core} core */
+function restoreCache(core) {
+  for (const [id, packet] of core.cache.data) {
+    for (const key of Object.keys(packet)) restoreBuffer(packet, key)
+    if (id in core.unpublished) packet.hops = 0 // so the outbox takes it for a new event
+  }
+}
+
+/**
+ * After a reload, the runtime keeps the ports of the old page bound.
+ * @type {(core: Core) => Promise<void>}
+ */
+function listen(core) {
+  return new Promise((resolve, reject) => {
+    for (const socket of [core.socket, core.probeSocket]) {
+      const bind = socket.bind.bind(socket)
+      socket.bind = port =>
+        bind(port, error => {
+          if (error && !port) return reject(error)
+          if (!error) return
+          warnOnce('a port that the options name is in use, so the peer takes a free one.')
+          socket.bind(0)
+        })
+    }
+    core._listen().then(resolve, reject)
+  })
+}
+
+// --- wiring.js ---
+// Creates the parts of the module, and connects them to Socket's peer.
+//
+// It relies on the internals of Socket 0.5.4 and 0.6.0-rc.8. Four functions below meet the peer:
+// wrapMethods() and wrapMessages() replace its methods, readPacket() sees each packet first, and
+// startChecks() starts the periodic checks, except that of pool.js. We change these parts of it:
+//
+// what we change         in              the fault behind it
+// ---------------------  --------------  ----------------------------------------------------------
+// At the start:
+// peers                  start.js        The peer contacts Socket's public servers.
+// _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
+//   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
+// clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
+// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
+//   createKeyPair                        the program.
+// sodium's conversion    keys.js         The peer converts a room's key again for each message.
+//   of a public key
+// getMetrics             wiring.js       rc.8 has this method only with its worker.
+// the limit of listeners wiring.js,      Ours, or one for each room, cause a warning about a leak.
+//                        members.js
+//
+// In wrapMethods() and wrapMessages():
+// send                   punches.js      All messages wait behind 1024 datagrams for each punch.
+//                        emits.js        One user's event would leave under the next one's token,
+//                                        and a late one with its whole ttl.
+//                        outgoing.js     The peer cannot prove a token, and often chooses a socket
+//                                        that the receiver does not know, or that is closed.
+// mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
+//                        outgoing.js     Events go to random peers and servers, which may be dead.
+//                        emits.js        A photo floods the line. A new event overtakes old ones.
+// publish                emits.js        Nothing limits an event, or tells what has become of it.
+// emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
+// getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
+//                                        joins and events.
+// getPeers, mcast        copies.js       Each member gets each event several times.
+// mcast, onInterval      routine.js      Each heartbeat introduces all members again, in each room.
+// ping                   beats.js        A heartbeat between two members takes four large datagrams.
+// join                   rooms.js        Events of a room in another cluster come only by gossip.
+//                        members.js      A server introduces a member long after it has vanished.
+// stream                 partners.js     rc.8 cannot send to a member that it has removed.
+// _message2packets       emits.js        An event that no server has got ends with the program.
+//                        moves.js        Only the next heartbeat shows a new endpoint.
+//                        fragments.js    Large messages of one size and millisecond share an ID.
+//                        signatures.js   A signature covers only a part of the payload, and
+//                                        confirms guesses of that part.
+//                        meta.js         A large message's `meta` travels in the clear.
+//                        hellos.js       Nothing tells that a member has met us, or has restarted.
+//                        members.js      A greeting may come before the member can receive it.
+//                        direct.js       Nothing repeats a lost direct message.
+// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
+//   _onStream            members.js      member's events, and the messages that precede `#join`.
+// query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
+// subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
+//   emit, _emit, peers                   event once more for each member.
+// a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
+//   _onStream, close                     a slow line.
+// a member's on          arrival.js      The listener is added too late for the first message.
+// _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
+//   getState
+// cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
+//   _onPublish                           An event that precedes its room reaches no handler.
+// _onPublish             emits.js        A partner's event from an outage never reaches a server.
+// close                  outbox.js,      sent() and caughtUp() would wait for ever.
+//                        catchup.js
+//                        outgoing.js     The datagrams that wait in the peer's queue get lost.
+// onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
+// cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
+// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
+// _onSync               confirmations.js The peer never learns whether a server has its event.
+// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
+// _onIntro               retries.js      An idle pair repeats a failing punch every minute.
+// _onIntro,              ways.js         A pair that has taken the relay never punches again.
+//   _onConnection
+// _onConnection          pool.js         A partner that returns to a punch socket gets another one.
+//                        servers.js      A server's ping from a new address keeps its old one.
+// onInterval             partners.js     If two partners expire at once, a live one is removed.
+// requestReflection      discovery.js    A NAT discovery hangs amid other traffic, and it asks
+//                                        relayed members.
+//
+// While it runs:
+// an entry's address,    entry.js        Any packet with the entry's ID changes them, and its
+//   port, natType,                       sender would get our proofs.
+//   proxy and socket
+// an entry's peerId      entry.js        The peer does not use a server that has new keys.
+// an entry's lastUpdate  servers.js      The peer sends to a dead server for two minutes.
+// each lastUpdate        servers.js      After the clock is set back, nobody seems to be silent.
+// peers                  names.js        The peer cannot look up a server's name.
+// reflectionId, probed,  discovery.js    A NAT discovery hangs if a server dies, a pong is lost or
+//   reflectionStage,                     the NAT has several addresses. It does not run again on
+//   address, onReady                     a new network.
+// address, port          moves.js        The peer's joins keep its old endpoint.
+// socketPool and its     pool.js         The runtime does not read from these sockets. The peer
+//   sockets                              never closes them, and ignores their errors.
+// gate                   retries.js      The peer does not remember a failed punch.
+//                        members.js      It forgets a greeting before the last copy arrives.
+// unpublished            outbox.js       The peer would send an event whose ttl has passed.
+// peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
+//   write and proxy                      peer drops the messages of a member that it has removed.
+// a member's lastUpdate  partners.js     rc.8 keeps a dead direct path while joins arrive.
+// rates, connections,    leftovers.js    These tables only grow.
+//   syncs
+
+const FURTHER_LISTENERS = 16 // of one event
+
+const catchUps = new WeakMap() // by room
+
+/**
+ * @param {Bus} peer
+ * @param {Core} core
+ * @param {Entry[]} entries
+ * @param {TokenSupply} credential
+ * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
+ * @returns {Parts}
+ */
+function attachParts(peer, core, entries, credential, { signing, hasState }) {
+  core.getMetrics ??= async () => core.metrics
+  const probe = makeProbe(core, entries)
+  const visits = new Visits(core, credential, hasState, signing.key)
+  const eviction = new Eviction(core, visits, hasState)
+  const outbox = new Outbox(core, credential, eviction)
+  trackSending(peer, () => outbox.awaitConfirmations())
+  const sharing = new Sharing(core, entries, outbox)
+  const uploads = new Uploads(core, entries, { outbox, sharing })
+  const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
+  const largeEvents = new LargeEvents(core, eviction)
+  const catchUp = new CatchUp(core, eviction, visits, largeEvents, outbox)
+  const relays = new Relays(core, entries)
+  const prover = new Prover(core, entries, relays, credential)
+  const gossip = new Gossip(core, entries)
+  const partners = new Partners(core, entries, relays, probe)
+  const moves = new Moves(core, entries, relays, partners)
+  const direct = new DirectMessages({ core, entries, relays, partners })
+  /** @type {Parts} */
+  const parts = {
+    core,
+    entries,
+    credential,
+    outbox,
+    uploads,
+    confirmations,
+    eviction,
+    largeEvents,
+    largeMessages: new LargeMessages(core),
+    catchUp,
+    relays,
+    prover,
+    gossip,
+    partners,
+    direct,
+    members: new Members(peer, { core, entries, partners, direct }, signing.key),
+    rosters: new Rosters(core, entries),
+    moves
+  }
+  parts.beats = new Beats(parts)
+  parts.copies = new Copies(parts)
+  parts.routine = new Routine(parts)
+
+  wrapMethods(parts)
+  wrapMessages(peer, parts, signing)
+  peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
+  peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
+  peer.on('#join', (_packet, partner) => partners.add(partner))
+  startChecks(parts)
+  return parts
+}
+
+/**
+ * A call passes through the wrappers from left to right, and then reaches the peer's own method.
+ * @param {Parts} parts
+ */
+function wrapMethods(parts) {
+  const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
+    parts
+  const { beats, copies, rosters, routine } = parts
+  const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
+  wrap(
+    core,
+    'send',
+    queuePunchesApart(core),
+    releaseEvents(core, entries, outbox),
+    proveAndRoute(core, prover),
+    dropAfterClose(core)
+  )
+  wrap(
+    core,
+    'mcast',
+    skipExpired,
+    routine.holdJoins,
+    noteOwnPackets(gossip, confirmations, catchUp),
+    skipHeldEvents(outbox),
+    copies.holdOwnCopies
+  )
+  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
+  wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
+  wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
+  wrap(core, 'stream', partners.streamToRemoved)
+  wrap(core, 'getState', parts.largeEvents.addToState)
+  wrap(core.cache, 'insert', evictFirst(eviction))
+  const filters = [skipEvicted(eviction), carryFreshEvents(outbox, core, gossip)]
+  wrap(core, '_onPublish', ...filters, parts.largeEvents.takeFragments)
+  wrap(core, 'onDelete', rememberExpired(eviction))
+  wrap(core, 'cachePredicate', withholdRetained(core))
+  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
+  wrap(
+    core,
+    '_onSync',
+    beats.takeBeats,
+    rosters.takeRosters,
+    ...readers,
+    compareCommonRooms(core, gossip)
+  )
+  wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
+  const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
+  wrap(core, '_onConnection', parts.direct.notePunched, ...acceptors)
+  wrap(core, 'onInterval', routine.beginHeartbeat, sortExpiredLast(core))
+  wrap(core, 'requestReflection', correctDiscovery(core, entries))
+  wrap(core, 'close', parts.direct.endAll, outbox.endWaits, catchUp.endWaits, emptySendQueue(core))
+}
+
+/**
+ * The same for the methods between a room's calls and its packets.
+ * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
+ */
+function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, moves }, signing) {
+  const encoders = [
+    encryptMeta(core, signing),
+    makeHeadsUnique,
+    disguiseHello,
+    signMessages(core, signing)
+  ]
+  const decoders = [verifyMessages(core, signing), decryptMeta(core)]
+  wrap(peer, 'emit', keepTtl)
+  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
+  wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
+  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent, members.keepGreetings]
+  wrap(core, '_message2packets', ...observers, ...encoders)
+  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
+  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'query', (query, question) => query(escapeJson(question)))
+  wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function noteRooms(catchUp) {
+  return async (subcluster, options) => {
+    const room = await subcluster(options)
+    catchUps.set(room, catchUp)
+    return room
+  }
+}
+
+/**
+ * Runs for each received packet, before the peer handles it.
+ * @type {(peer: Bus, parts: Parts, packet: Decoded, from: Endpoint) => void}
+ */
+function readPacket(peer, parts, packet, from) {
+  const { core, entries, relays, gossip, partners, moves } = parts
+  const { type } = packet
+  gossip.read(packet, from)
+  relays.read(packet, from)
+  // One pong may move an entry, then admit us there, and then release the outbox, in this order.
+  if (type === PONG && !findAt(entries, from)) moveEntry(core, entries, packet, from)
+  const entry = findAt(entries, from)
+  if (type === PONG) {
+    // A relay sends connection pongs in the names of our partners.
+    if (entry && !packet.message.isConnection) {
+      entry.readPong(packet)
+      moves.readPong(entry, packet)
+      parts.rosters.readPong(entry, packet)
+    }
+    if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
+    parts.catchUp.readPong(packet, from)
+    acceptReflection(core, packet)
+  } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
+    partners.readMessage(packet, from)
+    moves.readMessage(packet)
+  } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
+    moves.noteEvent()
+    if (entry) parts.copies.read(packet, entry)
+  } else if (type === JOIN) {
+    partners.expireDeadPath(packet)
+  }
+  partners.noteHeard(from)
+  parts.members.read(packet, entry)
+  if (entry || isOwnJoinOfPartner(core, packet, from)) meetInEveryRoom(peer, core, packet)
+}
+
+/** @param {Parts} parts */
+function startChecks(parts) {
+  const { core, entries, credential, outbox, confirmations, members, moves } = parts
+  followNames(core, entries)
+  runEachTick(core, [
+    () => correctFutureTimes(core),
+    () => dropLeftovers(core),
+    noticeOutages(core, entries),
+    () => outbox.check(),
+    () => confirmations.check(),
+    () => parts.uploads.check(),
+    () => members.check(),
+    () => parts.direct.check(),
+    () => moves.check(),
+    () => parts.beats.check(),
+    () => parts.copies.check(),
+    () => parts.largeEvents.check(),
+    () => parts.largeMessages.check(),
+    () => parts.catchUp.check(),
+    rejoinWhenAdmitted(core, entries),
+    askAboutQuota(core, entries),
+    reportRefusals(core, entries, credential),
+    reportFailedStart(core, entries)
+  ])
+  superviseDiscovery(core, entries)
+}
