@@ -35,15 +35,10 @@ WITHOUT_MEMBERS = {
     "receiverRooms": [{**room, "members": []} for room in AGREED["receiverRooms"]],
     "request": VECTORS["withoutMembers"],
 }
-EARLIER = {
-    **AGREED,
-    "name": "version 0.4.0 names only some of the nodes",
-    "request": AGREED["request"].replace("ffffffff8c", "000000048c"),
-}
 
 
 @pytest.mark.parametrize(
-    "row", [*VECTORS["exchanges"], WITHOUT_MEMBERS, EARLIER], ids=lambda row: row["name"]
+    "row", [*VECTORS["exchanges"], WITHOUT_MEMBERS], ids=lambda row: row["name"]
 )
 def test_a_request_gets_the_response_of_the_vectors(row):
     sibling = Peer("203.0.113.5", 3512)

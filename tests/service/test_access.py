@@ -17,7 +17,6 @@ from srpnode.daemon.main_loop import UPKEEP_S
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.transport import find, netcheck
 from srpnode.peer.transport.bootstrap import Bootstrap
-from srpnode.peer.transport.probe import Ping
 from tests.service.private import CHAT, mint, secret_of, settings, without_udp
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import EXPIRING_S, eventually
@@ -434,16 +433,3 @@ async def test_a_valid_token_over_tcp_causes_no_refusal(site, without_udp, monke
     await connect_over_tcp(site, without_udp, monkeypatch)
 
     assert missing_tokens(site) == before
-
-
-@asynchronous
-async def test_a_client_that_shows_its_token_late_is_not_logged(without_udp, monkeypatch):
-    """Clients up to 0.5.0 open their tunnel with plain pings, which provoke a challenge."""
-    monkeypatch.setattr("srpnode.peer.transport.tunnel.Ping", lambda *at, **_: Ping(*at))
-    with Site(*settings()) as site:
-        await connect_over_tcp(site, without_udp, monkeypatch)
-        await asyncio.sleep(UPKEEP_S)
-        assert missing_tokens(site)  # after this response, the node does the upkeep that is due
-        site.node.end()
-
-    assert not [line for line in site.node.lines if "no access token" in line]

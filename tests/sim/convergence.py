@@ -1,7 +1,6 @@
-"""How fast losses are repaired, with and without short keep-alives: python -m tests.sim.convergence
+"""How fast losses are repaired: python -m tests.sim.convergence
 
-Each fault hits a room that has been silent for ten minutes, on links with 2 % loss. A core that
-hides its trait behaves as version 0.3.0 does.
+Each fault hits a room that has been silent for ten minutes, on links with 2 % loss.
 """
 
 import itertools
@@ -12,14 +11,6 @@ from srpnode.core import node
 from tests.sim.rooms import Internet
 from tests.support.core.world import CLUSTER, SUB, named
 
-RELEASED = {"hidden_traits": 32}
-# The settings that nodes, and clients, take in turn.
-VERSIONS = {
-    "0.3.0": ([RELEASED], [RELEASED]),
-    "current": ([{}], [{}]),
-    "mixed clients": ([{}], [{}, RELEASED]),
-    "mixed nodes": ([{}, RELEASED], [{}]),
-}
 ROOMS = [SUB, *(named(f"room {number}") for number in range(3))]
 SEEDS = 200
 STEP_S = 0.5
@@ -27,19 +18,16 @@ GIVE_UP_S = 900
 
 
 class Scene:
-    def __init__(self, version, seed, servers=1):
+    def __init__(self, seed, servers=1):
         self.random = random.Random(seed)
-        self.of_nodes, self.of_clients = VERSIONS[version]
-        self.turn = itertools.count(seed)
         self.internet = Internet(nodes=2 * servers, loss=0.02, seed=seed)
         self.restart_nodes()
 
     def restart_nodes(self):
-        for host, settings in zip(self.internet.nodes, itertools.cycle(self.of_nodes)):
-            self.internet.restart(host, **settings)
+        for host in self.internet.nodes:
+            self.internet.restart(host)
 
     def client(self, **settings):
-        settings |= self.of_clients[next(self.turn) % len(self.of_clients)]
         client = self.internet.peer(**{"rooms": ROOMS, "metered": True, **settings})
         self.internet.wait(self.random.uniform(2, 30))
         return client
@@ -70,23 +58,23 @@ def meet_after_lost_introductions(scene, a, b, cut):
     return scene.seconds_until(lambda: a.path_to(b) and b.path_to(a))
 
 
-def lost_introductions(version, seed):
-    scene = Scene(version, seed)
+def lost_introductions(seed):
+    scene = Scene(seed)
     a, b = scene.client(), scene.client(rooms=[named("elsewhere")])
     cut = itertools.product(scene.internet.nodes, (a.host, b.host))
     return meet_after_lost_introductions(scene, a, b, cut)
 
 
-def lost_relayed_joins(version, seed):
-    scene = Scene(version, seed, servers=2)
+def lost_relayed_joins(seed):
+    scene = Scene(seed, servers=2)
     nodes, entries = scene.internet.nodes, scene.internet.entries
     a = scene.client(indexed_peers=entries[:2])
     b = scene.client(indexed_peers=entries[2:], rooms=[named("elsewhere")])
     return meet_after_lost_introductions(scene, a, b, itertools.product(nodes[2:], nodes[:2]))
 
 
-def lost_publish(version, seed):
-    scene = Scene(version, seed)
+def lost_publish(seed):
+    scene = Scene(seed)
     a, b = scene.client(), scene.client()
     scene.age()
     for source in (b.host, *scene.internet.nodes):
@@ -98,9 +86,9 @@ def lost_publish(version, seed):
     return scene.seconds_until(lambda: a.take("packet"))
 
 
-def restart(version, seed):
+def restart(seed):
     """Until both nodes have all memberships again, and the cached packet."""
-    scene = Scene(version, seed)
+    scene = Scene(seed)
     clients = [scene.client() for _ in range(3)]
     clients[0].publish()
     scene.age()
@@ -111,9 +99,9 @@ def restart(version, seed):
     )
 
 
-def outage(version, seed):
+def outage(seed):
     """Until members that gave each other up have met again."""
-    scene = Scene(version, seed)
+    scene = Scene(seed)
     a, b = scene.client(), scene.client()
     scene.age()
     scene.internet.restrict(a.host, [b.host, *scene.internet.nodes])
@@ -122,8 +110,8 @@ def outage(version, seed):
     return scene.seconds_until(lambda: a.path_to(b) and b.path_to(a))
 
 
-def crash(version, seed):
-    scene = Scene(version, seed)
+def crash(seed):
+    scene = Scene(seed)
     a, b = scene.client(), scene.client()
     scene.age()
     scene.internet.world.stop(b.host)
@@ -140,12 +128,8 @@ FAULTS = {
 }
 
 if __name__ == "__main__":
-    print(f"| seconds until: mean (95th percentile) | {' | '.join(VERSIONS)} |")
-    print("|---" + "|---:" * len(VERSIONS) + "|")
+    print("| seconds until | mean | 95th percentile |\n|---|---:|---:|")
     for title, fault in FAULTS.items():
-        runs = [[fault(version, seed) for seed in range(SEEDS)] for version in VERSIONS]
-        cells = [
-            f"{statistics.mean(times):.0f} ({statistics.quantiles(times, n=20)[-1]:.0f})"
-            for times in runs
-        ]
-        print(f"| {title} | {' | '.join(cells)} |", flush=True)
+        times = [fault(seed) for seed in range(SEEDS)]
+        mean, high = statistics.mean(times), statistics.quantiles(times, n=20)[-1]
+        print(f"| {title} | {mean:.0f} | {high:.0f} |", flush=True)

@@ -5,7 +5,6 @@ import itertools
 import pytest
 
 from srpnode.core import node
-from tests.sim.convergence import RELEASED
 from tests.sim.rooms import PORT_RESTRICTED, SYMMETRIC, Internet
 from tests.support.core.world import CLUSTER, SUB, named
 
@@ -20,9 +19,9 @@ def servers_of(internet, first, count=2):
     return entries[start : start + 2 * count]
 
 
-def scattered(servers, seed, nat=PORT_RESTRICTED, loss=0.0, **settings):
+def scattered(servers, seed, nat=PORT_RESTRICTED, loss=0.0):
     """Six members of ten rooms, each at two servers."""
-    internet = Internet(nodes=2 * servers, seed=seed, loss=loss, **settings)
+    internet = Internet(nodes=2 * servers, seed=seed, loss=loss)
     members = []
     for number in range(6):
         entries = servers_of(internet, number)
@@ -67,9 +66,8 @@ def test_a_client_of_one_identity_pair_among_three_sends_no_joins():
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("settings", [{}, RELEASED], ids=["current nodes", "earlier nodes"])
-def test_scattered_members_meet_despite_loss(settings, seed):
-    internet, members = scattered(4, seed, loss=0.02, **settings)
+def test_scattered_members_meet_despite_loss(seed):
+    internet, members = scattered(4, seed, loss=0.02)
     internet.wait(300)
     assert have_met(members)
 

@@ -7,7 +7,6 @@ import pytest
 from srpnode.core import node, tokens
 from srpnode.core.access_settings import AccessSettings, Issuer, pack_token
 from tests.sim import convergence, idle
-from tests.sim.convergence import RELEASED
 from tests.sim.rooms import DAY_S, PORT_RESTRICTED, SYMMETRIC, Internet
 from tests.support.core.world import CLUSTER, START_MS, SUB, named
 
@@ -93,17 +92,6 @@ def test_a_room_that_keeps_differing_renews_few_others():
     assert memberships(internet) == [len(ROOMS) + 3] * 2
 
 
-@pytest.mark.parametrize("who", ["nodes", "client"])
-def test_an_earlier_release_gets_pings_and_joins(who):
-    internet = Internet(**(RELEASED if who == "nodes" else {}))
-    a = internet.peer(**(RELEASED if who == "client" else {}))
-    internet.wait(400)
-    pings, _, joins = growth(internet, a, 1200)
-    assert (pings, joins) == (2 * 50, 2 * 40)
-    hosts = [a.host, *internet.nodes]
-    assert [internet.world.node(host).counters()["keep_alives"] for host in hosts] == [0, 0, 0]
-
-
 @pytest.mark.parametrize("nat", [PORT_RESTRICTED, SYMMETRIC])
 @pytest.mark.parametrize("idle_s", range(400, 424, 4))
 def test_a_mapping_of_15_seconds_stays_open_to_the_nodes(nat, idle_s):
@@ -133,30 +121,33 @@ def test_a_node_knows_its_distance_to_a_client():
     assert 35 <= row["distance"] <= 45
 
 
-def test_a_node_removes_departed_clients_sooner_under_churn():
-    def count_departed(**settings):
-        internet, running = Internet(**settings), []
-        for number in range(150):
-            running.append(internet.peer(metered=True, rooms=[named(f"{number}")]))
-            if len(running) > 20:
-                internet.world.stop(running.pop(0).host)
-            internet.wait(3)
-        return internet.gauges(internet.nodes[0])["connected"] - len(running)
+def test_a_node_soon_removes_departed_clients_under_churn():
+    internet, running = Internet(), []
+    for number in range(150):
+        running.append(internet.peer(metered=True, rooms=[named(f"{number}")]))
+        if len(running) > 20:
+            internet.world.stop(running.pop(0).host)
+        internet.wait(3)
 
-    assert count_departed() <= count_departed(**RELEASED) + 2
+    assert internet.gauges(internet.nodes[0])["connected"] - len(running) <= 12
 
 
 # --- differences ---
 
 
-@pytest.mark.parametrize("fault", convergence.FAULTS.values())
-def test_faults_are_repaired_as_fast_as_without_keep_alives(fault):
-    def times(version):
-        return [fault(version, seed) for seed in range(10)]
-
-    before = statistics.mean(times("0.3.0"))
-    for version in ("current", "mixed clients", "mixed nodes"):
-        assert statistics.mean(times(version)) <= 1.2 * before + 2, version
+@pytest.mark.parametrize(
+    ("fault", "mean_s"),
+    [
+        (convergence.lost_introductions, 15),
+        (convergence.lost_relayed_joins, 22),
+        (convergence.lost_publish, 15),
+        (convergence.restart, 21),
+        (convergence.outage, 3),
+        (convergence.crash, 39),
+    ],
+)
+def test_faults_are_repaired_within_seconds(fault, mean_s):
+    assert statistics.mean(fault(seed) for seed in range(10)) <= mean_s
 
 
 def test_a_membership_whose_leave_was_lost_expires_alone():

@@ -3,7 +3,6 @@
 import pytest
 
 from srpnode.core import node
-from tests.sim.convergence import RELEASED
 from tests.sim.rooms import OTHERS, PORT_RESTRICTED, SYMMETRIC, Internet
 from tests.support.core.world import CLUSTER, PROGRAM, SUB, named
 
@@ -18,10 +17,9 @@ def count_peers(client):
 
 @NATS
 @pytest.mark.parametrize("seed", range(1, 6))
-@pytest.mark.parametrize("theirs", [{}, RELEASED], ids=["current", "earlier"])
-def test_both_ends_forget_each_other(nat, theirs, seed):
+def test_both_ends_forget_each_other(nat, seed):
     internet = Internet(seed=seed, loss=0.02)
-    leaver, stayer = internet.peer(nat), internet.peer(nat, **theirs)
+    leaver, stayer = internet.peer(nat), internet.peer(nat)
     internet.wait(60 + 7 * seed)
     assert leaver.path_to(stayer)
 
@@ -97,14 +95,13 @@ def test_the_last_messages_of_a_room_still_arrive(nat):
 
 
 @pytest.mark.parametrize("keep_alive", [30, 120])
-@pytest.mark.parametrize("theirs", [{}, RELEASED], ids=["current", "earlier"])
-def test_a_peer_that_uses_us_as_its_node_stays_connected(theirs, keep_alive):
+def test_a_peer_that_uses_us_as_its_node_stays_connected(keep_alive):
     internet = Internet()
     host = internet.world.add_host(OTHERS)
     internet.start(host, join=[(CLUSTER, OTHER)], **{"nat_type": 0, "attempts": 64, **PROGRAM})
     entry = (*internet.world.endpoint(host), named(f"{host}"))
     nodes = [internet.entries[0], entry]
-    dependant = internet.peer(indexed_peers=nodes, keep_alive=keep_alive, **theirs)
+    dependant = internet.peer(indexed_peers=nodes, keep_alive=keep_alive)
     internet.wait(130)
     internet.world.command(host, node.LEAVE, CLUSTER + OTHER)
     dependant.take("node")

@@ -112,16 +112,6 @@ function megabytesPerDay(lab, host) {
   return (host.bytes * DAY_MS) / RESPITE_MS / 1e6
 }
 
-/** Makes a core tell the traits of release 0.3.0, and ignore short keep-alives. */
-function makeOld(core) {
-  const { contacts, keepAlives } = core
-  const { get } = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(contacts), 'traits')
-  Object.defineProperty(contacts, 'traits', {
-    get: () => get.call(contacts) & ~wire.SHORT_KEEP_ALIVES
-  })
-  Object.assign(keepAlives, { areTakenBy: () => false, onRequest() {} })
-}
-
 test('a silent client costs under 6 MB a day, and each further room under 0.3 [full]', async t => {
   const [lab, host] = await settle(1)
   const one = megabytesPerDay(lab, host)
@@ -270,26 +260,6 @@ test('a keep-alive without our cookie or our challenge proves nothing', async ()
 })
 
 // --- earlier releases ---
-
-test('an old node gets pings, and a renewal in each keep-alive', async () => {
-  const lab = new Lab()
-  lab.node.cores.forEach(makeOld)
-  await settle(1, lab)
-  const packets = record(lab, 10 * KEEP_ALIVE_MS)
-  assert.ok(!packets.some(isShort) && packets.some(({ type }) => type === PONG))
-  assert.equal(packets.filter(({ type }) => type === JOIN).length, 10 * lab.node.entries.length)
-})
-
-test('an old member gets pings and greetings, and is missed within 45 s', async () => {
-  const lab = new Lab()
-  const old = await lab.join({ prepare: net => makeOld(net.core) })
-  const [, host] = await settle(1, lab)
-  const packets = record(lab, 10 * KEEP_ALIVE_MS)
-  const sent = packets.filter(({ from, to }) => from === host && to === old)
-  assert.ok(!sent.some(isShort) && sent.some(({ json }) => json?.isConnection))
-  old.crash()
-  within(await lab.until(() => !host.room.peers.size), 45_000)
-})
 
 test('one of two nodes that has restarted gets all our rooms back at once', async () => {
   const lab = new Lab()

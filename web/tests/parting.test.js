@@ -77,19 +77,6 @@ test('a relayed path ends although the goodbye of a leaver that never parts is l
   assert.deepEqual([...others[0].room.peers.values()], [peer])
 })
 
-test('a client before 0.4.0 stays connected, because we may be its bootstrap node', async () => {
-  const lab = new Lab()
-  const [leaver, old] = await lab.gather({}, {})
-  Object.defineProperty(old.net.core.contacts, 'traits', { value: 0 })
-  old.net.core.parting.consider = () => {}
-  lab.run(lab.nowMs + 100_000)
-  leaver.room.leave()
-  await lab.pass(100)
-  lab.run(lab.nowMs + 300_000)
-  assert.ok(old.net.core.peers.byId.has(leaver.net.peerId))
-  assert.equal(leaver.net.core.counters.drop_parted, undefined)
-})
-
 test('a peer that shares no room learns no candidate, whatever we send it', async () => {
   const [host] = await new Lab().gather({ address6: '2001:db8::7' })
   const { paths, punch } = host.net.core

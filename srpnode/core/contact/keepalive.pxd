@@ -44,7 +44,7 @@ cdef inline bint is_current(State *s, const srp.Peer *p) noexcept nogil:
 cdef inline bint may_be_sent(State *s, const srp.Peer *p) noexcept nogil:
     """Whether a ping would tell neither end more than a keep-alive."""
     cdef const Route *r
-    if not traits.own(s) & p.traits & traits.SHORT_KEEP_ALIVES \
+    if not p.traits & traits.SHORT_KEEP_ALIVES \
             or validation.has_unanswered_ping(p) or not is_current(s, p) \
             or not p.flags & srp.PEER_NAMED or not p.flags & srp.PEER_LIVE or sync.may_start(s, p):
         return False
