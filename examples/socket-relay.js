@@ -1156,7 +1156,7 @@ const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
 const MARK_CLUSTER_REFUSED = 0x20
 const MARK_APPLICATION_FULL = 0x40
-const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
+const MARK_FEATURES = 0x80 // without it, random bytes are in their place
 const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
 const TAKES_POLLS = 4
 
@@ -5529,7 +5529,6 @@ const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer d
 const TTL_AT = 19 // in a datagram
 const SHORT_TTL_MAX_MS = 19_799_999
 const TTL_MAX_MS = 2 ** 32 - 1
-const KEPT_WEEK_MS = 604_800_000
 const UNCOUNTED_MS = 1000 // a server counts whole seconds
 
 const roomsWithTtl = new WeakSet()
@@ -5563,27 +5562,16 @@ function encodeTtl(ms) {
  * @param {Uint8Array} data
  * @param {number} ttlMs
  * @param {number} heldMs for how long we have had the packet
- * @param {Entry[]} entries
  * @returns {Uint8Array | undefined}
  */
-function countDownTtl(data, ttlMs, heldMs, entries) {
+function countDownTtl(data, ttlMs, heldMs) {
   if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
-  let leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
+  const leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
   if (leftMs <= 0) return undefined
-  const isLong = leftMs > SHORT_TTL_MAX_MS && leftMs < KEPT_WEEK_MS
-  if (isLong && entries.some(ignoresLongTtl)) {
-    warnOnce('a server is too old for a ttl above 5.5 hours, so the ttl is cut. Update srpnode.')
-    leftMs = SHORT_TTL_MAX_MS
-  }
   if (leftMs === ttlMs) return data
   const copy = Buffer.from(data)
   copy.writeUInt32BE(encodeTtl(leftMs), TTL_AT)
   return copy
-}
-
-/** @type {(entry: Entry) => boolean} a server of 0.19.0 would keep such an event for a week */
-function ignoresLongTtl({ verdict }) {
-  return verdict.features !== undefined && !(verdict.features & TAKES_LISTS)
 }
 
 // --- sending/emits.js ---
@@ -5601,7 +5589,7 @@ function admitEvents(core, outbox, uploads) {
   return async (publish, sharedKey, fields) => {
     const bytes = fields.message?.length ?? 0
     checkMessageSize(bytes)
-    return outbox.admit(estimatePackets(bytes), async admission => {
+    return outbox.admit(estimatePackets(bytes, fields.meta), async admission => {
       let event
       let made = []
       const keep = async packets => {
@@ -5620,10 +5608,10 @@ function admitEvents(core, outbox, uploads) {
   }
 }
 
-/** @param {number} bytes */
-function estimatePackets(bytes) {
+/** @type {(bytes: number, meta: unknown) => number} a `meta` needs a head */
+function estimatePackets(bytes, meta) {
   const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
-  return fragments > 1 ? fragments + 1 : 1
+  return fragments > 1 || meta ? fragments + 1 : 1
 }
 
 /**
@@ -5648,7 +5636,7 @@ function skipHeldEvents(outbox) {
  * Each copy of an event passes here. It must be of the current user, and before its deadline.
  * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
  */
-function releaseEvents(core, entries, outbox) {
+function releaseEvents(core, _entries, outbox) {
   return (send, data, ...rest) => {
     const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
     if (!packet) return send(data, ...rest)
@@ -5656,7 +5644,7 @@ function releaseEvents(core, entries, outbox) {
     if (event && !outbox.mayLeave(event)) return
     const cached = core.cache.get(packet.packetId.toString('hex'))
     const heldMs = event?.ageMs ?? (cached ? measureAgeMs(cached, cached.timestamp) : 0)
-    const released = countDownTtl(data, packet.ttl, heldMs, entries)
+    const released = countDownTtl(data, packet.ttl, heldMs)
     if (released) send(released, ...rest)
   }
 }
@@ -5680,8 +5668,8 @@ function carryFreshEvents(outbox, core, gossip) {
 // --- sending/lists.js ---
 // The questions of an outbox to a server, and their responses.
 //
-// A server takes a list of packet IDs (core/cache/outbox_lists.pxd). One of 0.19.0 takes only a
-// summary that covers one ID, and is silent in place of WITHHELD.
+// srpnode takes a list of packet IDs (core/cache/outbox_lists.pxd). A plain Socket peer that acts
+// as a server takes only a summary that covers one ID.
 
 const LISTED_IDS = 128
 const LACKING = 1

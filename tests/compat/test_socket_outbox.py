@@ -1,4 +1,4 @@
-"""Today's outbox of socket-relay.js works with the last release's node, in virtual time."""
+"""Today's outbox of socket-relay.js works with other servers than today's, in virtual time."""
 
 from dataclasses import replace
 
@@ -30,7 +30,6 @@ return {{}}"""
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_photo_and_commands_from_an_outage_arrive_and_none_can_be_late(version):
-    """That node would keep a command with a ttl of a day for a week."""
     RELEASED.require()
     population = replace(PAIR, disruptions=[Disruption("cut", 0, 5, 5, 25)])
 
@@ -40,8 +39,17 @@ def test_a_photo_and_commands_from_an_outage_arrive_and_none_can_be_late(version
     sender, reader = ([value for _, value in each.notes] for each in run.journals)
     ttls_ms = dict(reader)
     assert sender == ["sent"]
-    assert ["too old for a ttl" in text for text in run.errors] == [True]
+    assert run.errors == []
     assert [size for size, _ in reader] == [1, 2, 3, 200_000]
     assert 275_000 < ttls_ms[1] < 285_000
-    assert 5 * HOUR_MS < ttls_ms[2] < 5.5 * HOUR_MS
+    assert 24 * HOUR_MS - 25_000 < ttls_ms[2] < 24 * HOUR_MS - 15_000
     assert ttls_ms[3] > 7 * 24 * HOUR_MS
+
+
+def test_a_plain_socket_peer_as_the_server_confirms_an_event():
+    habit = "setTimeout(() => sent(room.emit('event', 'a')).then(() => note('sent')), 8000)"
+
+    with Model(VERSIONS[0]) as model:
+        run = model.run(replace(PAIR, length_s=15), 1, "reference", module=True, habit=habit)
+
+    assert [[value for _, value in each.notes] for each in run.journals] == [["sent"]] * 2

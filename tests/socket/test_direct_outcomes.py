@@ -15,7 +15,7 @@ from tests.socket.conversations import (
 )
 from tests.socket.scenes import PHONE, disrupt, list_codes, play
 from tests.support.lab.model.populations import Outage
-from tests.support.lab.model.runner import RELEASE, Model
+from tests.support.lab.model.runner import RELEASE
 
 pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
@@ -150,8 +150,8 @@ def test_a_datagram_that_the_runtime_refuses_does_not_prevent_the_close(model):
     assert list_heard(run.journals[1]) == ["last"]
 
 
-@pytest.mark.parametrize("module", [RELEASE, False])
-def test_another_program_gets_each_message_at_once_and_cannot_confirm(model, module):
+@pytest.mark.parametrize(("module", "outcome"), [(RELEASE, "confirmed"), (False, "unconfirmable")])
+def test_another_program_gets_each_message_at_once(model, module, outcome):
     script = """
     if (isSender) room.on('#join', () => tell('greeting'))
     at(10, () => tell('early'.padEnd(3000)))
@@ -162,25 +162,8 @@ def test_another_program_gets_each_message_at_once_and_cannot_confirm(model, mod
     sender, receiver = run.journals
     assert [text.strip() for text in list_heard(receiver)] == ["greeting", "early", "late"]
     assert list_noted(receiver, "heard")[1][-1] < run.start_ms + 10_000
-    assert list(map_outcomes(sender).values()) == ["unconfirmable"] * 3
+    assert list(map_outcomes(sender).values()) == [outcome] * 3
     assert list_codes(run) == [[], []]
-
-
-def test_the_greeting_for_the_released_module_is_repeated():
-    """In rc.8, that module cannot read our hello, so it sends no echo."""
-    script = """
-    if (isSender) room.on('#join', async () => {
-      await sleep(0.01)
-      const send = device.send
-      device.send = (data, ...to) => data.includes('srp/hello') && send.call(device, data, ...to)
-      setTimeout(() => (device.send = send), 100)
-      tell('greeting')
-    })"""
-
-    with Model("0.5.4") as model:
-        run = act(model, script, members=[HOME, replace(HOME, module=RELEASE)])
-
-    assert list_heard(run.journals[1]) == ["greeting"]
 
 
 @pytest.mark.parametrize("mishap", ["cut", "stall"])

@@ -93,6 +93,7 @@ for (const [name, change] of Object.entries(changes)) {
 process.exit()
 """
 CURRENT, OLDER = "./socket-relay.js", f"../tests/reference/{RELEASE}/socket-relay.js"
+CLEAR_LEAKS = ["guessed", "read"]
 
 
 def make_program(version, node, body, setting=False, module=CURRENT):
@@ -105,11 +106,12 @@ def make_program(version, node, body, setting=False, module=CURRENT):
     ("sending", "receiving", "is_verified", "has_meta", "leaks"),
     [
         pytest.param((False, CURRENT), (False, CURRENT), True, True, [], id="by default"),
-        pytest.param((False, CURRENT), (False, OLDER), False, False, [], id="to an older member"),
-        pytest.param((False, OLDER), (False, CURRENT), False, True, ["read"], id="from one"),
-        pytest.param((False, OLDER), ("accept", CURRENT), True, True, ["read"], id="accepted"),
+        pytest.param((False, CURRENT), (False, OLDER), True, True, [], id="to the last release"),
+        pytest.param((False, OLDER), (False, CURRENT), True, True, [], id="from it"),
+        pytest.param((True, OLDER), (False, CURRENT), False, True, CLEAR_LEAKS, id="not accepted"),
+        pytest.param((True, OLDER), ("accept", CURRENT), True, True, CLEAR_LEAKS, id="accepted"),
         pytest.param(("accept", CURRENT), (True, CURRENT), True, True, [], id="between the steps"),
-        pytest.param((True, CURRENT), (False, OLDER), True, True, ["guessed", "read"], id="clear"),
+        pytest.param((True, CURRENT), (True, OLDER), True, True, CLEAR_LEAKS, id="clear"),
     ],
 )
 def test_every_member_gets_the_payload_and_only_clear_signatures_leak(

@@ -173,7 +173,8 @@ def test_a_refusal_without_the_challenge_is_not_believed(model, fields):
     const packetId = Buffer.alloc(32)
     packetId.write('srp1\\0\\x01', 20)
     for (const { peerId, port, address } of core.peers) {
-      const pong = { type: 2, packetId, usr1: [5], message: { responderPeerId: peerId, FIELDS } }
+      const message = { responderPeerId: peerId, FIELDS }
+      const pong = { type: 2, clock: 2, packetId, usr1: [5], message }
       setInterval(() => core.onData(pong, port, address), 300)
     }"""
 

@@ -69,8 +69,8 @@ def test_a_listener_sends_no_pings_while_events_keep_their_pace(model, every_s):
 
 
 @pytest.mark.one_version
-def test_only_a_member_with_the_last_release_gets_copies_from_members(model):
-    members = [HOME, HOME, HOME, Member(PORT, module=RELEASE)]
+def test_only_a_member_without_the_module_gets_copies_from_members(model):
+    members = [HOME, HOME, Member(PORT, module=RELEASE), Member(PORT, module=False)]
     habit = COUNT_COPIES + EVENTS_ONLY
 
     current = play(model, habit, members=members[:3], **TALK)

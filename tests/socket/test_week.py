@@ -494,14 +494,14 @@ def test_a_room_without_events_gives_no_notice_within_the_week(model):
 # --- the cost
 
 
-def test_an_idle_room_costs_a_device_about_one_more_megabyte_a_day(model):
+def test_idle_rooms_cost_a_device_no_more_than_with_the_last_release(model):
     def measure_mb(module):
         members = [Member(PORT, [f"room {number}" for number in range(10)])] * 2
         idle = Population(members, arrival_s=1, is_idle=True, length_s=360, metered_s=300)
         run = model.run(idle, 1, module=module, habit=AS_ADVISED)
         return run.journals[0].bytes_per_day / 1e6
 
-    assert measure_mb(MODULE) - measure_mb(RELEASE) < 10 * 1.1
+    assert measure_mb(MODULE) < 1.05 * measure_mb(RELEASE)
 
 
 @pytest.mark.long

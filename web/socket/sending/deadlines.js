@@ -6,14 +6,12 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { warnOnce, wrap } from '../base/base.js'
-import { TAKES_LISTS } from '../servers/verdict.js'
+import { wrap } from '../base/base.js'
 
 const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer does not cut it
 const TTL_AT = 19 // in a datagram
 const SHORT_TTL_MAX_MS = 19_799_999
 const TTL_MAX_MS = 2 ** 32 - 1
-const KEPT_WEEK_MS = 604_800_000
 const UNCOUNTED_MS = 1000 // a server counts whole seconds
 
 const roomsWithTtl = new WeakSet()
@@ -47,25 +45,14 @@ function encodeTtl(ms) {
  * @param {Uint8Array} data
  * @param {number} ttlMs
  * @param {number} heldMs for how long we have had the packet
- * @param {Entry[]} entries
  * @returns {Uint8Array | undefined}
  */
-export function countDownTtl(data, ttlMs, heldMs, entries) {
+export function countDownTtl(data, ttlMs, heldMs) {
   if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
-  let leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
+  const leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
   if (leftMs <= 0) return undefined
-  const isLong = leftMs > SHORT_TTL_MAX_MS && leftMs < KEPT_WEEK_MS
-  if (isLong && entries.some(ignoresLongTtl)) {
-    warnOnce('a server is too old for a ttl above 5.5 hours, so the ttl is cut. Update srpnode.')
-    leftMs = SHORT_TTL_MAX_MS
-  }
   if (leftMs === ttlMs) return data
   const copy = Buffer.from(data)
   copy.writeUInt32BE(encodeTtl(leftMs), TTL_AT)
   return copy
-}
-
-/** @type {(entry: Entry) => boolean} a server of 0.19.0 would keep such an event for a week */
-function ignoresLongTtl({ verdict }) {
-  return verdict.features !== undefined && !(verdict.features & TAKES_LISTS)
 }

@@ -19,7 +19,7 @@ export function admitEvents(core, outbox, uploads) {
   return async (publish, sharedKey, fields) => {
     const bytes = fields.message?.length ?? 0
     checkMessageSize(bytes)
-    return outbox.admit(estimatePackets(bytes), async admission => {
+    return outbox.admit(estimatePackets(bytes, fields.meta), async admission => {
       let event
       let made = []
       const keep = async packets => {
@@ -38,10 +38,10 @@ export function admitEvents(core, outbox, uploads) {
   }
 }
 
-/** @param {number} bytes */
-function estimatePackets(bytes) {
+/** @type {(bytes: number, meta: unknown) => number} a `meta` needs a head */
+function estimatePackets(bytes, meta) {
   const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
-  return fragments > 1 ? fragments + 1 : 1
+  return fragments > 1 || meta ? fragments + 1 : 1
 }
 
 /**
@@ -66,7 +66,7 @@ export function skipHeldEvents(outbox) {
  * Each copy of an event passes here. It must be of the current user, and before its deadline.
  * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
  */
-export function releaseEvents(core, entries, outbox) {
+export function releaseEvents(core, _entries, outbox) {
   return (send, data, ...rest) => {
     const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
     if (!packet) return send(data, ...rest)
@@ -74,7 +74,7 @@ export function releaseEvents(core, entries, outbox) {
     if (event && !outbox.mayLeave(event)) return
     const cached = core.cache.get(packet.packetId.toString('hex'))
     const heldMs = event?.ageMs ?? (cached ? measureAgeMs(cached, cached.timestamp) : 0)
-    const released = countDownTtl(data, packet.ttl, heldMs, entries)
+    const released = countDownTtl(data, packet.ttl, heldMs)
     if (released) send(released, ...rest)
   }
 }

@@ -1,7 +1,7 @@
 // The questions of an outbox to a server, and their responses.
 //
-// A server takes a list of packet IDs (core/cache/outbox_lists.pxd). One of 0.19.0 takes only a
-// summary that covers one ID, and is silent in place of WITHHELD.
+// srpnode takes a list of packet IDs (core/cache/outbox_lists.pxd). A plain Socket peer that acts
+// as a server takes only a summary that covers one ID.
 
 import { Buffer } from 'socket:buffer'
 import { Cache, Packet } from 'socket:network'

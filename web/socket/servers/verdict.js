@@ -22,7 +22,7 @@ const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
 const MARK_CLUSTER_REFUSED = 0x20
 const MARK_APPLICATION_FULL = 0x40
-const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
+const MARK_FEATURES = 0x80 // without it, random bytes are in their place
 export const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
 export const TAKES_POLLS = 4
 
