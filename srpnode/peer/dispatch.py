@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from srpnode.core import codec
 from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.publishing.publisher import Publisher
+from srpnode.peer.delivery.reading.preview import Packet
 from srpnode.peer.delivery.reading.repair import Repair
 from srpnode.peer.delivery.reading.visit import Reading
 from srpnode.peer.delivery.room import Place
@@ -45,10 +46,13 @@ class Dispatcher:
                 try:
                     await self._handle(record)
                 except Exception:  # no packet of another peer may cost the rest of the batch
-                    self.unreadable += 1
-                    if self.unreadable == 1:
-                        text = "a packet could not be handled; Network.unreadable counts any more"
-                        logging.getLogger("srpnode").exception(text)
+                    self._count_unreadable()
+
+    def _count_unreadable(self) -> None:
+        self.unreadable += 1
+        if self.unreadable == 1:
+            text = "a packet could not be handled; Network.unreadable counts any more"
+            logging.getLogger("srpnode").exception(text)
 
     async def _handle(self, record: tuple[Any, ...]) -> None:
         couriers = self.rooms.couriers
@@ -81,9 +85,9 @@ class Dispatcher:
                     couriers[subcluster_id].room.census.note_response(monotonic())
                 if is_complete and subcluster_id in couriers:
                     self.access.note_served(subcluster_id)
-            case ("read", subcluster_id, reading):
-                if resumption := self.rooms.resumptions.get(subcluster_id):
-                    resumption.note_reading(Reading(*reading))
+                await self._follow_walk(record)
+            case ("fetching" | "page" | "read" | "tick" | "logged", *_):
+                await self._follow_walk(record)
             case ("states", items):
                 self.publisher.note_states(items)
             case ("answer", datagram, source):
@@ -96,6 +100,30 @@ class Dispatcher:
                     self.streams.receive(frame, datagram)
                 else:
                     await self._unpack(frame, source, asked=False)
+
+    async def _follow_walk(self, record: tuple[Any, ...]) -> None:
+        resumption = self.rooms.resumptions.get(record[1])
+        if resumption is None:
+            return
+        packets: list[Packet] = []
+        match record:
+            case ("fetching", _):
+                resumption.note_request()
+            case ("page", _, short_ids, has_more):
+                packets = resumption.finish_page(short_ids, has_more)
+            case ("read", _, reading):
+                resumption.note_reading(Reading(*reading))
+            case ("tick", _):
+                packets = resumption.tick()
+            case ("logged", _):  # the log has the order
+                packets = resumption.lineup.release()
+            case ("synced", _, _) if resumption.is_active:  # also if no node has sent pages
+                packets = resumption.lineup.release()
+        for packet in packets:
+            try:
+                await self._deliver(*packet)
+            except Exception:
+                self._count_unreadable()
 
     async def _on_answer(self, frame: Frame, source: tuple[str, int]) -> None:
         self.publisher.confirm(frame["packet_id"])
@@ -116,6 +144,14 @@ class Dispatcher:
             self.core.offer(refusal)
 
     async def _unpack(self, frame: Frame, source: tuple[str, int], asked: bool) -> None:
+        resumption = self.rooms.resumptions.get(frame["subcluster_id"])
+        packets = [(frame, source, asked)]
+        if resumption and frame["type"] != codec.STREAM:
+            packets = resumption.add(packets[0])
+        for packet in packets:
+            await self._deliver(*packet)
+
+    async def _deliver(self, frame: Frame, source: tuple[str, int], asked: bool) -> None:
         courier = self.rooms.couriers.get(frame["subcluster_id"])
         if courier is None or frame["cluster_id"] != self.me.cluster_id:
             return
@@ -125,7 +161,8 @@ class Dispatcher:
         if room.is_log_only or not room.has_publishes:
             room.packer.unopened += 1
             return
-        if not is_direct and reader.uses_log:
+        resumption = self.rooms.resumptions.get(frame["subcluster_id"])
+        if not is_direct and reader.uses_log and not (resumption and resumption.is_active):
             reader.preview.take((frame, source, asked))
         elif (message := room.packer.unpack(frame, source, asked)) is not None:
             await courier.receive(message)

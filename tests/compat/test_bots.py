@@ -46,8 +46,8 @@ class Scene:
         self.node.start()
 
     @contextlib.contextmanager
-    def bot(self, language, state=None):
-        options = {"cluster": self._cluster.hex(), "peers": self.node.query("info")}
+    def bot(self, language, state=None, url=None):
+        options = {"cluster": self._cluster.hex(), "peers": url or self.node.query("info")}
         text = json.dumps(options | ({"state": str(state)} if state else {}))
         command = [node_js(), HERE / "bot.mjs", text, f"{web_dir()}/src/node.js"]
         if language == "python":
@@ -145,6 +145,25 @@ def test_a_page_continues_through_the_gateway():
 
         eventually(page.origins, "the event")
         assert [verified for verified, *_ in page.origins()] == [True]
+
+
+@pytest.mark.parametrize("language", ["python", "nodejs"])
+def test_a_bot_with_the_url_gets_missed_events_oldest_first(language, tmp_path):
+    with contextlib.closing(Site(gateway=False)) as site:
+        scene = Scene(site.node, TODAY, Encryption.create_cluster_id("chat"))
+        scene.restart(-2)
+        site.service.start()
+        with scene.bot(language, tmp_path, site.url):
+            wait_for_visit(site.node, count_pages(site.node))
+        scene.emit("python", ["17", None])
+        scene.restart(0)
+        scene.emit("python", ["21", None])
+
+        with scene.bot(language, tmp_path, site.url) as bot:
+            bot.wait_for("17 verified")
+            bot.wait_for("21 verified")
+
+        assert bot.lines == ["17 verified", "21 verified", "closed"]
 
 
 def test_the_bot_of_the_guide_answers_the_first_program(stopped, tmp_path):

@@ -4,11 +4,14 @@ import asyncio
 import json
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from srpnode import StalledError
 from srpnode.core import codec
+from srpnode.peer.delivery.log.client import LogClient
+from srpnode.peer.delivery.reading.lineup import WAITING_MAX, Lineup
 from srpnode.peer.delivery.reading.visit import Reading, Times, Visit
 from tests.peer.days import DAY, HOUR, KEY, NODE_ADDRESS, PORTS, live, make_core
 
@@ -46,6 +49,27 @@ def test_times_are_saved_as_the_vectors_say(row):
 
         got = missed, list(visit.saved), visit.oldest_tag_s
         assert got == (step["missed"], step["saved"], step["oldestTag"]), step
+
+
+@pytest.mark.parametrize("row", VECTORS["lineups"], ids=lambda row: row["name"])
+def test_packets_line_up_as_the_vectors_say(row):
+    lineup = Lineup(pytest.fail)
+    calls = {"add": lambda n: lineup.add(n, n), "page": lineup.finish_page, "tick": lineup.tick}
+    for call, *values in row["steps"]:
+        if call == "wait":
+            lineup.wait(*values)
+        else:
+            assert "".join(calls[call](*values[:-1])) == values[-1], (call, values)
+
+
+def test_a_full_lineup_lets_its_oldest_packet_go_and_counts_that():
+    early = []
+    lineup = Lineup(lambda: early.append(1))
+    lineup.wait(1)
+
+    left = [packet for n in range(WAITING_MAX + 2) for packet in lineup.add(n, n)]
+
+    assert (left, len(early), len(lineup.release())) == ([0, 1], 2, WAITING_MAX)
 
 
 @pytest.mark.parametrize("row", VECTORS["pages"], ids=lambda row: row["name"])
@@ -99,6 +123,86 @@ async def test_a_short_first_visit_at_a_starting_node_counts(days):
     bot = await days.visit()
 
     assert (texts(bot), bot.warnings) == (["missed"], [])
+
+
+async def emit_in_turn(days, lines):
+    """The line would shuffle a burst on its way to the node."""
+    sender = await days.join()
+    for text in lines:
+        await sender.emit("said", text)
+        await sender.flush()
+    await sender.net.close()
+
+
+async def miss_two_days(days):
+    """Returns the texts, which fill several pages. Half of them are from the last six hours."""
+    await days.visit()
+    missed = [str(number) for number in range(200)]
+    await emit_in_turn(days, missed[:100])
+    await days.rest(2 * DAY)
+    await emit_in_turn(days, missed[100:])
+    return missed
+
+
+@in_days
+async def test_missed_events_come_oldest_first_on_a_lossy_line_and_before_new_ones(days):
+    missed = await miss_two_days(days)
+    sender = await days.join()
+    await asyncio.sleep(20)
+    new = [f"new {number}" for number in range(40)]
+
+    days.loss = 0.1
+    bot = await days.join("bot")
+    for text in new:
+        await sender.emit("said", text)
+        await asyncio.sleep(0.1)
+    await asyncio.sleep(60)
+
+    assert texts(bot)[: len(missed)] == missed
+    assert sorted(texts(bot)[len(missed) :]) == sorted(new)
+
+
+@in_days
+async def test_missed_events_come_oldest_first_while_the_url_does_not_respond(days):
+    """These days have no HTTP service, so the test sets what the client knows of its log."""
+    missed = await miss_two_days(days)
+
+    with mock.patch.object(LogClient, "has_history", None):
+        bot = await days.visit()
+
+    assert texts(bot) == missed
+
+
+@in_days
+async def test_the_events_of_an_outage_come_oldest_first(days):
+    bot = await days.join("bot")
+    await asyncio.sleep(20)
+    line = bot.machine.address, bot.machine.ports[0]
+    del days.machines[line]
+    await asyncio.sleep(600)
+    missed = [str(number) for number in range(100)]
+    await emit_in_turn(days, missed)
+
+    days.machines[line] = bot.machine
+    days.loss = 0.1
+    await asyncio.sleep(120)
+
+    assert texts(bot) == missed
+
+
+@in_days
+async def test_a_node_that_fails_amid_a_catch_up_holds_up_no_event_for_long(days):
+    await days.visit()
+    await days.emit("missed")
+
+    def lose_listings(data):
+        is_listing = data[4] == codec.SYNC and codec.decode(data)["usr1"] == LISTING
+        return b"lost" if is_listing else data
+
+    days.alter = lose_listings
+    bot = await days.visit(seconds=20)
+
+    assert texts(bot) == ["missed"]
 
 
 @in_days

@@ -139,6 +139,8 @@ export class Wiring {
 
   #startCore() {
     const { clock, link, options, subclusters } = this
+    const findResumption = (/** @type {string} */ id) =>
+      subclusters.get(id)?.courier.reader.resumption
     const settings = { ...options, indexed: bootstrap(options.peers), link, clock }
     return new Core(settings, {
       ready: () => this.#becomeReady(),
@@ -148,11 +150,14 @@ export class Wiring {
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
       left: peerId => this.rooms.lose(peerId),
       synced: id => {
+        findResumption(id)?.noteSynced()
         subclusters.get(id)?.census.noteResponse()
         subclusters.get(id)?.handOut('#cached', undefined)
       },
       skipped: id => subclusters.get(id)?.courier.reader.reportSkipped(),
-      read: (id, reading) => subclusters.get(id)?.courier.reader.resumption?.noteReading(reading),
+      fetching: id => findResumption(id)?.noteRequest(),
+      paged: (id, tags, hasMore) => findResumption(id)?.finishPage(tags, hasMore),
+      read: (id, reading) => findResumption(id)?.noteReading(reading),
       isBehind: id => Boolean(subclusters.get(id)?.isBehind),
       countTaken: id => subclusters.get(id)?.countTaken(),
       listed: states => this.publisher.noteStates(states),

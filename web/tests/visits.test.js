@@ -9,6 +9,7 @@ import { Catchup } from '../src/core/catchup.js'
 import { readTimedListing, writeRequest } from '../src/core/pages.js'
 import { Place } from '../src/core/visits.js'
 import { Withheld } from '../src/delivery/publishing/withheld.js'
+import { Lineup } from '../src/delivery/reading/lineup.js'
 import { Visit } from '../src/delivery/reading/visit.js'
 import { Encryption } from '../src/wire/crypto.js'
 import { decode, encode } from '../src/wire/packet.js'
@@ -29,6 +30,31 @@ for (const row of VECTORS.visits) {
     }
   })
 }
+
+for (const row of VECTORS.lineups) {
+  test(`packets line up as the vectors say: ${row.name}`, () => {
+    const lineup = new Lineup(assert.fail)
+    const calls = {
+      add: id => lineup.add(id, id),
+      page: (ids, hasMore) => lineup.finishPage([...ids], hasMore),
+      tick: () => lineup.tick()
+    }
+    for (const [call, ...values] of row.steps) {
+      if (call === 'wait') lineup.wait(...values)
+      else assert.equal(calls[call](...values).join(''), values.at(-1))
+    }
+  })
+}
+
+test('a full lineup lets its oldest packet go, and counts that', () => {
+  let early = 0
+  const lineup = new Lineup(() => (early += 1))
+  lineup.wait(1)
+
+  const left = Array.from({ length: 8194 }, (_, n) => lineup.add(String(n), n)).flat()
+
+  assert.deepEqual([left, early, lineup.release().length], [[0, 1], 2, 8192])
+})
 
 for (const row of VECTORS.pages) {
   test(`pages are read as the vectors say: ${row.name}`, () => {

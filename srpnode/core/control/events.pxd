@@ -40,6 +40,8 @@ cdef enum:
     VERDICT = 32                # u8 (verdicts.pxd), peerId of a node, subcluster if of a join
     READ = 33                   # since, read and reach u32 (visits.pxd), u8 (1: more), subcluster
     STATES = 34                 # the items of a response of outbox_lists.pxd
+    FETCHING = 35               # subcluster, whose missed packets we have requested
+    PAGE = 36                   # u8 (1: more), subcluster, the short IDs of a finished page
 
 cdef enum:
     NOTES_PER_MINUTE = 4        # of one kind
@@ -141,6 +143,18 @@ cdef inline bint tell_synced(State *s, const uint8_t *subcluster_id,
     cdef Record r = begin(SYNCED)
     add(&r, &is_complete, 1)
     return put(s, &r, subcluster_id, 32)
+
+cdef inline void tell_fetching(State *s, const uint8_t *subcluster_id) noexcept nogil:
+    cdef Record r = begin(FETCHING)
+    put(s, &r, subcluster_id, 32)
+
+cdef inline void tell_page(State *s, const uint8_t *subcluster_id,
+                           const state.Walk *walk) noexcept nogil:
+    cdef Record r = begin(PAGE)
+    cdef uint8_t has_more = walk.has_more
+    add(&r, &has_more, 1)
+    add(&r, subcluster_id, 32)
+    put(s, &r, walk.short_ids, walk.count * srp.SHORT_ID_BYTES)
 
 cdef inline void tell_read(State *s, const uint8_t *subcluster_id, uint32_t since_s,
                            const state.Walk *walk) noexcept nogil:

@@ -154,8 +154,10 @@ class Rooms:
                 room.census.start(monotonic(), is_online)
             else:
                 room.census.note_offline()
-        if not is_online:
-            for resumption in self.resumptions.values():
+        for resumption in self.resumptions.values():
+            if is_online:
+                resumption.expect_walk()
+            else:
                 resumption.visit.note_offline()
 
     def set_transport(self, transport: str) -> None:

@@ -54,6 +54,7 @@ class Core:
         self._was_opened = False
         self._token = pack_token(None, is_awaited=options["token"] is not None)
         self._news = asyncio.Event()
+        self._posted: list[tuple[Any, ...]] = []
         self._sent = 0
         self._interfaces: tuple[Sequence[tuple[str, int]], str] | None = None
         self._acquaintances: list[Endpoint] = []
@@ -273,6 +274,11 @@ class Core:
         if self._sent % BURST_PACKETS == 0:
             await asyncio.sleep(BURST_PAUSE_S)
 
+    def post(self, record: tuple[Any, ...]) -> None:
+        """take() returns this record after those of the core."""
+        self._posted.append(record)
+        self._news.set()
+
     async def take(self) -> list[tuple[Any, ...]]:
         """Waits until the core has records for the program, and returns them."""
         await self._news.wait()
@@ -282,7 +288,9 @@ class Core:
         except NetworkError:
             asyncio.get_running_loop().call_later(COMMAND_TIMEOUT_S, self._news.set)
             return []
-        return node.unpack_events(data[:filled]) if filled > 0 else []
+        records = node.unpack_events(data[:filled]) if filled > 0 else []
+        posted, self._posted = self._posted, []
+        return records + posted
 
     def _watch(self) -> None:
         """A thread that has failed sends no notification."""

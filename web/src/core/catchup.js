@@ -322,6 +322,8 @@ export class Catchup {
       this.rooms.delete(id)
       this.rooms.set(id, room)
       this.wake(room.walk.dueMs)
+      const isFetching = room.walk.asked.length > 0 || !room.isComplete
+      if (room.walk.place && isFetching) this.core.program.fetching?.(id)
       this.core.send(room.walk.source.peer, {
         type: SYNC,
         ...names,
@@ -376,6 +378,7 @@ export class Catchup {
     if (isHindered && now - walk.unhinderedMs < STUCK_MS) {
       walk.dueMs = now + BUSY_MS
       this.wake(walk.dueMs)
+      program.fetching?.(id)
     }
   }
 
@@ -387,6 +390,7 @@ export class Catchup {
   review(id, { walk, hasSkipped }, now) {
     const listing = walk.review()
     if (!listing || !walk.place) return
+    this.core.program.paged?.(id, listing.tags, listing.hasMore)
     const isWhole = !hasSkipped && walk.skippedCount === 0
     const reading = walk.place.finishPage(walk.source, listing, isWhole, now)
     if (reading) this.core.program.read?.(id, reading)

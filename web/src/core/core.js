@@ -110,6 +110,9 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(subcluster: string, isComplete: boolean) => void} [synced]  after the packets that
  *   the nodes hold for a room; isComplete is false if no node could send them all
  * @property {(subcluster: string) => void} [skipped]  a node holds packets that do not reach us
+ * @property {(subcluster: string) => void} [fetching]  the missed packets of a room that keeps times
+ * @property {(subcluster: string, tags: string[], hasMore: boolean) => void} [paged]  the order of
+ *   each finished page of such a room
  * @property {(subcluster: string, reading: import('./visits.js').Reading) => void} [read]  after
  *   each page of a room that keeps times
  * @property {(subcluster: string) => boolean} [isBehind]  its listeners need no more old events yet

@@ -105,7 +105,8 @@ export class Rooms {
     for (const { reader, room } of this.couriers.values()) {
       if (isOnline) room.census.start(isOnline)
       else room.census.noteOffline()
-      if (!isOnline) reader.resumption?.visit.noteOffline()
+      if (isOnline) reader.resumption?.expectWalk()
+      else reader.resumption?.visit.noteOffline()
     }
   }
 
@@ -174,6 +175,7 @@ export class Rooms {
     const courier = this.couriers.get(this.core.ownSubcluster(packet))
     const hasPublishes = courier?.packer.rules.publishes !== false
     if (packet.type === STREAM || !hasPublishes) courier?.unpack(packet, isAsked)
+    else if (courier?.reader.resumption) courier.reader.resumption.add(packet, isAsked)
     else courier?.reader.takeGossip(packet, isAsked)
   }
 }

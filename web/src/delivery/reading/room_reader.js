@@ -120,6 +120,7 @@ export class RoomReader {
     for (const packets of this.publisher.eventsOf(this.packer)) this.keepOwn(packets)
     if (this.store.isDurable && !this.packer.isLogOnly && !room.ordered) {
       this.resumption = new Resumption(this)
+      this.resumption.expectWalk()
     }
     this.log.watchers.add(this.followLog)
     this.followLog()
@@ -396,10 +397,10 @@ export class RoomReader {
     const { connection, hasHistory, problem, refusal } = this.log
     this.reportAbsence()
     room.noteHistory(hasHistory)
-    this.resumption?.setActive(hasHistory === false)
+    this.resumption?.followLog()
     if (!connection) room.noteSynced(false)
     if (refusal) room.noteError(refusal)
-    if (problem || hasHistory === false) this.releaseGossip()
+    if (problem || hasHistory === false || this.resumption?.isActive) this.releaseGossip()
   }
 
   /** Tells the application once that the history which it relies on is not there. */
