@@ -3,6 +3,7 @@
 const DEADLINE_MS = 240_000 // as in tests/support/base/waiting.py
 const KEY = new Uint8Array(32).fill(7)
 const SECRET = 'the secret of the stored room'
+const LINGER_MS = 3000 // to notice further events
 const SAVE_MS = 4000 // Node.js peers save their known members periodically
 
 const realNow = Date.now
@@ -16,7 +17,7 @@ async function join(net, name, Encryption) {
   if (name === 'letterbox') return net.inbox(owner.publicKey)
   const key = await Encryption.createSharedKey(name)
   if (['feed', 'photo'].includes(name)) return net.subcluster({ key, writer: owner })
-  return net.subcluster({ key, presence: false })
+  return net.subcluster({ key, presence: name === 'week' }) // that room has no history
 }
 
 /** A room without presence. Its methods are the actions of a plan. */
@@ -32,6 +33,12 @@ class Visit {
       this.cursor = message.cursor
     })
     room.on('#gap', () => this.delivered.push('#gap'))
+    room.on('#warning', ({ code }) => code === 'events_missed' && this.delivered.push(`#${code}`))
+  }
+
+  async receive(count) {
+    while (this.delivered.length < count) await sleep(50)
+    await sleep(LINGER_MS)
   }
 
   async read() {

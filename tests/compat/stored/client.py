@@ -12,6 +12,7 @@ import time
 import srpnode
 
 DEADLINE_S = 240  # as in tests/support/base/waiting.py, which a release cannot import
+LINGER_S = 3
 KEY = bytes([7] * 32)
 SECRET = "the secret of the stored room"
 OWNER = srpnode.Encryption.create_key_pair("owner")
@@ -79,7 +80,7 @@ async def join(net, name):
     key = srpnode.Encryption.create_shared_key(name)
     if name in ("feed", "photo"):
         return await net.subcluster(key, writer=OWNER)
-    return await net.subcluster(key, presence=False)
+    return await net.subcluster(key, presence=name == "week")  # that room has no history
 
 
 class Visit:
@@ -91,6 +92,11 @@ class Visit:
         self.cursor = None
         room.on("news", self._receive)
         room.on("#gap", lambda _: self.delivered.append("#gap"))
+        room.on("#warning", self._note_warning)
+
+    def _note_warning(self, warning):
+        if warning.code == "events_missed":
+            self.delivered.append("#events_missed")
 
     def _receive(self, message):
         text = message.decode().rstrip()
@@ -100,6 +106,12 @@ class Visit:
     async def read(self):
         while not self.room.synced:
             await asyncio.sleep(0.05)
+
+    async def receive(self, count):
+        """Waits for `count` events, and then long enough to notice further ones."""
+        while len(self.delivered) < count:
+            await asyncio.sleep(0.05)
+        await asyncio.sleep(LINGER_S)
 
     async def stall(self, text, count):
         """Receives `count` events, and never finishes the one with this text."""

@@ -1,8 +1,8 @@
 """Lets a release write the data that test_stored*.py open. After `make released`, as root:
 
-unshare --net sh -c 'ip link set lo up; python -m tests.compat.stored.record COMMIT FORMAT...'
+unshare -nm sh -c 'ip link set lo up; python -m tests.compat.stored.record COMMIT FORMAT...'
 
-Name only the FORMATS that the release has added or changed. The cache has record_cache_file.py.
+Name only the FORMATS that the release has added or changed.
 """
 
 import json
@@ -15,9 +15,11 @@ from tests.compat.stored.record_copies import record_backup, record_copies
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_join import record_join
 from tests.compat.stored.record_node import record_configuration, record_node
+from tests.compat.stored.record_readers import record_readers
 from tests.compat.stored.record_rooms import record_compact, record_rooms
 from tests.compat.stored.record_store import record_store, record_unfinished
 from tests.compat.stored.record_values import record_values
+from tests.compat.stored.record_week import record_week
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
 from tests.support.clients.internet import Internet
 from tests.support.clients.release import Release
@@ -108,6 +110,8 @@ FORMATS = {
     "values": record_values,
     "copies": record_copies,
     "backup": record_backup,
+    "week": record_week,
+    "readers": record_readers,
 }
 
 

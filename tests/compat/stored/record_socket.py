@@ -1,4 +1,4 @@
-"""Records the saved state and localStorage of a Socket program, for test_stored_socket.py:
+"""Records the saved state, localStorage and IndexedDB of a Socket program:
 
 python -m tests.compat.stored.record_socket [RELEASE]
 
@@ -6,7 +6,9 @@ Without a release, today's socket-relay.js writes it. Run this when the state's 
 """
 
 import json
+import lzma
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 from srpnode import __version__
@@ -40,6 +42,28 @@ OUTAGES = [Disruption("cut", 0, 10, 10, 60), Disruption("disconnect", 0, 20, 20,
 PAIR = Population(
     [Member(SYMMETRIC)] * 2, OUTAGES, arrival_s=1, is_idle=True, length_s=40, uptime_s=60
 )
+# An offline device emits a line, a command and a photo, and is closed with them in its outbox.
+OUTBOX_HABIT = """
+setTimeout(async () => {
+  await room.emit('said', 'line')
+  await room.emit('said', 'command', { ttl: 30 * 86_400_000 })
+  await room.emit('said', 'photo'.padEnd(100_000), { meta: { name: 'photo.jpg' } })
+  const keys = Array.from({ length: localStorage.length }, (_, at) => localStorage.key(at))
+  const storage = Object.fromEntries(keys.map(key => [key, localStorage.getItem(key)]))
+  const events = [...indexedDB.tables.get('events')].map(([key, { bytes, sizes }]) => {
+    return [key, { bytes: Buffer.from(bytes).toString('base64'), sizes }]
+  })
+  note(JSON.stringify({ storage, events }))
+}, 25_000)
+"""
+ALONE = replace(PAIR, members=PAIR.members[:1])
+
+
+def record_outbox(model, release):
+    run = model.run(ALONE, seed=1, module=release or True, habit=OUTBOX_HABIT)
+    ((_, text),) = run.journals[0].notes
+    path = FOLDER / f"{release or __version__}_{model.version}.outbox.xz"
+    path.write_bytes(lzma.compress(text.encode()))
 
 
 def main(release: str = "") -> None:
@@ -48,6 +72,7 @@ def main(release: str = "") -> None:
     for version in VERSIONS:
         with Model(version) as model:
             run = model.run(PAIR, seed=1, module=release or True, habit=habit)
+            record_outbox(model, release)
         ((_, text),) = run.journals[0].notes
         (FOLDER / f"{release or __version__}_{version}.json").write_text(text + "\n")
 
