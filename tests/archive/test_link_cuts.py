@@ -1,98 +1,26 @@
 """Linked servers repair a cut of any length, and their readers skip nothing meanwhile."""
 
-import itertools
-import struct
-
 import pytest
 
 from srpnode.config.schema import Application
-from srpnode.core import codec, node
-from tests.core.walker import FIRST_VISIT, INCOMPLETE, SOCKET_REQUEST, START, read_listing, tags
-from tests.support.core.disk import Disk
-from tests.support.core.linked import BOOT_US, Network, make_core
-from tests.support.core.world import CLUSTER, START_MS, SUB, named, only
-
-HOUR, DAY = 3_600, 86_400
-SMALL_BYTES = 200_000  # about 400 packets
-NOISY = named("noisy")
-NOISE = {"sender": 9, "subcluster_id": NOISY}
-
-
-def linked(*sizes):
-    """A size of None is the default."""
-    net = Network()
-    servers = [net.add_server(**{"cache_max_bytes": size} if size else {}) for size in sizes]
-    net.link_all()
-    net.run(40)
-    return net, *servers
-
-
-def cut(net):
-    net.loss = 1
-    net.run(5)
-
-
-def mend(net):
-    net.loss = 0.01
-    net.run(150)
-
-
-def post(net, server, count, **values):
-    ids = net.publish(server.endpoints[:1], count, **{"subcluster_id": SUB, **values})
-    net.run(1)
-    return ids
-
-
-class Reader:
-    """Keeps the times and the cursor of one room, as socket-relay.js does."""
-
-    _numbers = itertools.count(100)
-
-    def __init__(self, net, room=SUB):
-        self.net, self.room = net, room
-        self.since_s = self.read_s = 0
-        self.cursor = START
-        self.is_told = False
-
-    def visit(self, server, pages=1000):
-        """A new start. Returns the tags of the packets that it is offered."""
-        self.cursor = START
-        return self.walk(server, pages)
-
-    def walk(self, server, pages=1000):
-        client, listed, since_s = self.net.client(next(self._numbers)), [], self.since_s
-        for _ in range(pages):
-            listing = self._request(client, server.endpoints[0], since_s)
-            is_first = self.read_s == 0
-            self.is_told |= (
-                listing.reach_s == INCOMPLETE if is_first else self.read_s < listing.reach_s
-            )
-            listed += listing.tags
-            self.cursor = listing.cursor
-            if listing.read_s:
-                self.since_s, self.read_s = listing.next_since_s, listing.read_s
-            if not listing.has_more:
-                break
-        client.peer.alive = False
-        return listed
-
-    def _request(self, client, to, since_s):
-        client.send(to, client.peer.ping())
-        self.net.run(0.01)
-        cookie = only(client.peer.received, codec.PONG)[-1].frame["clock"]
-        message = bytes(8) + self.cursor + struct.pack(">QII", 0, cookie, since_s)
-        message += b"" if self.read_s else FIRST_VISIT
-        ids = {"cluster_id": CLUSTER, "subcluster_id": self.room}
-        client.send(to, codec.encode(codec.SYNC, usr1=SOCKET_REQUEST, message=message, **ids))
-        self.net.run(0.01)
-        return read_listing(only(client.peer.received, codec.SYNC)[-1].frame["message"])
-
-
-def regular(net, server, room=SUB):
-    reader = Reader(net, room)
-    reader.visit(server)
-    return reader
-
+from srpnode.core import codec
+from tests.archive.linking import (
+    DAY,
+    HOUR,
+    NOISE,
+    NOISY,
+    SMALL_BYTES,
+    count_copies,
+    cut,
+    linked,
+    mend,
+    post,
+    regular,
+)
+from tests.support.core.linked import Network
+from tests.support.core.linked_reader import Reader
+from tests.support.core.walker import tags
+from tests.support.core.world import CLUSTER, SUB, named
 
 # --- the servers
 
@@ -105,26 +33,27 @@ def test_both_servers_have_all_packets_after_a_cut_until_their_week_ends(cut_s):
     net.skip(cut_s)
 
     mend(net)
-    assert a.missing(ids) + b.missing(ids) == [0] * 4
+    assert (a.lacking(ids), b.lacking(ids)) == (0, 0)
 
     net.skip(7 * DAY - cut_s - 900)
-    assert a.missing(ids) + b.missing(ids) == [0] * 4
+    assert [len(Reader(net).visit(each)) for each in (a, b)] == [600, 600]
     net.skip(1200)
-    assert a.missing(ids) + b.missing(ids) == [600] * 4
+    assert [Reader(net).visit(each) for each in (a, b)] == [[], []]
 
 
 @pytest.mark.parametrize("restarted", [0, 1], ids=["source", "reader"])
-def test_a_restart_during_the_cut_loses_nothing(restarted):
-    net, *servers = linked(None, None)
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_restart_during_the_cut_loses_nothing(restarted, is_killed):
+    net, *servers = linked(None, None, on_disk=True)
     cut(net)
     ids = post(net, servers[0], 50)
     net.skip(DAY)
-    servers[restarted].restart()
+    servers[restarted].restart(is_killed=is_killed)
     net.skip(DAY)
 
     mend(net)
 
-    assert servers[1].missing(ids) == [0, 0]
+    assert servers[1].lacking(ids) == 0
 
 
 def test_the_news_cover_every_reservation():
@@ -143,7 +72,7 @@ def test_the_news_cover_every_reservation():
 
     mend(net)
 
-    assert b.missing(ids) == [0, 0]
+    assert b.lacking(ids) == 0
 
 
 def test_a_lost_packet_reaches_the_members_of_the_other_server_once():
@@ -159,14 +88,14 @@ def test_a_lost_packet_reaches_the_members_of_the_other_server_once():
     assert member.got() == ids
 
 
-def test_siblings_repair_each_other():
+def test_siblings_share_the_packets_that_they_have_not_relayed():
     net, server = linked(None)
     own_client = {"port": 9001, "traits": 0}
 
     ids = [net.publish([at], hops=16, peer=own_client)[0] for at in server.endpoints]
     net.run(20)
 
-    assert server.missing(ids) == [0, 0]
+    assert Reader(net).visit(server) == tags(ids)
 
 
 def test_a_small_server_does_not_limit_the_others():
@@ -177,7 +106,7 @@ def test_a_small_server_does_not_limit_the_others():
 
     mend(net)
 
-    assert (b.missing(ids), small.missing(ids[-300:])) == ([0, 0], [0, 0])
+    assert (b.lacking(ids), small.lacking(ids[-250:])) == (0, 0)
 
 
 def test_two_full_servers_keep_the_newest_packets_of_both():
@@ -190,7 +119,7 @@ def test_two_full_servers_keep_the_newest_packets_of_both():
 
     mend(net)
 
-    assert a.missing(ids[-250:]) + b.missing(ids[-250:]) == [0] * 4
+    assert (a.lacking(ids[-250:]), b.lacking(ids[-250:])) == (0, 0)
 
 
 def test_servers_compare_no_summaries():
@@ -230,14 +159,45 @@ def test_an_upload_with_the_first_ttl_extends_it_on_neither_server():
     assert Reader(net).visit(a) + Reader(net).visit(b) == []
 
 
+@pytest.mark.parametrize("later", [10, 150])
+def test_no_link_skips_a_new_event_after_its_source_returns_to_a_snapshot(later):
+    net, a, b = linked(None, None, on_disk=True)
+    ids = post(net, a, 20)
+    snapshot = a.take_snapshot()
+    ids += post(net, a, 100)
+    net.run(60)
+    cut(net)
+    a.return_to(snapshot)
+    ids += post(net, a, later)
+
+    mend(net)
+
+    assert (a.lacking(ids), b.lacking(ids)) == (0, 0)
+    assert (len(a.stored()), len(b.stored())) == (len(ids), len(ids))
+
+
+def test_a_small_server_fetches_nothing_again_after_its_source_returns_to_a_snapshot():
+    net, large, _ = linked(None, SMALL_BYTES, on_disk=True)
+    post(net, large, 1500, **NOISE)
+    net.run(60)
+    snapshot = large.take_snapshot()
+    post(net, large, 1)
+    net.run(60)
+    copies = count_copies(net)
+
+    large.return_to(snapshot)
+    net.run(150)
+
+    assert set(copies) == {large.address}
+
+
 # --- their readers
 
 
 @pytest.mark.parametrize("later", [0, 1], ids=["from the other", "from the same"])
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_reader_that_visits_during_a_cut_gets_the_events_later(later, restarts):
-    net, *servers = linked(None, None)
-    post(net, servers[1], 1, **NOISE)  # an empty cache does not outlast a restart
+    net, *servers = linked(None, None, on_disk=restarts)
     reader = regular(net, servers[1])
     cut(net)
     ids = post(net, servers[0], 20)
@@ -287,7 +247,7 @@ def test_a_reader_that_stays_gets_retained_events_beside_a_short_cache_ttl():
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_reader_that_leaves_amid_its_walk_skips_no_late_event(restarts):
-    net, a, b = linked(None, None)
+    net, a, b = linked(None, None, on_disk=restarts)
     cut(net)
     ids = post(net, a, 20)
     net.skip(DAY)
@@ -321,38 +281,17 @@ def test_only_the_readers_of_a_room_that_noise_has_shortened_get_the_notice(fill
     mend(net)
 
     assert (quiet.visit(b), quiet.is_told) == (tags(lines), False)
-    assert (set(noisy.visit(b)) & set(tags(lost)), noisy.is_told) == (set(), True)
+    assert (set(tags(lost)) <= set(noisy.visit(b)), noisy.is_told) == (False, True)
 
 
-def linked_with_disk():
-    """A small server, and one with a single identity and a cache file."""
-
-    def read_time():
-        return START_MS + net.now_us // 1000, net.now_us + BOOT_US
-
-    def make_saving_core(**settings):
-        core, stepper = make_core(wall_ms=read_time()[0], **settings)
-        disk.start(core)
-        return core, stepper
-
-    net, disk = Network(), Disk(read_time)
-    a = net.add_server(cache_max_bytes=SMALL_BYTES)
-    b = net.add_server(ports=[3511], make_core=make_saving_core)
-    net.link_all()
-    net.run(40)
-    return net, a, b, disk
-
-
-def crash(net, server, disk):
-    disk.file.save_all()
-    disk.crash()
-    server.crash()
+def crash(net, server):
+    server.restart(is_killed=True)
     net.run(60)
 
 
 @pytest.mark.parametrize("crashes", [1, 2])
 def test_a_crash_during_the_cut_does_not_hide_what_the_source_has_evicted(crashes):
-    net, a, b, disk = linked_with_disk()
+    net, a, b = linked(SMALL_BYTES, None, on_disk=True)
     post(net, a, 1000)
     net.run(200)
     earlier, noisy = regular(net, b, SUB), regular(net, b, NOISY)
@@ -362,7 +301,7 @@ def test_a_crash_during_the_cut_does_not_hide_what_the_source_has_evicted(crashe
     net.run(200)
     for _ in range(crashes):
         post(net, b, 1)
-        crash(net, b, disk)
+        crash(net, b)
 
     mend(net)
 
@@ -394,8 +333,7 @@ def test_what_a_small_server_loses_of_our_own_packets_alarms_none_of_our_readers
 
 
 def test_a_reader_skips_nothing_while_the_other_server_has_yet_to_find_ours():
-    net, a, b = linked(None, None)
-    post(net, b, 1, **NOISE)
+    net, a, b = linked(None, None, on_disk=True)
     reader = regular(net, b)
     cut(net)
     ids = post(net, a, 20)
@@ -434,7 +372,7 @@ def test_a_cut_does_not_count_as_time_in_which_the_other_server_has_removed_us()
 
 
 def test_the_notice_for_what_the_source_has_evicted_outlasts_a_crash():
-    net, a, b, disk = linked_with_disk()
+    net, a, b = linked(SMALL_BYTES, None, on_disk=True)
     noisy = regular(net, b, NOISY)
     cut(net)
     post(net, a, 1000, **NOISE)
@@ -442,13 +380,13 @@ def test_the_notice_for_what_the_source_has_evicted_outlasts_a_crash():
     post(net, a, 1)
     mend(net)
 
-    crash(net, b, disk)
+    crash(net, b)
 
     noisy.visit(b)
     assert noisy.is_told
 
 
-def test_a_server_that_has_lost_its_cache_learns_what_the_other_has_lost():
+def test_a_server_that_has_lost_its_archive_learns_what_the_other_has_lost():
     net, a, b = linked(SMALL_BYTES, SMALL_BYTES)
     lines = post(net, a, 20)
     noisy = regular(net, b, NOISY)
@@ -465,14 +403,14 @@ def test_a_server_that_has_lost_its_cache_learns_what_the_other_has_lost():
 
 @pytest.mark.parametrize("restarted", [0, 1], ids=["small", "large"])
 def test_a_restart_beside_an_unequal_server_fetches_nothing_and_alarms_nobody(restarted):
-    net, small, large = linked(SMALL_BYTES, None)
+    net, small, large = linked(SMALL_BYTES, None, on_disk=True)
     for _ in range(4):
         post(net, large, 500, **NOISE)
         net.run(40)  # the jump would count as a cut
         net.skip(8 * HOUR)
     lines = post(net, large, 5)
     net.run(60)
-    before = small.count("sync_packets"), large.count("sync_packets")
+    copies = count_copies(net)
 
     (small, large)[restarted].restart()
     net.run(120)
@@ -481,7 +419,7 @@ def test_a_restart_beside_an_unequal_server_fetches_nothing_and_alarms_nobody(re
     assert set(newcomers[0].visit(small)) == set(tags(lines))
     assert len(newcomers[1].visit(large)) == 2000
     assert [each.is_told for each in newcomers] == [False, False]
-    assert large.count("sync_packets") == (0 if restarted else before[1])
+    assert copies == []
 
 
 def repeats(net, server):
@@ -516,10 +454,10 @@ def test_a_server_that_has_removed_us_causes_no_repeats():
 def test_a_server_that_was_dead_at_our_start_holds_readers_back():
     net, server = linked(None)
 
-    server.command(node.UNFOUND_SERVER, b"\1")
+    server.archive.has_unfound_server = True
     assert repeats(net, server)
 
-    server.command(node.UNFOUND_SERVER, b"\0")
+    server.archive.has_unfound_server = False
     assert not repeats(net, server)
 
 
