@@ -3,7 +3,6 @@
 import contextlib
 import ctypes
 import os
-import re
 import shutil
 import signal
 import socket
@@ -13,12 +12,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from tests.support.base.cgroups import enter_groups, limit_memory, remove_group
 from tests.support.base.parallel import CLONE_NEWNET
 from tests.support.base.waiting import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
 IMAGES = ROOT / "build/machine"  # made by `make machines`
-CGROUPS = Path("/sys/fs/cgroup")
 
 
 class MachineError(Exception):
@@ -29,31 +28,6 @@ def control_groups() -> list[str]:
     """Where systemd keeps its services. Two machines in one group would end each other's."""
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     return [at for _, at, kind, how, *_ in mounts if kind == "cgroup2" or "name=systemd" in how]
-
-
-def limit_memory(name: str, limit_bytes: int) -> Path:
-    """Creates a control group whose processes have this much memory together, and no swap."""
-    membership = re.search(r":memory:/(.*)", Path("/proc/self/cgroup").read_text())
-    if membership:  # version 1 of cgroups
-        group = CGROUPS / "memory" / membership[1] / name
-        settings = {"memory.limit_in_bytes": limit_bytes, "memory.swappiness": 0}
-    else:
-        group = CGROUPS / name
-        settings = {"memory.max": limit_bytes, "memory.swap.max": 0}
-    group.mkdir(exist_ok=True)
-    for file, value in settings.items():
-        (group / file).write_text(str(value))
-    return group
-
-
-def enter_groups(*groups: Path) -> list[str]:
-    """The words to put before a command that is to run in these control groups."""
-    enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in groups)
-    return ["sh", "-c", f'{enter} exec "$@"', "sh"]
-
-
-def remove_group(group: Path) -> None:
-    subprocess.run(["find", group, "-depth", "-type", "d", "-delete"], capture_output=True)
 
 
 class Machine:

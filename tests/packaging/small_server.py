@@ -18,8 +18,9 @@ import sys
 import textwrap
 from pathlib import Path
 
-from tests.packaging.machine import IMAGES, ROOT, enter_groups, limit_memory, remove_group
+from tests.packaging.machine import IMAGES, ROOT
 from tests.support.base import needs
+from tests.support.base.cgroups import enter_groups, limit_memory, remove_group
 
 FREE_BYTES = 388_000_000  # what Debian leaves of 512 MB
 ONE_CORE = f"--cpu-affinity={max(os.sched_getaffinity(0))}"

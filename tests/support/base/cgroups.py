@@ -1,0 +1,32 @@
+"""Control groups that limit the memory of some processes. Needs root."""
+
+import re
+import subprocess
+from pathlib import Path
+
+CGROUPS = Path("/sys/fs/cgroup")
+
+
+def limit_memory(name: str, limit_bytes: int) -> Path:
+    """Creates a control group whose processes have this much memory together, and no swap."""
+    membership = re.search(r":memory:/(.*)", Path("/proc/self/cgroup").read_text())
+    if membership:  # version 1 of cgroups
+        group = CGROUPS / "memory" / membership[1] / name
+        settings = {"memory.limit_in_bytes": limit_bytes, "memory.swappiness": 0}
+    else:
+        group = CGROUPS / name
+        settings = {"memory.max": limit_bytes, "memory.swap.max": 0}
+    group.mkdir(exist_ok=True)
+    for file, value in settings.items():
+        (group / file).write_text(str(value))
+    return group
+
+
+def enter_groups(*groups: Path) -> list[str]:
+    """The words to put before a command that is to run in these control groups."""
+    enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in groups)
+    return ["sh", "-c", f'{enter} exec "$@"', "sh"]
+
+
+def remove_group(group: Path) -> None:
+    subprocess.run(["find", group, "-depth", "-type", "d", "-delete"], capture_output=True)
