@@ -273,6 +273,7 @@ class World:
             "indexed_peers": [(number(peer.address), peer.port, peer.peer_id) for peer in siblings],
         }
         arguments.update(settings)
+        self.arguments = arguments
         self.node = inside.HandDriven(**arguments)
         self.keep_alive: float = arguments["keep_alive"]
         self.address = inside.text_of(arguments["address"] or number(NODE_ADDRESS))
@@ -288,6 +289,9 @@ class World:
         self.mono_us += round(seconds * 1e6)
         self.wall_ms += round(seconds * 1e3)
 
+    def next_due_us(self) -> int:
+        return self.node.next_due_us()
+
     def tick(self) -> list[Sent]:
         self.node.tick(self.mono_us, self.wall_ms)
         return self.take()
@@ -298,7 +302,7 @@ class World:
         sent: list[Sent] = []
         answers = self.answers
         while True:
-            due = max(self.node.next_due_us(), self.mono_us)
+            due = max(self.next_due_us(), self.mono_us)
             if answers:
                 due = min(due, answers[0][0])
             if due > end:
@@ -314,7 +318,7 @@ class World:
                 if asked is not None and asked.alive:
                     answers.append((self.mono_us + 20_000, asked, item))
             sent += new
-            if due == self.mono_us and self.node.next_due_us() <= self.mono_us:
+            if due == self.mono_us and self.next_due_us() <= self.mono_us:
                 self.pass_time(0.001)
         self.pass_time((end - self.mono_us) / 1e6)
         return sent
@@ -322,7 +326,9 @@ class World:
     # --- traffic
 
     def take(self) -> list[Sent]:
-        sent = [Sent(*item) for item in self.node.take()]
+        return self.deliver([Sent(*item) for item in self.node.take()])
+
+    def deliver(self, sent: list[Sent]) -> list[Sent]:
         for item in sent:
             if item.to in self.peers and item.socket == MAIN:
                 self.peers[item.to].received.append(item)
