@@ -69,7 +69,6 @@ ifeq ($(ARGS),)
 	python -m bench.aging node
 	python -m bench.documents
 	python -m bench.websocket
-	python -m bench.cache_file
 	python -m bench.refill
 	python -m bench.link
 	python -m bench.delivery

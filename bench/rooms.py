@@ -1,14 +1,13 @@
 """Measures what a room costs on a busy node: python -m bench.rooms [ROW...] [--rooms N...]
 
 Real Python clients in one process use a node with default settings, on loopback without loss.
-Long histories are sealed beforehand and restored with the cache. It needs root.
+Long histories are sealed beforehand and stored in the archive. It needs root.
 """
 
 import argparse
 import asyncio
 import contextlib
 import itertools
-import operator
 import os
 import resource
 import statistics
@@ -17,6 +16,7 @@ import tempfile
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from srpnode import Encryption, Network, Subcluster, network
@@ -66,10 +66,14 @@ class Scene(contextlib.AsyncExitStack):
 
     def start(self, own: Iterable[bytes] = (), foreign: int = used.FULL_PACKETS) -> None:
         packets = used.foreign_packets([CLUSTER], foreign, self.foreign_rooms)
-        # The padding charges each room to an address of its own (core/cache/cache_records.pxd).
-        payers = itertools.cycle(number.to_bytes(4) for number in range(1, self.foreign_rooms + 1))
-        cached = itertools.chain(map(operator.add, packets, payers), own)
-        self.node = SrpNode(("127.128.0.2", "127.128.0.3"), "127.128.0.8", Settings(cached=cached))
+
+        def prepare(state_dir: Path) -> None:
+            used.store(state_dir, packets, payers=range(1, self.foreign_rooms + 1))
+            used.store(state_dir, own)
+
+        self.node = SrpNode(
+            ("127.128.0.2", "127.128.0.3"), "127.128.0.8", Settings(prepare=prepare)
+        )
         self.callback(self.node.close)
         self.push_async_callback(lambda: asyncio.gather(*(c.close(0) for c in self._clients)))
         self._addresses = (f"127.129.{number}.1" for number in range(256))

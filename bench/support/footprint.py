@@ -105,7 +105,7 @@ def cache_overhead(load: Path, port: int, core: int | None) -> float:
     as they were received.
     """
     fill = CACHE_BYTES * 6 // 5 // PACKET_BYTES
-    spec = servers.node(cache_bytes=CACHE_BYTES)
+    spec = servers.node(cache_bytes=CACHE_BYTES, disk_bytes=1_000_000)  # so SQLite takes little
     grown, status = growth(load, port, core, spec, 100, "--fill", str(fill))
     held = int(status["gauges"]["cache_packets"]) * PACKET_BYTES
     if held < CACHE_BYTES // 2:

@@ -83,7 +83,7 @@ def parser() -> argparse.ArgumentParser:
     p.add_argument(
         "--aged",
         action="store_true",
-        help="with --against: start with a cache that is full of yesterday's packets",
+        help="with --against: start with an archive that is full of yesterday's packets",
     )
     p.add_argument("--all", action="store_true", help="also the long workloads (peers, cache)")
     p.add_argument("--quick", action="store_true", help="3 short repetitions: a look, not a figure")

@@ -175,6 +175,7 @@ def node(
     *,
     identities: int = 1,
     cache_bytes: int | None = None,
+    disk_bytes: int | None = None,
     peers: int | None = None,
     address: str = "0.0.0.0",
     separate_rooms: bool = False,
@@ -186,7 +187,7 @@ def node(
 
     def command(directory: Path, ports: Sequence[int]) -> list[str]:
         (directory / "srpnode.toml").write_text(
-            config(directory, ports, address, cache_bytes, peers, separate_rooms)
+            config(directory, ports, address, cache_bytes, peers, separate_rooms, disk_bytes)
         )
         return [*srpnode_command(), "run", "-c", str(directory / "srpnode.toml")]
 
@@ -200,6 +201,7 @@ def config(
     cache_bytes: int | None,
     peers: int | None,
     separate_rooms: bool = False,
+    disk_bytes: int | None = None,
 ) -> str:
     """The configuration file that a row's node runs with."""
     lines = [f'state_dir = "{directory}/state"']
@@ -212,6 +214,8 @@ def config(
         ]
         lines += [f"probe_port = {port + 1000}", f'advertise = "{ADDRESS}"']
     lines += ["[cache]", f"max_bytes = {cache_bytes or 16_000_000}"]  # the same on every machine
+    if disk_bytes:
+        lines.append(f"disk_bytes = {disk_bytes}")
     lines += ["[limits]", *(f"{key} = 0" for key in UNLIMITED)]
     lines.append(f"separate_rooms = {str(separate_rooms).lower()}")
     if peers is not None:

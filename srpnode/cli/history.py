@@ -206,6 +206,7 @@ async def _purge(
         text += f"\nsome purged events were not noted ({purge.unnoted}); "
         text += "an import restores them even if users erase them meanwhile"
     packets = 0
+    warning = ""
     try:
         packets, warning = _purge_cache(config, cluster.hex(), options, size)
         if packets:
@@ -213,7 +214,7 @@ async def _purge(
         text += warning
     except OperatorError as error:
         text += f"\nthe node's cache was not purged: {error}"
-    if options.room is not None and age_s is None and not size and not packets:
+    if options.room is not None and age_s is None and not (size or packets or warning):
         raise OperatorError("that room has no records; `history --application NAME` lists IDs")
     if purge.spared_values:
         text += f"\nkept {store.count(purge.spared_values, 'value')} of that age; "
@@ -244,7 +245,7 @@ def _purge_only_cache(config: Config, options: argparse.Namespace) -> Result:
     except OperatorError as error:
         problem = f"{options.application} has no history, and the node's cache was not purged"
         raise OperatorError(f"{problem}: {error}") from None
-    if not packets and options.older_than is None:
+    if not packets and not warning and options.older_than is None:
         where = "it" if options.room is None else "that room"
         raise OperatorError(
             f"{options.application} has no history, and the node's cache has no packet of {where}; "
@@ -264,6 +265,8 @@ def _purge_cache(
     if problem := answer["unsaved"]:
         warning = f"\nthe node cannot remember all purged packets ({problem}); "
         warning += "if it restarts while they would still be cached, purge again"
+    if answer.get("continues"):
+        warning = "\nthe node withholds all further packets, and deletes them in the background"
     return answer["packets"], warning
 
 

@@ -6,7 +6,7 @@ Each layer imports only those below it:
     commands/      What can an operator ask? The control socket, the metrics port and reloads.
     health/        Is the server well? Conditions, metrics, and the tests of `srpnode check`.
     node/          What runs? One worker for each identity, and the links to other servers.
-    state/         What survives a restart? Keys, blocks, known peers, traffic and caches.
+    state/         What survives a restart? Keys, blocks, known peers and traffic.
     status.py      declares each field of the status, and names the file that fills it
 
 A start: main_loop.py locks the state directory, loads the keys, builds the parts and opens the

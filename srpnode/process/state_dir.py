@@ -11,6 +11,7 @@ from pathlib import Path
 from srpnode import disk
 from srpnode.config import locations, secret_files
 from srpnode.errors import OperatorError
+from srpnode.process.disk_thread import STATE_DISK
 
 READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
@@ -91,8 +92,7 @@ def lock(state_dir: str, control_socket: str) -> Iterator[None]:
                 os.write(descriptor, os.fsencode(f"{os.getpid()}\n{control_socket}\n"))
             yield
         finally:
-            with contextlib.suppress(OSError):
-                file.truncate(0)
+            STATE_DISK.run(lambda: os.ftruncate(descriptor, 0)).cancel()  # the file closes next
 
 
 def running_control_socket(state_dir: str) -> str:

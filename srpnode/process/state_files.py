@@ -12,12 +12,12 @@ from concurrent import futures
 from typing import Any
 
 from srpnode.process import exchange, journal, state_dir
+from srpnode.process.disk_thread import STATE_DISK
 from srpnode.process.exchange import Record
 from srpnode.process.journal import Journal
 
 FILE_MAX = 4_000_000  # bytes
 VERSION = 1
-WAIT_S = 5  # for a write; after that, it continues in the background
 
 
 def read_data(path: str, kind: str) -> Any:
@@ -29,25 +29,6 @@ def read_data(path: str, kind: str) -> Any:
         if document["version"] == VERSION and document["kind"] == kind:
             return document["data"]
     raise ValueError(f"not a file of {kind}")
-
-
-class Writer:
-    """Writes files one after the other. The process waits for the rest when it ends."""
-
-    def __init__(self) -> None:
-        self._thread = futures.ThreadPoolExecutor(1, "state files")
-        self._overdue: futures.Future[None] | None = None
-
-    def write(self, path: str, content: bytes) -> futures.Future[None]:
-        """Waits for the result, unless an earlier write has shown that the disk is stalled."""
-        job = self._thread.submit(state_dir.write_over, path, content)
-        is_stalled = self._overdue is not None and self._overdue.running()
-        if not is_stalled and futures.wait([job], WAIT_S).not_done:
-            self._overdue = job
-        return job
-
-
-WRITER = Writer()
 
 
 class StateFile:
@@ -105,7 +86,7 @@ class StateFile:
         if self._job:
             self._job.cancel()  # if it still waits for its turn
         self._content = content
-        self._job = job = WRITER.write(self.path, content)
+        self._job = job = STATE_DISK.run(lambda: state_dir.write_over(self.path, content))
         if self.failed and not had_failed:
             cause = (
                 getattr(job.exception(), "strerror", "") if job.done() else "its disk is stalled"

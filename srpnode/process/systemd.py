@@ -54,11 +54,6 @@ def stopping() -> None:
     _notify("STOPPING=1")
 
 
-def extend_timeout(seconds: float) -> None:
-    """Asks for at least this much more time to start or to stop."""
-    _notify(f"EXTEND_TIMEOUT_USEC={round(seconds * 1e6)}")
-
-
 def watchdog_s() -> float:
     """The longest time between two calls of alive(), in seconds. 0 without a watchdog."""
     if os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
@@ -73,11 +68,6 @@ def _store_name(address: str, port: int) -> str:
     return f"udp-{address}-{port}".replace(":", "_")  # systemd refuses colons
 
 
-def forget_named(name: str) -> None:
-    """Has systemd close a stored descriptor."""
-    _notify(f"FDSTOREREMOVE=1\nFDNAME={name}")
-
-
 def store(sock: socket.socket) -> None:
     """Has systemd keep a bound socket, so that its port stays open during a restart or a crash."""
     _notify(f"FDSTORE=1\nFDNAME={_store_name(*sock.getsockname()[:2])}", sock.fileno())
@@ -85,7 +75,7 @@ def store(sock: socket.socket) -> None:
 
 def forget(address: str, port: int) -> None:
     """Has systemd close the socket that was bound there."""
-    forget_named(_store_name(address, port))
+    _notify(f"FDSTOREREMOVE=1\nFDNAME={_store_name(address, port)}")
 
 
 def stored() -> list[int]:

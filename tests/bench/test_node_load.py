@@ -47,8 +47,10 @@ def test_in_separate_rooms_a_publish_reaches_the_three_other_members(built):
     assert sample.raw["answers"] + sample.raw["own_drops"] == pytest.approx(3 * COUNT, rel=0.01)
 
 
-def test_an_aged_node_starts_with_a_full_cache(built: dict[str, Path]) -> None:
-    sample, log = send(built, aged.node(cache_bytes=1_440_000, packets=1500), "publish")
+def test_an_aged_node_serves_with_a_full_archive(built: dict[str, Path], tmp_path) -> None:
+    spec = aged.node(cache_bytes=1_440_000, packets=1500)
+    spec.command(tmp_path, [1])
+    sample, _ = send(built, spec, "publish")
 
-    assert "restored 1000 cached packets" in log
+    assert (tmp_path / "state/archive.sqlite").stat().st_size > 1500 * aged.PACKET_BYTES
     assert sample.raw["answers"] + sample.raw["own_drops"] == pytest.approx(3 * COUNT, rel=0.01)

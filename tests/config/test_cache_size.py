@@ -1,4 +1,7 @@
-"""The default size of the cache follows the memory that the service really has."""
+"""The default sizes of the cache and the archive follow the service's real memory and disk."""
+
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -86,14 +89,56 @@ def test_a_configured_size_applies_as_it_is():
     assert machine.cache_bytes(Config(cache=Cache(max_bytes=70_000))) == 70_000
 
 
-def test_caches_and_budgets_fit_into_the_memory_just_above_each_step(monkeypatch):
+@pytest.mark.parametrize("on_disk", [True, False])
+def test_caches_and_budgets_fit_into_the_memory_just_above_each_step(monkeypatch, on_disk):
+    config = replace(TWO, cache=Cache(on_disk=on_disk))
+
     def find_excess_bytes(megabytes):
         write_total(machine.MEMINFO, megabytes)
         monkeypatch.setattr(machine, "memory_bytes", lambda: megabytes * MB)
         shares = machine.HTTP_SHARE, machine.GATEWAY_SHARE
-        budgets = sum(machine.budget_bytes(0, share, TWO) for share in shares)
+        budgets = sum(machine.budget_bytes(0, share, config) for share in shares)
         caches = 2 * machine.CACHE_MEMORY_FACTOR * (machine.cache_bytes(TWO) - 16 * MB)
-        return machine.RESERVED_BYTES + caches + budgets - megabytes * MB
+        archive = 0 if on_disk else machine.ARCHIVE_MEMORY_FACTOR * machine.archive_bytes(config)
+        assert not list(conditions.memory(config, megabytes * MB))
+        return machine.RESERVED_BYTES + caches + archive + budgets - megabytes * MB
 
     memories = 512, 735, 1119, 1887, 3423, 6495, 64_000
     assert [each for each in memories if find_excess_bytes(each) > 0] == []
+
+
+@pytest.mark.parametrize(
+    ("memory_mb", "disk_mb", "cache", "archive_mb"),
+    [
+        (512, 10_000, Cache(), 2500),
+        (512, 100_000, Cache(), 8192),
+        (512, 0, Cache(), 24),
+        (8192, 2000, Cache(), 768),
+        (8192, 10_000, Cache(max_bytes=2000 * MB), 3000),
+        (8192, 10_000, Cache(on_disk=False), 768),
+        (8192, 10_000, Cache(on_disk=False, disk_bytes=5000 * MB), 768),
+        (8192, 10_000, Cache(disk_bytes=5 * MB), 5),
+    ],
+)
+def test_the_archive_suits_the_machine_and_holds_at_least_a_cache(
+    tmp_path, monkeypatch, memory_mb, disk_mb, cache, archive_mb
+):
+    write_total(machine.MEMINFO, memory_mb)
+    disks = {tmp_path: SimpleNamespace(total=disk_mb * MB, free=0)}
+    monkeypatch.setattr(machine.shutil, "disk_usage", disks.get)
+    config = replace(TWO, cache=cache, state_dir=str(tmp_path / "not/yet/there"))
+
+    assert machine.archive_bytes(config) == archive_mb * MB
+
+
+def test_a_sandbox_that_cannot_read_its_memory_keeps_a_large_archive(monkeypatch):
+    monkeypatch.setattr(machine.shutil, "disk_usage", lambda _: SimpleNamespace(total=10**10))
+    assert machine.archive_bytes(TWO) == 2500 * MB
+
+
+def test_the_memory_warning_counts_an_archive_without_a_disk():
+    def count_warnings(on_disk):
+        config = replace(TWO, cache=Cache(max_bytes=100 * MB, on_disk=on_disk))
+        return len(list(conditions.memory(config, 512 * MB)))
+
+    assert (count_warnings(True), count_warnings(False)) == (0, 1)

@@ -317,6 +317,19 @@ def test_a_ttl_that_turns_the_week_off_gets_a_warning_unless_that_is_meant(load)
     assert load('cache.ttl = "1m"\ncache.retention = "off"').warnings == ()
 
 
+@pytest.mark.parametrize("value", ["5", '"5"', '"500kB"', "999_999"])
+def test_an_archive_under_a_megabyte_is_doubted_and_a_start_keeps_its_size(load, value):
+    loaded = load(f"cache.disk_bytes = {value}")
+    assert (loaded.config.cache.disk_bytes, loaded.config.cache.has_mistyped_size) == (0, True)
+    assert "under 1 MB" in loaded.doubts[0]
+
+
+@pytest.mark.parametrize(("value", "size"), [("0", 0), ('"1MB"', 10**6), ('"1.5 GiB"', 3 * 2**29)])
+def test_other_sizes_of_the_archive_apply(load, value, size):
+    loaded = load(f"cache.disk_bytes = {value}")
+    assert (loaded.config.cache.disk_bytes, loaded.doubts) == (size, ())
+
+
 def test_a_cache_retention_under_six_hours_does_not_shorten_the_week(load):
     loaded = load(f'{CHAT}cache_retention = "30"')
     assert loaded.config.application[0].cache_retention == "off"

@@ -1,15 +1,8 @@
-"""Starts a node in other surroundings, and reads its entry and its health conditions."""
+"""Starts a node in other surroundings, and reads its health conditions."""
 
 import re
 import sys
 from pathlib import Path
-
-from tests.support.wire.reference import Entry
-
-
-def first_entry(node):
-    entry = node.ask("info")[0]
-    return Entry(*(entry[key] for key in ("name", "address", "port", "probePort", "peerId")))
 
 
 def run_before_main(node, code):

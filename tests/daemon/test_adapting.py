@@ -9,8 +9,9 @@ import pytest
 
 from srpnode.daemon.node.kernel_filter import FLOOD
 from srpnode.net.binding import RECEIVE_BYTES
-from tests.daemon.surroundings import first_entry, run_before_main
+from tests.daemon.surroundings import run_before_main
 from tests.support.base.waiting import eventually
+from tests.support.servers.status import first_entry
 from tests.support.wire.raw import RawPeer
 
 pytestmark = [pytest.mark.full, pytest.mark.relay]

@@ -43,6 +43,10 @@ FAULTS = {
         'condition="limit_reached"': ("0x35 1x4", "1x40"),
         'condition="cache_full"': ("1x40", "1x40"),
     },
+    "SrpnodeArchiveFull": {
+        'condition="cache_full"': ("1x40", "1x40"),
+        'event="evicted"': ("7x40", "0+1x40"),
+    },
     "SrpnodeHistoryDown": {"srpnode_history_up{": ("1x39 0", "0x40")},
     "SrpnodeHistoryRefuses": {'event="room_full"': ("7x40", "0+1x40")},
     "SrpnodeKernelDrops": {

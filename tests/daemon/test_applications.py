@@ -11,6 +11,7 @@ from srpnode.errors import OperatorError
 from tests.support.base.waiting import eventually
 from tests.support.servers.command import srpnode
 from tests.support.servers.gateway import Outside
+from tests.support.servers.status import read_archive
 
 pytestmark = pytest.mark.full
 
@@ -21,6 +22,10 @@ CHAT = '[[application]]\nname = "chat"\n'
 
 def identity(node):
     return node.query("status")["identities"][0]
+
+
+def count_stored(node):
+    return {name: row["cache_packets"] for name, row in identity(node)["applications"].items()}
 
 
 def visit(node, cluster):
@@ -36,9 +41,7 @@ def test_the_example_serves_its_applications_and_shows_them_by_name(make_node):
     for cluster in ("srpnode chat", "test", "unlisted"):  # the ID of sensors is that of "test"
         visit(node, cluster)
     eventually(lambda: identity(node)["counters"]["drop_denied_cluster"] >= 2, "refusals")
-    usage = identity(node)["applications"]
-    cached = {name: row["cache_packets"] for name, row in usage.items()}
-    assert cached == {"chat": 1, "sensors": 1, "other": 0}
+    eventually(lambda: count_stored(node) == {"chat": 1, "sensors": 1, "other": 0}, "the usage")
     page = node.http("/metrics")[1]
     assert 'srpnode_application_peers{identity="a",application="chat"} 1\n' in page
     for command in (["status", "--all"], ["top", "-n1"]):
@@ -51,24 +54,27 @@ def test_a_reload_applies_all_of_a_change_or_nothing(node):
     visit(node, "chat")
     node.write(CHAT, 'cache_bytes = "1MB"')
     assert node.ask("reload")["applied"] == ["application"]
-    assert identity(node)["applications"]["chat"]["cache_packets"] == 1
+    eventually(lambda: count_stored(node)["chat"] == 1, "the usage")
 
-    node.write(CHAT, 'cache_bytes = "20MB"', "[cache]", 'max_bytes = "30MB"')
-    assert "restart instead" in srpnode("reload", "-c", str(node.file)).stderr
+    node.write(CHAT, 'cache_bytes = "20MB"', "[cache]", 'disk_bytes = "25MB"')
+    assert "do not fit" in srpnode("reload", "-c", str(node.file)).stderr
+    node.write(CHAT)  # a command needs a valid file to find the node
     assert identity(node)["applications"]["chat"]["cache_max_bytes"] == 1_000_000
 
     node.write()
     node.ask("reload")
-    assert (identity(node)["applications"], identity(node)["gauges"]["cache_packets"]) == ({}, 1)
+    assert (identity(node)["applications"], read_archive(node)["packets"]) == ({}, 1)
 
 
+RESERVING = CHAT + 'cache_bytes = "16MB"\n[cache]\n'
 MISTAKES = {
     "name: missing": "[[application]]\npeers = 1",
     "stands for all unnamed": '[[application]]\nname = "other"',
     "same name or cluster": CHAT + '[[application]]\nname = "b"\ncluster = "chat"',
     "either cluster or cluster_id": CHAT + f'cluster = "a"\ncluster_id = "{"ab" * 32}"',
     "64 hexadecimal": CHAT + 'cluster_id = "abc"',
-    "set cache.max_bytes to at least 16064000": CHAT + 'cache_bytes = "16MB"',
+    "set cache.disk_bytes to at least 24096000": RESERVING + 'disk_bytes = "24MB"',
+    "set cache.max_bytes to at least 16064000": RESERVING + 'on_disk = false\nmax_bytes = "16MB"',
     "at least 2000": CHAT + "bytes_per_second = 10",
     "refuses its cluster": CHAT + f'[access]\nallow_clusters = ["{"ab" * 32}"]',
     "no cluster would be served": "[access]\nonly_applications = true",
@@ -81,11 +87,3 @@ def test_a_mistake_is_refused_with_its_line(tmp_path, reason):
     (tmp_path / "a.toml").write_text(MISTAKES[reason])
     with pytest.raises(OperatorError, match=rf"a\.toml:\d+: .*{reason}"):
         load(str(tmp_path / "a.toml"))
-
-
-def test_a_very_large_cache_is_reassigned_only_by_a_restart(make_node):
-    node, cache = make_node(), '[cache]\nmax_bytes = "600MB"'
-    node.write(cache)
-    node.start()
-    node.write(cache, CHAT)
-    assert "too large" in srpnode("reload", "-c", str(node.file)).stderr

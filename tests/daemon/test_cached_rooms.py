@@ -1,14 +1,14 @@
-"""An operator finds the room that fills the cache, and purges a room without history."""
+"""An operator finds the room that fills the archive, and purges a room without history."""
 
 import os
+import re
 from contextlib import closing
 
 import pytest
 
-from srpnode.daemon.health import cache
-from tests.daemon.surroundings import first_entry
 from tests.support.base.waiting import eventually
 from tests.support.servers.command import srpnode
+from tests.support.servers.status import count_on_disk, first_entry, read_archive
 from tests.support.wire import datagram
 from tests.support.wire.raw import RawPeer
 
@@ -20,7 +20,7 @@ LOBBY, OFFICE = bytes(range(2, 34)), bytes(range(3, 35))
 def node(make_node):
     node = make_node()
     chat = "[[application]]", 'name = "chat"', f'cluster_id = "{CHAT.hex()}"'
-    node.write("[cache]", 'max_bytes = "70kB"', *chat, top="private_network = true")
+    node.write("[cache]", 'disk_bytes = "1MB"', *chat, top="private_network = true")
     node.start()
     return node
 
@@ -41,7 +41,7 @@ def read_inserted(node):
 
 
 def count_saved(node, text):
-    return sum(path.read_bytes().count(text) for path in node.directory.glob("state/*.cache"))
+    return count_on_disk(node.directory / "state", text)
 
 
 def purge(node, *words):
@@ -53,7 +53,7 @@ def test_a_relay_without_history_purges_a_room_or_an_application(node):
     publish(node, CHAT, LOBBY, [b"the password"])
     publish(node, CHAT, OFFICE, [b"a greeting"])
     publish(node, GAME, LOBBY, [b"a move", b"a move"])
-    eventually(lambda: count_saved(node, b"a move") == 4, "the packets on the disk")
+    eventually(lambda: read_archive(node)["packets"] == 4, "the packets on the disk")
 
     of_room = purge(node, "chat", "--room", LOBBY.hex())
     of_cluster = purge(node, GAME.hex())
@@ -61,18 +61,19 @@ def test_a_relay_without_history_purges_a_room_or_an_application(node):
     assert "purged 1 packet in" in of_room.stdout
     assert "devices keep their copies" in of_room.stdout
     assert "purged 2 packets in" in of_cluster.stdout
-    left = [b"the password", b"a move", b"a greeting"]
-    eventually(lambda: [count_saved(node, text) for text in left] == [0, 0, 2], "the files")
+    purged = b"the password", b"a move"
+    eventually(lambda: not any(count_saved(node, text) for text in purged), "the files")
+    assert count_saved(node, b"a greeting")
     assert "has no packet of that room" in purge(node, "chat", "--room", GAME.hex()).stderr
     assert "64 digits" in purge(node, "game").stderr
 
 
 @pytest.mark.full
-def test_status_and_the_warning_name_the_room_that_fills_the_cache(node):
+def test_status_and_the_warning_name_the_room_that_fills_the_archive(node):
     publish(node, GAME, LOBBY, [b"a move"])
 
-    for _ in range(4):
-        publish(node, CHAT, OFFICE, [bytes(1000)] * 20)
+    for _ in range(10):
+        publish(node, CHAT, OFFICE, [bytes(1000)] * 100)
 
     def find_warning():
         return [each for each in node.ask("status")["conditions"] if each["name"] == "cache_full"]
@@ -81,17 +82,10 @@ def test_status_and_the_warning_name_the_room_that_fills_the_cache(node):
     (warning,) = find_warning()
     name = f"room {OFFICE.hex()[:16]} of chat takes most"
     assert name in warning["text"]
+    assert "evicts events after" in warning["text"]
+    assert re.search(r"srpnode_cache_eviction_age_seconds{.*} [1-9]", node.http("/metrics")[1])
+    assert node.http("/readyz?strict")[0] == 200
     assert "a ttl" in warning["remedy"]
-    assert f"cache {name}" in " ".join(srpnode("status", "-c", str(node.file)).stdout.split())
-
-
-@pytest.mark.parametrize("change", [{"has_ttl": True}, {"has_large_events": True}, {"bytes": 10}])
-def test_a_ttl_is_not_advised_where_it_would_not_help(change):
-    ids = {"application": "", "cluster": GAME.hex(), "room": LOBBY.hex()}
-    room = {**ids, "bytes": 900, "has_ttl": False, "has_large_events": False, **change}
-    status = {"identities": [{"gauges": {"cache_bytes": 1000}, "largest_room": room}]}
-
-    ((_, text, remedy),) = cache.report_evictions(status, "")
-
-    assert f"of cluster {GAME.hex()[:16]} takes most" in text
-    assert "ttl" not in remedy
+    assert re.search(
+        rf"archive .* of 1.0 MB.*\n +{name}", srpnode("status", "-c", str(node.file)).stdout
+    )

@@ -13,9 +13,9 @@ from collections.abc import Callable
 import pytest
 
 from srpnode.core import codec
-from tests.daemon.surroundings import first_entry
 from tests.support.servers.command import EXECUTABLE, srpnode
 from tests.support.servers.node import DEADLINE_S, Node
+from tests.support.servers.status import first_entry
 from tests.support.wire import datagram
 from tests.support.wire.raw import Arrival, RawPeer
 from tests.support.wire.reference import Entry
@@ -68,11 +68,10 @@ def test_stops_cleanly(node: Node, number: signal.Signals) -> None:
     assert node.end(number) == 0
     assert number.name in node.lines[-1]
     assert not (node.directory / "control.sock").exists()
-    assert sorted(os.listdir(node.directory / "state")) == [
-        "a.cache",
+    names = sorted(os.listdir(node.directory / "state"))
+    assert [name for name in names if not name.startswith("archive")] == [
         "a.key",
         "a.peers",
-        "b.cache",
         "b.key",
         "b.peers",
         "lock",

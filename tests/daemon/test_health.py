@@ -3,6 +3,8 @@
 import json
 import re
 import socket
+from contextlib import closing
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -14,6 +16,7 @@ from srpnode.daemon.health.conditions import KINDS, Health, Signs, fails_readine
 from tests.daemon.surroundings import active
 from tests.support.base.waiting import eventually
 from tests.support.servers.command import srpnode
+from tests.support.servers.status import first_entry
 from tests.support.wire import used
 
 pytestmark = pytest.mark.full
@@ -56,18 +59,18 @@ def test_what_an_upgrade_does_not_change_does_not_stop_it(name):
 
 
 @pytest.mark.relay
-def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
+def test_evictions_from_the_cache_in_memory_are_no_full_archive(make_node):
     node = make_node()
     node.write("[cache]", 'max_bytes = "70kB"', top='advertise = "203.0.113.9"')
-    packets = used.foreign_packets(["chat"], 200)
-    node.start(through=used.restoring(node.directory / "cache", packets))
+    node.start()
 
-    eventually(lambda: active(node) == {"cache_full"}, "the condition")
+    with closing(
+        used.Traffic(replace(first_entry(node), address="127.0.0.1"), "127.0.0.1")
+    ) as traffic:
+        traffic.publish(used.foreign_packets(["chat"], 200))
 
-    assert node.http("/readyz?strict")[0] == 200
-    assert "packets are evicted after " in node.ask("status")["conditions"][0]["text"]
-    ages_s = re.findall(r"srpnode_cache_eviction_age_seconds{.*} (\d+)", node.http("/metrics")[1])
-    assert max(map(int, ages_s)) > 0
+    eventually(lambda: node.query("status")["identities"][0]["counters"]["cache_ejected"], "them")
+    assert "cache_full" not in active(node)
 
 
 @pytest.mark.relay
@@ -121,19 +124,18 @@ def remedies(node):
     return {each["name"]: each["remedy"] for each in node.query("status")["conditions"]}
 
 
-@pytest.mark.parametrize(("running", "wanted"), [("16MB", "60MB"), ("600MB", "600MB")])
-def test_an_edit_that_only_a_restart_can_apply_says_so(running, wanted, make_node):
+def test_an_edit_that_only_a_restart_can_apply_says_so(make_node):
     node = make_node()
-    node.write("[cache]", f'max_bytes = "{running}"')
+    node.write("[cache]", "on_disk = false", 'max_bytes = "16MB"')
     node.start()
     chat = "[[application]]", 'name = "chat"', 'cache_bytes = "50MB"'
 
-    node.write("[cache]", f'max_bytes = "{wanted}"', *chat)
+    node.write("[cache]", "on_disk = false", 'max_bytes = "60MB"', *chat)
     assert remedies(node)["reload_pending"].endswith("systemctl restart srpnode")
     assert srpnode("reload", "-c", str(node.file)).returncode == 1
     assert remedies(node)["reload_failed"].endswith("systemctl restart srpnode")
 
-    node.write("[cache]", f'max_bytes = "{wanted}"', *chat, "mistake = 1")
+    node.write("[cache]", "on_disk = false", 'max_bytes = "60MB"', *chat, "mistake = 1")
     assert "fix it before any restart" in node.http("/readyz")[1]
 
 

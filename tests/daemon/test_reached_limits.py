@@ -14,6 +14,7 @@ RELAY = {"identities": [], "uptime": 1000, "web": None, "http": None}
 NOT_NAMED = {
     "It is no limit.": "history.replicas http.servers limits.volume_warn_percent",
     "history_full reports it.": "application.history_bytes application.history_room_bytes",
+    "cache_full reports it.": "cache.disk_bytes application.cache_bytes",
     "The writer gets an error.": "application.history_source_bytes",
     "A healthy node reaches it, and refuses nobody.": (
         "cache.ttl cache.retention limits.gate_entries limits.saved_peers limits.introductions "
@@ -102,7 +103,7 @@ def test_the_advice_on_bandwidth_keeps_the_limit_of_a_slow_line():
     assert "keep that setting if it protects a slow line" in advise({"drop_bandwidth": 1})
 
 
-@pytest.mark.parametrize("counter", sorted(SETTINGS.keys() - {"cache_ejected"}))
+@pytest.mark.parametrize("counter", sorted(SETTINGS))
 def test_the_advice_mentions_a_restart_exactly_if_the_key_needs_one(counter):
     needs_restart = any(
         find_key(name).restart for name in re.findall(r"\w+\.\w+", SETTINGS[counter])

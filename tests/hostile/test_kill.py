@@ -104,7 +104,7 @@ def test_killed_while_serving_reloading_and_stopping(node: Node) -> None:
         node.start()
         assert node.ask("info") == entries
     node.ping()
-    assert node.end() == 0  # a running node rewrites its cache
+    assert node.end() == 0
     assert not [
         path
         for path in Path(node.directory, "state").iterdir()

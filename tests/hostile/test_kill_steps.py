@@ -98,7 +98,8 @@ def test_each_step_of_the_first_start() -> None:
             killed.serves()
             assert killed.node.end() == 0
             left = {path.name for path in (killed.node.directory / "state").iterdir()}
-            own = {f"{name}.{kind}" for name in "ab" for kind in ("cache", "key", "peers")}
+            left = {name for name in left if not name.startswith("archive")}
+            own = {f"{name}.{kind}" for name in "ab" for kind in ("key", "peers")}
             assert left == own | {"lock", "volume.json"}, (steps, left)
         finally:
             killed.node.close()

@@ -202,9 +202,14 @@ def journal_of(machine):
     return machine.run("journalctl", "-u", "srpnode", "--no-pager", "--output=cat").stdout
 
 
-def cached_packets(machine):
-    status = json.loads(machine.run("srpnode", "status", "--json").stdout)
-    return [identity["gauges"]["cache_packets"] for identity in status["identities"]]
+def stored_packets(machine):
+    """Those of the archive, which opens a moment after the start."""
+
+    def read_archive():
+        archive = json.loads(machine.run("srpnode", "status", "--json").stdout)["archive"]
+        return archive["is_open"] and not archive["is_importing"] and archive
+
+    return eventually(read_archive, "the open archive", nap_s=0.2)["packets"]
 
 
 def publish_event(machine, text):

@@ -1,4 +1,4 @@
-"""The installed node keeps its cache through a reboot, and sizes it for its container."""
+"""The installed node keeps its events through a reboot, and sizes its cache for its container."""
 
 import subprocess
 
@@ -27,6 +27,10 @@ def test_an_event_waits_through_a_reboot_for_a_program_that_opens_a_day_later(tm
     with booted(MAIN) as machine:
         server.install(machine, server.package())
         visit(machine, overnight.EMIT, "confirmed", tmp_path / "sender")
+
+        archive = server.status_of(machine)["archive"]  # the sandbox allows all that SQLite needs
+        assert (archive["is_on_disk"], archive["failure"]) == (True, "")
+        assert machine.path("/var/lib/srpnode/archive.spare").stat().st_blocks
 
         overnight.reboot_a_day_later(machine)
 

@@ -14,7 +14,6 @@ from tests.packaging.server import (
     UNITS,
     UNLIMITED,
     Pinging,
-    cached_packets,
     conditions_of,
     configure,
     install,
@@ -23,6 +22,7 @@ from tests.packaging.server import (
     process_ids,
     publish_event,
     show,
+    stored_packets,
     systemctl,
     wait_active,
     wait_logged,
@@ -37,14 +37,14 @@ PAUSE_S = 30
 
 def test_all_three_continue_after_a_pause_of_half_a_minute(machine):
     publish_event(machine, "before the pause")
-    before, packets = process_ids(machine), sum(cached_packets(machine))
+    before, packets = process_ids(machine), stored_packets(machine)
 
     machine.pause(PAUSE_S)
 
     wait_logged(machine, "the node was paused")
     eventually(lambda: conditions_of(machine).keys() == {"private_address"}, "health", nap_s=1)
     assert process_ids(machine) == before
-    assert sum(cached_packets(machine)) >= packets > 0
+    assert stored_packets(machine) >= packets > 0
 
 
 def test_the_watchdog_revives_a_node_that_stands_still(machine):
@@ -139,9 +139,9 @@ def test_a_part_that_cannot_start_has_a_reason_and_is_retried_after_a_pause(mach
 
 
 @pytest.mark.parametrize("fault", ["configuration", pytest.param("set-up", marks=pytest.mark.long)])
-def test_a_node_that_cannot_start_is_retried_after_a_pause_and_keeps_its_cache(machine, fault):
+def test_a_node_that_cannot_start_is_retried_after_a_pause_and_keeps_its_events(machine, fault):
     publish_event(machine, "before the restart")
-    packets, before = sum(cached_packets(machine)), process_ids(machine)
+    packets, before = stored_packets(machine), process_ids(machine)
     if fault == "configuration":
         configure(machine, "[unclosed")
     else:
@@ -155,7 +155,7 @@ def test_a_node_that_cannot_start_is_retried_after_a_pause_and_keeps_its_cache(m
     override(machine, "srpnode")
     wait_active(machine)
     assert not set(process_ids(machine)) & {0, *before}
-    assert sum(cached_packets(machine)) >= packets > 0
+    assert stored_packets(machine) >= packets > 0
 
 
 @pytest.mark.long

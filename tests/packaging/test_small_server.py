@@ -15,6 +15,7 @@ from tests.packaging import server, small_server
 from tests.packaging.booting import booted
 from tests.packaging.machine import ROOT
 from tests.packaging.small_server import CLONE, ONE_CORE, read_commands
+from tests.support.base.waiting import eventually
 from tests.support.clients.manual import blocks
 from tests.support.wire import datagram, used
 from tests.support.wire.raw import RawPeer
@@ -64,7 +65,7 @@ def publish(member, entries, room):
 
 
 def fill_cache(machine, entries):
-    """Publishes more than the example's cache holds. Returns the ID of the last packet."""
+    """Publishes more than the example's reservation holds. Returns the ID of the last packet."""
     for number in range(MEMBERS):
         with closing(RawPeer(f"127.50.{number}.1", make_socket=machine.make_socket)) as member:
             for entry in entries:
@@ -108,20 +109,21 @@ def test_the_remaining_commands_work(machine):
     assert "URL" not in type_in(machine, "srpnode status")
 
 
-def test_the_full_cache_of_the_example_survives_a_restart_and_an_upgrade(machine):
+def test_the_full_reservation_of_the_example_survives_a_restart_and_an_upgrade(machine):
     (example,) = blocks("docs/server/retention.md", "toml")
     with machine.path(server.CONF).open("a") as settings:
         settings.write(example)
-    assert "memory" not in type_in(machine, "srpnode check && systemctl restart srpnode")
+    assert "memory" not in type_in(machine, "srpnode check && srpnode reload")
     entries = list_entries(machine)
     packet_id = fill_cache(machine, entries)
-    assert "cache_full" in server.conditions_of(machine)
-    cached = server.cached_packets(machine)
+    eventually(lambda: "cache_full" in server.conditions_of(machine), "the condition", nap_s=1)
+    type_in(machine, "systemctl restart srpnode")  # the stop saves the last packets
+    stored = server.stored_packets(machine)
 
     for command in ("systemctl restart srpnode", "apt reinstall ./dist/srpnode_*.deb"):
         before = server.wait_active(machine)
         type_in(machine, command)
         server.wait_active(machine, other_than=before)
-        assert server.cached_packets(machine) == cached, command
+        assert server.stored_packets(machine) == stored, command
 
     assert [codec.sha256(fetch(machine, entry, packet_id)) for entry in entries] == [packet_id] * 2

@@ -25,6 +25,7 @@ from tests.packaging.server import (
     show,
     started_at_boot,
     status_of,
+    stored_packets,
     systemctl,
     wait_active,
 )
@@ -72,8 +73,9 @@ def test_an_upgrade_keeps_edited_files_and_all_state(debian, tmp_path):
             machine.run("systemctl", "disable", "--now", "srpnode-web")
 
         printed = upgrade(machine)
-        assert "memfd:cache" not in machine.run("ls", "-l", "/proc/1/fd", check=False).stdout
-        systemctl(machine, "restart", "srpnode")  # by now, only the file has the cache
+        assert stored_packets(machine) > 0
+        assert not list(machine.path("/var/lib/srpnode").glob("*.cache"))
+        systemctl(machine, "restart", "srpnode")  # by now, only the archive has the event
 
         assert 'hosts = ["node.example.org"]' in printed
         assert (conf.read_text(), profile.read_text()) == (edited, own_profile)

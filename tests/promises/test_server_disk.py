@@ -11,7 +11,8 @@ from srpnode.core.logwire import LogError
 from tests.promises.scene import DEADLINE, Room, Server, connect
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, eventually
-from tests.support.wire import datagram, summaries, used
+from tests.support.servers.status import first_entry, read_archive
+from tests.support.wire import datagram, summaries
 from tests.support.wire.datagram import Packet
 from tests.support.wire.raw import RawPeer
 
@@ -135,7 +136,7 @@ def test_a_packet_that_an_outbox_may_drop_survives_a_power_failure(server, disk)
     digits = packet_id.hex()
     buckets = [bytes(20) if f"{digit:x}" == digits[11] else None for digit in range(16)]
     question = Packet(datagram.SYNC, message=summaries.encode(digits[:11], bytes(20), buckets))
-    entry = used.read_entry(server.node.query("info")[0])
+    entry = first_entry(server.node)
 
     def is_confirmed():
         sender.send(question, entry)
@@ -150,5 +151,9 @@ def test_a_packet_that_an_outbox_may_drop_survives_a_power_failure(server, disk)
         disk.after_power_failure(server.state, rebooted.state)
 
     with rebooted:
-        assert packet_id in (rebooted.state / "a.cache").read_bytes()
-        assert rebooted.node.query("status")["identities"][0]["gauges"]["cache_packets"] >= 1
+        assert read_archive(rebooted.node)["packets"] >= 1
+        entry = first_entry(rebooted.node)
+        with closing(RawPeer("127.0.0.1")) as reader:
+            reader.connect(entry)
+            reader.query(packet_id, entry)
+            reader.wait(lambda each: each.packet.message == b"news", "the packet")

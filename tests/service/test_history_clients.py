@@ -68,7 +68,7 @@ def test_the_operator_sees_a_client_without_a_peer(site, monkeypatch):
         assert "1 history client" in top
         assert re.search(r"\nchat +history +1 +0 B of 2.0 GB +[1-9]\d* B +[1-9]\d* B", top), top
         everything = output_of(site, "status", "--all")  # scripts read the rows of the identities
-        assert re.search(r"\napplication +at +peers +cache .*\nchat +a +0 +0 B ", everything)
+        assert re.search(r"\napplication +at +peers +stored .*\nchat +a +0 +0 B ", everything)
         assert re.search(r"\nchat +history +1 ", everything)
         row = output_of(site, "peers").splitlines()[-1]
         shown = r"127.0.0.1 +chat +[\d.]+ k?B of 200.0 MB +(1 h|5\d min.*) +node:sensor +\w{16}"

@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: the process {{ $labels.process }} on {{ $labels.instance }} restarts repeatedly
           description: "journalctl -u 'srpnode*' shows why, with a report of each crash"
-      # The cache of a busy node is always full.
+      # cache_full lasts for days after its remedy, so the next alert looks at the evictions.
       - alert: SrpnodeDegraded
         expr: srpnode_condition{severity="warning", condition!="cache_full"} > 0
         for: 15m
@@ -31,6 +31,15 @@ groups:
         annotations:
           summary: srpnode on {{ $labels.instance }} needs attention ({{ $labels.condition }})
           description: "srpnode status shows the cause and the remedy"
+      - alert: SrpnodeArchiveFull
+        expr: |
+          srpnode_condition{condition="cache_full"} > 0
+          and on (instance) increase(srpnode_archive_events_total{event="evicted"}[1h]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: srpnode on {{ $labels.instance }} evicts events long before their retention ends
+          description: "srpnode status names the largest room; give it a ttl, or raise cache.disk_bytes"
       # Packet counters would not do: the identities of a node ping each other.
       # The counters notice clients that come and go between two scrapes. Clients of join() may use
       # history alone, which excuses an identity unless peers reach another one.

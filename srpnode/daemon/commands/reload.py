@@ -18,6 +18,7 @@ from srpnode.daemon.commands import cut_links
 from srpnode.daemon.health.collector import Collector
 from srpnode.daemon.health.history import Found
 from srpnode.daemon.health.pending_config import Edits
+from srpnode.daemon.node import archive_settings
 from srpnode.daemon.node.addresses import Addresses
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.listing_file import ListingFile
@@ -95,9 +96,12 @@ class Reloader:
         for warning in loaded.warnings:
             self.log.write(journal.CONFIGURATION, warning)
         changed = configuration.take_over(config, loaded.config)
+        if excess := archive_settings.find_excess(config):
+            raise OperatorError(f"application.cache_bytes: {excess}")
         settings = issuers.load_access_settings(config)
         before = self.identities.access_settings
         self.identities.apply_policy(config, settings)
+        self.identities.keeper.configure(config)
         has_new_issuers = settings.issuers != before.issuers and not changed
         if has_new_issuers or settings.secrets != before.secrets:
             changed.append("secrets")

@@ -15,6 +15,7 @@ from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
 from srpnode.daemon.health import assessment, conditions, sandbox
+from srpnode.daemon.node import archive_settings
 from srpnode.daemon.state import blocks, identity, issuers, server_files
 from srpnode.errors import OperatorError
 from srpnode.process import gateway, machine, own_names, service, state_dir
@@ -30,6 +31,7 @@ def find_problems(loaded: Loaded) -> list[str]:
         *names,
         *_foreign_addresses(config),
         *_unusable_state(config),
+        *_excess_reservations(config),
         *issuers.find_problems(config),
         *sandbox.find_problems(loaded),
     ]
@@ -109,6 +111,11 @@ def _unusable_state(config: Config) -> Iterator[str]:
         blocks.merge(effective_access(config), _saved_blocks(config.state_dir), bool(config.issuer))
     except OperatorError as error:
         yield str(error)
+
+
+def _excess_reservations(config: Config) -> Iterator[str]:
+    if excess := archive_settings.find_excess(config):
+        yield f"application.cache_bytes: {excess}"
 
 
 def _saved_blocks(directory: str) -> list[str]:

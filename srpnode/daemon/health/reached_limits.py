@@ -2,7 +2,7 @@
 
 from srpnode.config.load import all_keys
 from srpnode.config.schema import Config
-from srpnode.daemon.health import cache, conntrack
+from srpnode.daemon.health import conntrack
 from srpnode.daemon.health.history import Found
 from srpnode.daemon.status import Facts
 
@@ -18,7 +18,7 @@ SETTINGS = {
     "drop_peers_prefix": "limits.peers_per_prefix",
     "cluster_table_full": "limits.peers",
     "member_table_full": "limits.peers",
-    "cache_ejected": "cache.max_bytes or application.cache_bytes",
+    "cache_dropped": "cache.max_bytes",
     "members_postponed": "limits.introductions_per_minute",
     "drop_rate_endpoint": (
         "limits.replicated_per_minute, limits.introducer_per_minute or limits.control_per_minute"
@@ -54,6 +54,10 @@ RESTART_REMEDY = "raise that setting and restart, unless the traffic is unwanted
 MEMORY_REMEDY = "raise that setting if the machine has free memory, and restart"
 # Where merely raising the setting can miss the cause, or do harm.
 REMEDIES = {
+    "cache_dropped": (
+        "events came faster than the archive could save them; unless the traffic is unwanted, "
+        "use a faster disk, or raise that setting and restart"
+    ),
     "drop_address_limit": "add any proxy to http.trusted_proxies; otherwise raise that setting",
     "drop_rate_endpoint": (
         "unless the traffic is unwanted, raise replicated_per_minute for publishes, joins and "
@@ -89,10 +93,7 @@ class Ceilings:
         self._overflows = conntrack.Overflows()
 
     def observe(self, status: Facts) -> Found:
-        """A condition for each limit that was reached lately.
-
-        A busy node evicts all the time. Under the same name, that would hide the other limits.
-        """
+        """A condition for each limit that was reached lately."""
         for counter, setting in SETTINGS.items():
             total = sum(item["counters"].get(counter, 0) for item in status["identities"])
             if web := status["web"]:
@@ -101,9 +102,7 @@ class Ceilings:
                 total += http["counters"].get(counter, 0)
             if self._note(counter, total, status["uptime"]):
                 text = f"{setting} was reached ({counter})"
-                if counter == "cache_ejected":
-                    yield from cache.report_evictions(status, text)
-                elif counter in REMEDIES:
+                if counter in REMEDIES:
                     yield "limit_reached", text, REMEDIES[counter]
                 elif FIXED_AT_START.intersection(setting.split()):
                     yield "limit_reached", text, RESTART_REMEDY

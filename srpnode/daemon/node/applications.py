@@ -8,7 +8,7 @@ from srpnode.daemon.status import Usage
 
 # Setting and Usage of core/access/applications.pxd.
 SETTING = struct.Struct("32s4Q")
-USAGE = struct.Struct("6Q")
+USAGE = struct.Struct("4Q")
 
 
 def pack_settings(applications: list[Application]) -> bytes:
@@ -31,19 +31,22 @@ def usage_bytes(applications: list[Application]) -> int:
 
 
 def unpack_usage(applications: list[Application], data: bytes) -> dict[str, Usage]:
-    """Returns usage and limits by name, with "other" last. A limit of 0 means none."""
+    """Returns usage and limits by name, with "other" last. A limit of 0 means none.
+
+    The core does not know what the archive has, so archive_status.py adds that.
+    """
     other, *named = USAGE.iter_unpack(data)
     rows = zip([*applications, Application(OTHER)], [*named, other], strict=True)
     return {
         application.name: Usage(
             peers=peers,
-            cache_packets=cache_packets,
-            cache_bytes=cache_bytes,
+            cache_packets=0,
+            cache_bytes=0,
             in_bytes=in_bytes,
             out_bytes=out_bytes,
             dropped=dropped,
             max_peers=application.peers,
             cache_max_bytes=application.cache_bytes,
         )
-        for application, (peers, cache_packets, cache_bytes, in_bytes, out_bytes, dropped) in rows
+        for application, (peers, in_bytes, out_bytes, dropped) in rows
     }

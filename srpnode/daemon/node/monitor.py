@@ -28,7 +28,6 @@ REPEAT_SHARED_ID_S = 600.0
 EVENTS: dict[str, tuple[Kind, str]] = {
     "validated": (journal.PEER, "validated its address"),
     "connected": (journal.PEER, "connected"),
-    "synced": (journal.PEER, "has sent its cache"),
     "gone": (journal.PEER, "timed out"),
     "name_moved": (journal.PEER, "moved to a new address"),
     "name_taken": (journal.CLAIM, "claims the peerId of another live peer"),

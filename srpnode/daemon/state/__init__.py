@@ -1,1 +1,1 @@
-"""What the node keeps over a restart: keys, blocks, known peers, traffic and caches."""
+"""What the node keeps over a restart: keys, blocks, known peers and traffic."""

@@ -9,9 +9,12 @@ from collections.abc import Iterable
 
 from srpnode import disk
 from srpnode.config.load import Loaded
+from srpnode.process.disk_thread import DiskThread
 
 # A read-only file system has nothing to write, and a folder may be searchable but not readable.
 HARMLESS = (errno.EROFS, errno.EACCES)
+CONFIGURATION_DISK = DiskThread("configuration")  # often not the disk of state_dir
+STALLED = "the configuration may not survive a power failure, because its disk is stalled"
 
 
 def sync(loaded: Loaded, secret_files: Iterable[str] = ()) -> list[str]:
@@ -22,8 +25,13 @@ def sync(loaded: Loaded, secret_files: Iterable[str] = ()) -> list[str]:
     stored = [path for path in paths if os.path.isfile(path) or os.path.isdir(path)]  # no pipes
     targets = [os.path.realpath(path) for path in stored]
     folders = [os.path.dirname(os.path.abspath(path)) for path in (*stored, *targets)]
+    job = CONFIGURATION_DISK.run(lambda: _sync_each(dict.fromkeys(targets + folders)))
+    return job.result() if job.done() else [STALLED]
+
+
+def _sync_each(paths: Iterable[str]) -> list[str]:
     warnings = []
-    for path in dict.fromkeys(targets + folders):
+    for path in paths:
         try:
             disk.sync(path)
         except OSError as error:

@@ -31,7 +31,7 @@ def net(shared_net: Net) -> Net:
 @pytest.fixture(scope="module")
 def node(shared_net: Net) -> Iterator[Introducer]:
     """A used node that the tests of a module share; each test has its own cluster."""
-    settings = Settings(replicated_per_minute=1_000_000, cached=used.full_cache())
+    settings = Settings(replicated_per_minute=1_000_000, prepare=used.fill)
     with (
         closing(sut.start(shared_net.node(0), shared_net.pinger, settings)) as started,
         closing(used.Traffic(started.entries[0], used.PUBLISHER)) as started.traffic,

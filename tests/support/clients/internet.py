@@ -68,8 +68,8 @@ class Server:
         )
         self._processes: list[subprocess.Popen[bytes]] = []
         self.entries: list[PageEntry] = []
-        self._restoring = used.restoring(self._directory / "cache", used.full_cache(CLUSTER))
-        self._commands = [(self._restoring, "run"), ([], "web")]
+        used.fill(self._directory / "state", CLUSTER)
+        self._commands = ["run", "web"]
         self._traffic = None
         self.start()
 
@@ -79,12 +79,12 @@ class Server:
         with (self._directory / "log").open("ab") as log:
             self._processes = [
                 subprocess.Popen(
-                    self.namespace.enter([*first, executable(), command, "-c", str(self._config)]),
+                    self.namespace.enter([executable(), command, "-c", str(self._config)]),
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
                 )
-                for first, command in self._commands
+                for command in self._commands
             ]
         eventually(self._has_gateway, "node and gateway")
         local = used.read_entry({**self.entries[0], "address": "127.0.0.1"})
@@ -120,7 +120,7 @@ class Server:
     def serve_http(self) -> None:
         """Restarts with the HTTP service, on its default port of loopback."""
         self.kill()
-        self._commands.append(([], "http"))
+        self._commands.append("http")
         self.start()
 
     def hide(self, address: str, settings: str) -> None:

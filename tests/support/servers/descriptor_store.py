@@ -59,9 +59,6 @@ class DescriptorStore(ExitStack):
                 self._barriers.put(dict(self._stored))
             elif text.startswith(b"FDSTOREREMOVE=1") and name in self._stored:
                 os.close(self._stored.pop(name))
-            elif descriptors and name.startswith("cache-"):
-                assert name not in self._stored, "systemd would keep both"
-                self._stored[name] = descriptors[0]
             elif descriptors and self._keeps_sockets and name not in self._stored:
                 self._stored[name] = descriptors[0]
             elif descriptors:

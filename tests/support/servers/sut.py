@@ -40,7 +40,7 @@ class Settings:
     peers: tuple[Entry, ...] = ()
     limits: tuple[str, ...] = ()  # lines of [limits]
     access: tuple[str, ...] = ()  # lines of [access]
-    cached: Iterable[bytes] = ()  # packets that each start restores
+    prepare: Callable[[Path], None] | None = None  # writes the archive in state_dir at each start
 
 
 class Introducer(Protocol):
@@ -106,8 +106,6 @@ class SrpNode:
         self.entries: list[Entry] = []
         # Should the test run be killed, the node goes with it.
         self._launcher = ["setpriv", "--pdeathsig", "TERM"]
-        if settings.cached:
-            self._launcher += used.restoring(self._directory / "cache", settings.cached)
         try:
             self._start()
         except BaseException:
@@ -166,8 +164,10 @@ class SrpNode:
 
     def _start(self) -> None:
         self._write_config()
-        for path in self._directory.glob("state/*.cache"):  # the reference remembers nothing either
+        for path in self._directory.glob("state/archive*"):  # the reference remembers nothing
             path.unlink()
+        if self._settings.prepare:
+            self._settings.prepare(self._directory / "state")
         with self._log.open("ab") as log:
             process = self._process = subprocess.Popen(
                 [*self._launcher, *self.command(), "run", "-c", str(self._config)],
@@ -194,6 +194,7 @@ class SrpNode:
         assert [(e.address, e.port, e.probe_port) for e in self.entries] == [
             (e.address, e.port, e.probe_port) for e in probes
         ], "info must name the configured endpoints"
+        used.await_caches(self.status)
 
     def _stop(self) -> None:
         process = self._process

@@ -1,19 +1,27 @@
 """Makes a node look used: a full cache, many rooms and applications, and background traffic."""
 
+import atexit
 import contextlib
 import functools
 import itertools
 import random
+import shutil
 import socket
-import struct
-import sys
+import tempfile
 import threading
 import time
-import zlib
 from hashlib import sha256
 from pathlib import Path
+from unittest import mock
 
+from srpnode.archive.settings import Settings
+
+from srpnode.archive import space
+from srpnode.archive.archive import Archive
+from srpnode.archive.cores import Arrival
 from srpnode.core import codec
+from srpnode.net.clock import now_ns
+from tests.support.base.waiting import eventually
 from tests.support.wire.raw import RawPeer
 from tests.support.wire.reference import Entry
 
@@ -24,12 +32,10 @@ FULL_PACKETS = 20_000  # more than such a cache holds
 PAYLOAD_BYTES = (312, 1024)
 EVENTS_PER_SECOND = 3
 PUBLISHER = "127.250.0.1"  # in a /24 that no test uses
-HANDOVER_HEADER = b"srpnode-cache\x01"
-RECORDS_PER_CHUNK = 100
-KEPT_S = 3600
+BATCH_PACKETS = 4096
+RETENTION_MAX_S = 31 * 86_400
 
-# A node gets a saved cache from systemd, through a package that `make test` does not install.
-# There it starts empty, and has only the background traffic.
+# To save CPU time, a node of `make test` starts empty, and has only the background traffic.
 fills_cache = True
 
 
@@ -51,26 +57,59 @@ def foreign_packets(clusters, count, rooms=ROOMS, seed=0):
         yield codec.encode(codec.PUBLISH, message=message, **place, **common)
 
 
+def store(state_dir, packets, age_s=0, payers=(0,)):
+    """Adds packets of this age to the archive of a node that does not run.
+
+    payers: the addresses, as numbers, that the packets are charged to in turn. 0 is unknown.
+    """
+    Path(state_dir).mkdir(mode=0o700, exist_ok=True)
+    settings = Settings(max_bytes=10**13, retention_s=RETENTION_MAX_S)
+    archive = Archive(Path(state_dir), settings, [_ask_idle_core], _read_clocks_ms, 0)
+    arrivals = map(Arrival, itertools.repeat(age_s), itertools.cycle(payers), packets)
+    # It needs no spare file, and the node makes its own.
+    with mock.patch.object(space.Space, "_provide_spare", return_value=True):
+        while batch := list(itertools.islice(arrivals, BATCH_PACKETS)):
+            archive.submit(lambda opened, batch=batch: opened.add(batch, opened.clock.now_s()))
+            archive.write()
+            assert not archive.report().failure, archive.report().failure
+        archive.finish()
+
+
+def _ask_idle_core(_command, data):
+    return 0, data
+
+
+def _read_clocks_ms():
+    return time.time_ns() // 1_000_000, now_ns() // 1_000_000
+
+
+def fill(state_dir, *clusters):
+    """Stores more current packets than a node's cache holds, unless it has an archive already."""
+    if fills_cache and not any(Path(state_dir).glob("archive*")):
+        Path(state_dir).mkdir(mode=0o700, exist_ok=True)
+        for path in Path(_make_full_archive(clusters).name).iterdir():
+            shutil.copy(path, state_dir)
+
+
 @functools.lru_cache(maxsize=2)
-def full_cache(*clusters, rooms=ROOMS):
+def _make_full_archive(clusters):
     """The same packets each time, so that federated nodes have little to synchronise."""
-    if not fills_cache:
-        return ()
-    return tuple(foreign_packets([*clusters, *OTHER_APPLICATIONS], FULL_PACKETS, rooms))
+    folder = tempfile.TemporaryDirectory(prefix="srpnode-used-")
+    atexit.register(folder.cleanup)
+    store(folder.name, foreign_packets([*clusters, *OTHER_APPLICATIONS], FULL_PACKETS))
+    return folder
 
 
-def restoring(file, packets):
-    """Saves packets as 0.18.0 hands them over. Returns the words to put before `srpnode run`."""
-    if not packets:
-        return []
-    expiry_s = int(time.clock_gettime(time.CLOCK_BOOTTIME)) + KEPT_S
-    records = (struct.pack(">II", expiry_s, len(packet)) + packet for packet in packets)
-    with file.open("wb") as out:
-        out.write(HANDOVER_HEADER)
-        while chunk := b"".join(itertools.islice(records, RECORDS_PER_CHUNK)):
-            out.write(struct.pack(">II", len(chunk), zlib.crc32(chunk)) + chunk)
-        out.write(struct.pack(">II", 0, 0))
-    return [sys.executable, "-IS", str(Path(__file__).with_name("inherit_cache.py")), str(file)]
+def await_caches(read_status):
+    """A node fills its caches from the archive while it already serves."""
+
+    def are_filled():
+        status = read_status()
+        wanted = min(status["archive"]["packets"], FULL_PACKETS)
+        counts = (each["counters"]["cache_inserted"] for each in status["identities"])
+        return status["archive"]["is_open"] and min(counts) >= wanted
+
+    eventually(are_filled, "the filled caches", nap_s=0.05)
 
 
 class Traffic:
@@ -117,7 +156,9 @@ def running(node, cluster=OTHER_APPLICATIONS[0]):
     with contextlib.closing(node):
         if "[cache]" not in (settings := node.file.read_text()):
             node.file.write_text(f"{settings}[cache]\nmax_bytes = {CACHE_BYTES}\n")
-        node.start(through=restoring(node.directory / "cache", full_cache(cluster)))
+        fill(node.directory / "state", cluster)
+        node.start()
+        await_caches(lambda: node.query("status"))
         entries = node.ask("info")
         with contextlib.closing(Traffic(read_entry(entries[0]), PUBLISHER, cluster)):
             yield entries

@@ -17,7 +17,7 @@ from srpnode.peer.errors import NetworkError
 
 MISSED = (
     "the server does not reach back to this room's last visit, so events may be missing. "
-    "To keep them longer, raise `cache.retention` and `cache.max_bytes` there, or turn on history"
+    "To keep them longer, raise `cache.retention` and `cache.disk_bytes` there, or turn on history"
 )
 SHORT_ID_BYTES = 8
 TICK_S = 1.0

@@ -7,7 +7,7 @@ import { Visit } from './visit.js'
 
 const MISSED =
   "the server does not reach back to this room's last visit, so events may be missing. " +
-  'To keep them longer, raise `cache.retention` and `cache.max_bytes` there, or turn on history'
+  'To keep them longer, raise `cache.retention` and `cache.disk_bytes` there, or turn on history'
 const TICK_MS = 1000
 const START_TICKS = 3 // for which packets wait until a walk begins
 const REQUEST_TICKS = 6 // the same until the walk's next request
