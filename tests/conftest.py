@@ -13,6 +13,7 @@ import pytest
 from tests import tiers
 from tests.support.base import needs, parallel, replay
 from tests.support.base.waiting import IS_LONG
+from tests.support.core import disk
 from tests.support.lab import link as links
 from tests.support.servers.node import Node
 from tests.support.wire import used
@@ -171,3 +172,12 @@ def node(make_node: Callable[[], Node]) -> Node:
     made.write()
     made.start()
     return made
+
+
+@pytest.fixture(autouse=True)
+def discard_disks():
+    """Closes and deletes the archives that a test has made in virtual time."""
+    earlier = len(disk.IN_USE)
+    yield
+    for each in disk.IN_USE[earlier:]:
+        each.discard()
