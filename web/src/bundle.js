@@ -310,18 +310,16 @@ function collect(share, wanted, timeoutMs, counts) {
   /** @type {Map<string, Uint8Array>} */
   const found = new Map()
   let size = 0
-  let cancel
-  return new Promise((resolve, reject) => {
-    cancel = startTimer(timeoutMs, () => resolve(found))
-    share.on('file', message => {
-      const hash = toHex(sha256(message))
-      if (!wanted.has(hash) || found.has(hash) || !counts(message)) return
-      found.set(hash, Uint8Array.from(message))
-      size += message.length
-      if (size > BUNDLE_BYTES_MAX) reject(new BundleError(TOO_LARGE))
-      if (found.size === wanted.size) resolve(found)
-    })
-  }).finally(() => cancel())
+  const { promise, resolve, reject } = Promise.withResolvers()
+  share.on('file', message => {
+    const hash = toHex(sha256(message))
+    if (!wanted.has(hash) || found.has(hash) || !counts(message)) return
+    found.set(hash, Uint8Array.from(message))
+    size += message.length
+    if (size > BUNDLE_BYTES_MAX) reject(new BundleError(TOO_LARGE))
+    if (found.size === wanted.size) resolve(found)
+  })
+  return promise.finally(startTimer(timeoutMs, () => resolve(found)))
 }
 
 /** @param {Uint8Array} signed */

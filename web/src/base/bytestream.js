@@ -42,14 +42,14 @@ export const refused = name =>
  * @returns {Promise<T>}
  */
 export async function awaitOpening(channel, timeoutMs, start) {
-  let cancel = () => {}
+  /** @type {PromiseWithResolvers<T>} */
+  const { promise, resolve, reject } = Promise.withResolvers()
+  const late = () => reject(unreachable('the peer did not accept it in time'))
+  const cancel = startTimer(Math.max(0, timeoutMs), late)
+  channel.onclose = ({ reason }) => reject(unreachable(reason ?? 'the peer has closed it'))
   try {
-    return await new Promise((resolve, reject) => {
-      const late = () => reject(unreachable('the peer did not accept it in time'))
-      cancel = startTimer(Math.max(0, timeoutMs), late)
-      channel.onclose = ({ reason }) => reject(unreachable(reason ?? 'the peer has closed it'))
-      start(resolve, reject)
-    })
+    start(resolve, reject)
+    return await promise
   } catch (error) {
     channel.close()
     throw error

@@ -43,11 +43,10 @@ export class Call {
     this.relayedMs = 0 // how long traffic has avoided the open channel
     this.dialledMs = -Infinity // when we began our offer
     this.offered = '' // ufrag of the other side's offer
-    this.settle = _isOpen => {}
-    /** @type {Promise<boolean>} */
-    this.settled = new Promise(resolve => {
-      this.settle = resolve
-    }) // whether the channel has opened
+    /** @type {PromiseWithResolvers<boolean>} */
+    const { promise, resolve } = Promise.withResolvers()
+    this.settled = promise // whether the channel has opened
+    this.settle = resolve
     this.connection.onconnectionstatechange = () => this.watch()
     clock.after(WAIT_MS, () => this.channel || this.ended())
   }

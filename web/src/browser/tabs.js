@@ -98,10 +98,9 @@ export class Tabs {
   /** Waits for the lock, or for a notice from its holder. A frozen tab sends none. */
   async elect() {
     const locking = this.takeLock()
-    const yielding = new Promise(resolve => {
-      this.heardFirst = () => resolve(null)
-      setTimeout(this.heardFirst, LOCK_MS)
-    })
+    const { promise: yielding, resolve } = Promise.withResolvers()
+    this.heardFirst = () => resolve(null)
+    setTimeout(this.heardFirst, LOCK_MS)
     this.post({ type: 'new' })
     this.lock = await Promise.race([locking, yielding])
     this.isFirst = Boolean(this.lock)

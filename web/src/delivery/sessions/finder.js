@@ -30,7 +30,7 @@ export const tagOf = ({ sealer }, publicKey) =>
 function findListed(peers, member) {
   if (typeof member === 'string') return peers.get(member)
   // Only a session proves a key. After a crash, the newest peer is the one that runs.
-  return [...peers.values()].reverse().find(p => p.reliable && isEqual(p.publicKey, member))
+  return [...peers.values()].findLast(p => p.reliable && isEqual(p.publicKey, member))
 }
 
 /**

@@ -51,13 +51,13 @@ class Pending {
     this.target = target
     this.name = name
     this.payload = payload
-    this.result = new Promise((resolve, reject) => {
-      this.resolve = resolve
-      this.reject = (/** @type {unknown} */ error) => {
-        this.hasEnded = true
-        reject(error)
-      }
-    })
+    const { promise, resolve, reject } = Promise.withResolvers()
+    this.result = promise
+    this.resolve = resolve
+    this.reject = (/** @type {unknown} */ error) => {
+      this.hasEnded = true
+      reject(error)
+    }
   }
 
   /** @param {import('./values.js').CallCode} code */

@@ -51,8 +51,10 @@ export class Call {
     this.#edit = edit
     this.isChange = edit !== null
     this.handle = handle
-    /** @type {Promise<Outcome>} */
-    this.ended = new Promise(resolve => (this.end = resolve))
+    /** @type {PromiseWithResolvers<Outcome>} */
+    const { promise, resolve } = Promise.withResolvers()
+    this.ended = promise
+    this.end = resolve
     this.#runJobs()
   }
 

@@ -121,7 +121,7 @@ export function toPayload(data) {
  * @returns {Listed | undefined}
  * @internal
  */
-export const findCurrent = records => [...records].sort(compareAges).at(-1)
+export const findCurrent = records => records.toSorted(compareAges).at(-1)
 
 /** @type {(a: Listed, b: Listed) => number} */
 const compareAges = (a, b) =>
