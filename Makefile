@@ -1,7 +1,8 @@
 # Works from a fresh clone on the systems that docs/server/relay.md names. `make help` lists the targets.
 # Each step leaves a stamp and is skipped until something that it depends on changes.
 
-PYTHON := /usr/bin/python3
+SYSTEM_PYTHON := /usr/bin/python3
+PYTHON := $(or $(shell python3 tools/usable_python.py 2>/dev/null),$(SYSTEM_PYTHON))
 VENV   := .venv
 STAMPS := build/stamps
 ARCH   := $(shell dpkg --print-architecture)
@@ -39,7 +40,9 @@ TEST_PACKAGES    := fish git iproute2 libsystemd-dev openssh-client openssl proc
 ifdef IS_PRIVILEGED
 TEST_PACKAGES    += chromium e2fsprogs firefox-esr nftables
 endif
-MACHINE_PACKAGES := dbus,iproute2,libusrsctp2,procps,python3-aiohttp,python3-nacl,python3-pyroute2,python3-rich,python3-systemd,python3-toml,systemd,systemd-sysv
+# The Python packages that the .deb runs on.
+RUNTIME_PACKAGES := python3-aiohttp python3-nacl python3-pyroute2 python3-rich python3-systemd python3-toml
+MACHINE_PACKAGES := $(shell echo dbus iproute2 libusrsctp2 procps $(RUNTIME_PACKAGES) systemd systemd-sysv | tr ' ' ,)
 # The runner of debian/tests, and what the examples for a first server run with: one on each release.
 TESTER_PACKAGES_bookworm := autopkgtest,cloud-init,curl,ufw
 TESTER_PACKAGES_trixie   := ansible-core,libgnutls30t64,python3-apt,ufw
@@ -47,11 +50,10 @@ ifdef SRPNODE_LONG
 TESTER_PACKAGES_trixie   := autopkgtest,$(TESTER_PACKAGES_trixie)
 endif
 
-# `oldest` has the Python packages of Debian 12, and locks all other pip and npm packages.
-# `newest` has the newest that pyproject.toml and package.json allow.
-PACKAGES := oldest
+# `locked` has the versions of the lock files. `newest` has the newest that the requirements allow.
+PACKAGES := locked
 export SRPNODE_PACKAGES := $(PACKAGES)
-lock = $(if $(filter oldest,$(PACKAGES)),--constraint requirements/$(1),--upgrade --upgrade-strategy=eager)
+LOCK := $(if $(filter locked,$(PACKAGES)),--constraint requirements/lock.txt)
 
 # A `quick` build takes half the time. Whatever measures the node gets a `full` one.
 MEASURING := bench hostile lab memcheck pictures soak
@@ -62,7 +64,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard examples/socket-relay.* *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/socket web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest test-debian basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 
 all: build
@@ -82,7 +84,7 @@ make mutants    List the conditions of the core's guards that no test notices.
 make lint       Run the linters and the type checks.
 make format     Repair the format.
 make generated  Write conf/srpnode.toml, socket-relay.js and the generated pages of the manual.
-make lock       Write the lock files of pip and npm.
+make lock       Write the lock files, with the latest packages.
 
 make deb        Build the Debian packages, in dist.
 make deb-relay  Build only the package srpnode, which is all that a relay needs.
@@ -139,8 +141,17 @@ endef
 
 # Steps run side by side, but only one at a time may use apt, and only one may use pip.
 APT := flock $(CURDIR)/build/apt.lock
-PIP := flock build/pip.lock $(VENV)/bin/pip --disable-pip-version-check --quiet
-PIP_INSTALL := $(PIP) install --no-compile $(call lock,lock.txt)
+pip = flock build/pip.lock $(1)/bin/pip --disable-pip-version-check --quiet
+PIP := $(call pip,$(VENV))
+PIP_INSTALL := $(PIP) install --no-compile $(LOCK)
+
+# $(call add_clone,VENV) makes a venv find the package in this directory by a .pth file, so that an
+# edited .py needs no new build.
+define add_clone
+@echo "$(CURDIR)" > "$$($(1)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/srpnode-clone.pth"
+@printf '#!%s\nimport sys\n\nfrom srpnode.cli.main import main\n\nsys.exit(main())\n' "$(abspath $(1))/bin/python" > $(1)/bin/srpnode
+@chmod 755 $(1)/bin/srpnode
+endef
 
 $(STAMPS):
 	@mkdir -p $@
@@ -192,18 +203,29 @@ $(VENV)/pyvenv.cfg: $(if $(wildcard $(VENV)/lib/python$(PYTHON_VERSION)),,always
 	@mkdir $(VENV) && touch $(VENV)/made-by-make
 	@$(BASE_PYTHON) -m venv $(VENV)
 
-# The venv finds the package in this directory by a .pth file, so that an edited .py needs no new build.
+# Without the lock, only one call of pip for everything finds versions that suit each other.
+UPGRADE_ALL := --upgrade --upgrade-strategy=eager $$(python requirements/project.py node) \
+               -r requirements/test.txt -r requirements/test-all.txt -r requirements/docs.txt
+
 $(STAMPS)/bare-venv: $(VENV)/pyvenv.cfg pyproject.toml requirements/project.py requirements/lock.txt $(STAMPS)/packages-$(PACKAGES)
 	@echo "Installing Python packages in $(VENV)"
-	@$(PIP_INSTALL) $$(python requirements/project.py build)
-	@echo "$(CURDIR)" > "$$(python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/srpnode-clone.pth"
+	@$(PIP_INSTALL) $$(python requirements/project.py build) $(if $(LOCK),,$(UPGRADE_ALL))
+	$(call add_clone,$(VENV))
 	@touch $@
 
 # This adds what the node needs to run.
 $(STAMPS)/venv: $(STAMPS)/bare-venv | $(STAMPS)/build-packages
-	@$(PIP_INSTALL) --no-build-isolation $$(python requirements/project.py node $(PACKAGES))
-	@printf '#!%s\nimport sys\n\nfrom srpnode.cli.main import main\n\nsys.exit(main())\n' "$(CURDIR)/$(VENV)/bin/python" > $(VENV)/bin/srpnode
-	@chmod 755 $(VENV)/bin/srpnode
+	@$(PIP_INSTALL) $$(python requirements/project.py node)
+	@touch $@
+
+# The system's Python with Debian's own packages, as the .deb has them. pip adds the tests' tools.
+DEBIAN_VENV := build/debian-venv
+$(STAMPS)/debian-venv: requirements/test.txt requirements/nats.txt requirements/lock.txt $(wildcard $(SYSTEM_PYTHON)) | $(STAMPS)/base-packages
+	$(call install,$(RUNTIME_PACKAGES))
+	@echo "Creating $(DEBIAN_VENV)"
+	@$(SYSTEM_PYTHON) -m venv --clear --system-site-packages $(DEBIAN_VENV)
+	@$(call pip,$(DEBIAN_VENV)) install --no-compile $(LOCK) -r requirements/test.txt shtab
+	$(call add_clone,$(DEBIAN_VENV))
 	@touch $@
 
 $(STAMPS)/ngtcp2-source: packaging/fetch-ngtcp2 | $(STAMPS)/base-packages
@@ -216,9 +238,9 @@ $(STAMPS)/ngtcp2: packaging/build-ngtcp2 packaging/ngtcp2.patch $(STAMPS)/ngtcp2
 	@$(if $(IS_QUICK),CFLAGS=-O1 )packaging/build-ngtcp2 build/ngtcp2-source build/ngtcp2
 	@touch $@
 
-# Python prefers leftovers of a build for one version of Python.
+# Python would prefer leftovers that are named after its version or platform.
 $(STAMPS)/extensions: $(EXTENSION_SOURCES) $(STAMPS)/venv $(STAMPS)/ngtcp2
-	@find srpnode -name '*.cpython-*.so' -delete
+	@find srpnode -name '*.so' ! -name '*.abi3.so' -delete
 	@echo "Compiling the node, which takes a minute or two the first time"
 	@SRPNODE_QUICK=$(IS_QUICK) SRPNODE_STRICT=1 SRPNODE_WEB=1 PYTHONWARNINGS=ignore python setup.py --quiet build_ext --inplace
 	@touch $@
@@ -241,16 +263,14 @@ generated: conf build $(STAMPS)/nodejs
 	python -m tools.socket_module
 	python -m docs.generate
 
-# The tools of the manual live apart, because they need other versions of packages that the node uses.
-$(STAMPS)/docs-tools: requirements/docs.txt requirements/docs-lock.txt $(VENV)/pyvenv.cfg | $(STAMPS)/bare-venv
-	@rm -rf build/docs-tools
-	$(PIP) install --no-compile $(call lock,docs-lock.txt) --no-warn-conflicts --target build/docs-tools -r requirements/docs.txt
+$(STAMPS)/docs-tools: requirements/docs.txt $(STAMPS)/bare-venv
+	$(PIP_INSTALL) -r requirements/docs.txt
 	@touch $@
 
 # The manual: build/docs/index.html. Warnings are errors, also those of broken references.
 docs: build $(STAMPS)/docs-tools
 	@rm -rf build/docs
-	PYTHONPATH=build/docs-tools python -m sphinx -E -q -W --keep-going -d build/doctrees docs build/docs
+	python -m sphinx -E -q -W --keep-going -d build/doctrees docs build/docs
 
 # The picture of docs/internals/architecture.md, from the imports.
 layers: $(STAMPS)/venv
@@ -268,7 +288,7 @@ $(STAMPS)/test-tools: requirements/test-all.txt requirements/release.txt $(STAMP
 
 # For the journal and the watchdog. PyPI has only its source.
 $(STAMPS)/systemd: $(STAMPS)/venv | $(STAMPS)/test-packages
-	$(PIP_INSTALL) --no-build-isolation $$(python requirements/project.py systemd $(PACKAGES))
+	$(PIP_INSTALL) --no-build-isolation $$(python requirements/project.py systemd)
 	@touch $@
 
 # srpnode.js requires Node.js 26, so the tests take that of the machine. A plain Debian has none,
@@ -287,17 +307,23 @@ $(STAMPS)/nodejs: requirements/nodejs.txt $(STAMPS)/bare-venv
 
 test-tools: $(STAMPS)/test-packages $(STAMPS)/test-tools $(STAMPS)/systemd programs
 
-# Writes the lock files anew, after a change of requirements/, pyproject.toml or a package.json.
-lock: $(STAMPS)/venv $(STAMPS)/nodejs | $(STAMPS)/test-packages
-	python requirements/lock.py
+# One lock serves Python 3.11 and later, and gives each version the latest packages that support it.
+# It also has pip, for the booted machines. atheris stays out, because some versions cannot have it.
+LOCKED := $(filter-out %/fuzz.txt %/lock.txt,$(wildcard requirements/*.txt))
+lock: $(STAMPS)/nodejs | $(STAMPS)/test-packages
+	$(PIP_INSTALL) uv
+	{ python requirements/project.py build node systemd; echo pip; echo uv; } \
+	  | uv pip compile --quiet --upgrade --universal --python-version=3.11 --no-annotate \
+	    --custom-compile-command='make lock' --output-file=requirements/lock.txt - $(LOCKED)
 	python -c 'from tools.node import write_locks; write_locks()'
 
 # Installs the unmodified JavaScript peer: docs/guide/socket-runtime.md shows how to use it.
 reference: $(STAMPS)/nodejs
 	@python -c 'from tools.node import reference_dir; print(reference_dir())'
 
-$(STAMPS)/uwsgi: $(VENV)/pyvenv.cfg | $(STAMPS)/test-packages
+$(STAMPS)/uwsgi: $(STAMPS)/debian-venv | $(STAMPS)/test-packages
 	$(call unpack,build/uwsgi,uwsgi-core uwsgi-plugin-python3)
+	$(call pip,$(DEBIAN_VENV)) install --no-compile $(LOCK) flask
 	@touch $@
 
 # For promtool, NAT64 and systemd-nspawn.
@@ -373,7 +399,7 @@ $(STAMPS)/inside: $(STAMPS)/extensions $(wildcard tests/support/core/inside.pyx 
 	@touch $@
 
 # For a change to the relay. It needs no more than `make test`.
-RELAY_TESTS := $(addprefix tests/,cext config core daemon interop net sim socket cli/test_manual.py)
+RELAY_TESTS := $(wildcard $(addprefix tests/,archive cext config core daemon interop net sim socket cli/test_manual.py))
 test-relay: basic-tools
 	$(PYTEST) --numprocesses=4 --tier=relay $(or $(ARGS),$(RELAY_TESTS))
 
@@ -400,14 +426,25 @@ else
 	@$(if $(LINT),[ ! -e $(STAMPS)/systemd ] || $(MAKE) lint)
 endif
 
+# The gate runs the server's tests on what the .deb runs on. The long tier runs them on both Pythons.
+DEBIAN_TESTS := $(wildcard $(addprefix tests/,archive cli daemon service))
+USES_DEBIAN  := $(if $(ARGS)$(SRPNODE_LONG),,$(IS_PRIVILEGED))
+REST_TESTS   := tests $(if $(USES_DEBIAN),$(DEBIAN_TESTS:%=--ignore=%))
+TEST_DEBIAN   = PATH="$(CURDIR)/$(DEBIAN_VENV)/bin:$$PATH" $(PYTEST) --numprocesses=auto $(or $(ARGS),$(DEBIAN_TESTS))
+
+test-debian: basic-tools test-tools nats proxies released $(STAMPS)/debian-venv
+	@$(MAKE) optimized
+	$(TEST_DEBIAN)
+
 test-rest: test-builds
 	@$(MAKE) optimized
-	$(PYTEST) --numprocesses=auto --tier=rest $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),tests)
+	$(PYTEST) --numprocesses=auto --tier=rest $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),$(REST_TESTS))
+	$(if $(USES_DEBIAN),$(TEST_DEBIAN))
 	@[ -e $(STAMPS)/systemd ] || echo "Left out without the Debian packages $(TEST_PACKAGES): make lint."
-	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: the lossy link, and the skipped tests above.")
+	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: Debian's Python, the lossy link, and the skipped tests above.")
 	@$(if $(ABSENT_RELEASE),echo "Left out without git history: the tests with $(ABSENT_RELEASE).")
 
-prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg) released test-tools nats proxies compiled-tests $(if $(LONG_PART),,docs)
+prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg $(STAMPS)/debian-venv) released test-tools nats proxies compiled-tests $(if $(LONG_PART),,docs)
 # Its prerequisites inherit this shell, so each slow step prints its time.
 prepared: SHELL = tools/time-step
 prepared: .SHELLFLAGS = $@ -c

@@ -224,6 +224,10 @@ def quic() -> list[Extension]:
 class ParallelBuild(build_ext):
     """Compiles the extensions side by side."""
 
+    def get_ext_filename(self, fullname: str) -> str:
+        # Python 3.15 would add the platform to the suffix, which older versions cannot import.
+        return fullname.replace(".", "/") + ".abi3.so"
+
     def build_extensions(self) -> None:
         self.parallel = self.parallel or JOBS
         super().build_extensions()
@@ -284,10 +288,12 @@ def extensions() -> list[Extension]:
     # Our names are ASCII. Cython's tables for all of Unicode would take 160 MB in each worker.
     Lexicon.unicode_start_ch_range, Lexicon.unicode_continuation_ch_range = "AZaz", "09"
     gc.freeze()  # otherwise the collector of each worker copies this process's memory
+    may_fork = sys.platform == "linux"
+    if may_fork:  # workers that are not forked would run this script again
+        multiprocessing.set_start_method("fork", force=True)
     return cythonize(
         wanted,
-        # Workers that are not forked would run this script again.
-        nthreads=JOBS if multiprocessing.get_start_method() == "fork" else 0,
+        nthreads=JOBS if may_fork else 0,
         build_dir=str(GENERATED),
         annotate=ANNOTATE,
         emit_linenums=True,  # the debug information names lines of the .pyx and .pxd files

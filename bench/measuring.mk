@@ -14,18 +14,24 @@ hostile: build test-tools reference
 soak: build test-tools
 	$(ALONE) tests.hostile.soak $(ARGS)
 
+# atheris has no build for Python 3.15, so it runs on the system's.
+FUZZ_VENV := build/fuzz-venv
+$(STAMPS)/fuzz-venv: requirements/fuzz.txt requirements/lock.txt $(wildcard $(SYSTEM_PYTHON)) | $(STAMPS)/venv
+	$(SYSTEM_PYTHON) -m venv --clear $(FUZZ_VENV)
+	$(call pip,$(FUZZ_VENV)) install $(LOCK) $$(python requirements/project.py build node) -r requirements/test.txt -r requirements/fuzz.txt
+	@touch $@
+
 # libFuzzer on each C file, then the whole core, then the parsers in Python: docs/internals/reliability.md.
-fuzz: build test-tools
+fuzz: build test-tools $(STAMPS)/fuzz-venv
 	$(call install,clang libclang-rt-dev)
 	fuzz/run $(or $(SECONDS),60)
 	python -m fuzz.core $(or $(SEED),0) 500 1000
 	python -m fuzz.refill $(or $(SEED),0) 200
-	$(PIP) install -r requirements/fuzz.txt
 	@mkdir -p build/fuzz/peer/corpus
-	python -m fuzz.peer build/fuzz/peer/corpus -max_total_time=$(or $(SECONDS),60) \
+	$(FUZZ_VENV)/bin/python -m fuzz.peer build/fuzz/peer/corpus -max_total_time=$(or $(SECONDS),60) \
 	  -len_control=0 -max_len=1000 -artifact_prefix=build/fuzz/peer/
 	for target in ticket files peers sessions history rooms stored exchange settings; do \
-	  python -m fuzz.parsers $$target build/fuzz/$$target -max_total_time=$(or $(SECONDS),60) || exit; \
+	  $(FUZZ_VENV)/bin/python -m fuzz.parsers $$target build/fuzz/$$target -max_total_time=$(or $(SECONDS),60) || exit; \
 	done
 
 # Lists the conditions of the core's guards whose removal no test notices. It works in build/mutants.

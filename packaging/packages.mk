@@ -35,13 +35,16 @@ $(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(STAMPS)/docs-tool
 build-root: | $(STAMPS)/mmdebstrap
 	@packaging/build-root $(ARCH)
 
-$(STAMPS)/vendor: requirements/nats.txt | $(STAMPS)/bare-venv
-	@rm -rf build/vendor
-	$(PIP) install --no-compile --no-deps --target build/vendor -r requirements/nats.txt
+# The build root has no network. It gets the NATS client, and a Cython that is compiled for its Python.
+$(STAMPS)/vendor: requirements/nats.txt $(STAMPS)/bare-venv
+	@rm -rf build/vendor build/deb-cython
+	$(PIP_INSTALL) --no-deps --target build/vendor -r requirements/nats.txt
+	$(PIP_INSTALL) --no-deps --target build/deb-cython --only-binary=:all: --python-version 3.11 \
+	  $$(python requirements/project.py build | grep ^cython)
 	@touch $@
 
 DEB_INPUTS := $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor
-BUILD_DEB   = $(if $(IS_SMALL),$(ONE_CORE) )packaging/build-deb $* $(VENV)/lib/python3*/site-packages
+BUILD_DEB   = $(if $(IS_SMALL),$(ONE_CORE) )packaging/build-deb $* build/deb-cython
 
 # For the other architecture: make deb ARCH=arm64
 $(STAMPS)/deb-%: $(DEB_INPUTS) web/dist.built | build-root
@@ -88,14 +91,17 @@ $(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64: $(STAMPS)/wheel-%: $(STAMPS)/deb-%
 	packaging/build-wheel $* $(CPU_$*)
 	@echo dist/srpnode-*_$(CPU_$*).whl >$@
 
+# pip evaluates the markers of dependencies for its own Python, so it would miss what older ones need.
+FOR_OTHER_PYTHON := $(LOCK) --only-binary=:all: typing-extensions
+
 # The wheel with pip and all that it needs, for both releases of Debian: the tests install it without network.
 wheelhouse: $(STAMPS)/wheelhouse
 
-$(STAMPS)/wheelhouse: $(STAMPS)/wheel-$(ARCH) requirements/wheelhouse-lock.txt $(STAMPS)/packages-$(PACKAGES)
+$(STAMPS)/wheelhouse: $(STAMPS)/wheel-$(ARCH) requirements/lock.txt $(STAMPS)/packages-$(PACKAGES)
 	@rm -rf build/wheelhouse
 	for version in 3.11 3.13; do \
-	  $(PIP) download $(if $(filter oldest,$(PACKAGES)),--constraint requirements/wheelhouse-lock.txt) \
-	    --only-binary=:all: --python-version $$version --dest build/wheelhouse pip dist/srpnode-*_$(CPU_$(ARCH)).whl || exit; \
+	  $(PIP) download $(FOR_OTHER_PYTHON) --python-version $$version --dest build/wheelhouse \
+	    pip dist/srpnode-*_$(CPU_$(ARCH)).whl || exit; \
 	done
 	@touch $@
 

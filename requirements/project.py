@@ -1,6 +1,6 @@
-"""Prints the packages that pyproject.toml asks for: requirements/project.py GROUP [oldest|newest]
+"""Prints the packages that pyproject.toml asks for: requirements/project.py GROUP...
 
-The group is `build`, `node` or `systemd`. The oldest versions are those of Debian 12.
+A group is `build`, `node` or `systemd`.
 """
 
 import sys
@@ -21,15 +21,5 @@ GROUPS = {
     "systemd": on_linux(EXTRAS["systemd"]),
 }
 
-
-def pin_oldest(requirement: str) -> str:
-    if requirement.startswith("aiohttp") and sys.version_info >= (3, 12):
-        return "aiohttp==3.11.16"  # that of Debian 13; Debian 12's does not compile here
-    return requirement.replace(">=", "==")
-
-
-if __name__ == "__main__":
-    packages = GROUPS[sys.argv[1]]
-    if sys.argv[2:] == ["oldest"]:
-        packages = [pin_oldest(each) for each in packages]
-    print(*packages, sep="\n")
+for group in sys.argv[1:]:
+    print(*GROUPS[group], sep="\n")

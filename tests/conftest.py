@@ -50,6 +50,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers", "lossless(reason): tests best-effort traffic, so its link has no random loss"
     )
+    # Hypothesis looks for the owner of its own generator, and misses it after our gc.freeze().
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
     needs.find_unpacked_programs()
     used.fills_cache = not tiers.is_for_everybody(config)
     if parallel.is_worker(config) and not tiers.is_for_everybody(config) and needs.is_privileged():

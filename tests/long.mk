@@ -1,12 +1,13 @@
 # The part of the Makefile that searches for new faults: with a new seed, all combinations
 # and the newest dependencies. `make test-long-PART` runs one of these parts.
-LONG_PARTS := basic builds browser compat history network packaging platforms rooms other small-server alone
+LONG_PARTS := basic builds browser compat debian history network packaging platforms rooms other small-server alone
 
 .PHONY: test-long $(LONG_PARTS:%=test-long-%)
 
 # All other parts run their share of `make test-rest`.
 GOALS_basic  := test
 GOALS_builds := test-builds
+GOALS_debian := test-debian
 
 SHARED := -m 'not alone'
 TESTS_small-server := $(SHARED) tests/packaging/test_small_server.py

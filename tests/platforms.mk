@@ -1,14 +1,6 @@
 # The part of the Makefile that installs other systems and runtimes for `make test-long` and a release.
 
-.PHONY: test-newest test-wheels minimal-systems platforms
-
-# Runs `make test` for the last commit, on the newest Python and with the newest packages. It works
-# in a clone, because another Python would replace the venv here.
-test-newest:
-	$(call conda,build/newest-python,python)
-	@rm -rf build/newest-clone
-	git clone --quiet . build/newest-clone
-	$(MAKE) -C build/newest-clone test PYTHON=$(CURDIR)/build/newest-python/bin/python PACKAGES=newest
+.PHONY: test-wheels minimal-systems platforms
 
 # Runs this machine's wheel in a Debian with only Python, pip and Node.js, and on the newest of
 # these. It also emulates the arm64 one.
@@ -20,7 +12,7 @@ minimal-systems: wheelhouse $(STAMPS)/newest $(STAMPS)/wheel-arm64 | $(STAMPS)/m
 	packaging/debian-root build/minimal/native trixie $(ARCH) base-files,coreutils,dash,python3-pip --variant=extract
 	packaging/debian-root build/minimal/arm64 bookworm arm64 python3 --variant=extract
 	@rm -rf build/minimal/arm64-packages
-	$(PIP) install --only-binary=:all: --python-version 3.11 --no-warn-conflicts --target build/minimal/arm64-packages \
+	$(PIP) install $(FOR_OTHER_PYTHON) --python-version 3.11 --no-warn-conflicts --target build/minimal/arm64-packages \
 	  $(foreach glibc,17 28 34,--platform manylinux_2_$(glibc)_aarch64) dist/srpnode-*_aarch64.whl
 
 # The wheel on the newest Python and Node.js.
@@ -36,13 +28,13 @@ platforms: $(STAMPS)/windows-wheelhouse $(STAMPS)/wine $(STAMPS)/runtimes $(STAM
 # pip evaluates the markers of dependencies for Linux here, so ifaddr has to be named.
 $(STAMPS)/windows-wheelhouse: $(STAMPS)/windows-wheel
 	@rm -rf build/windows/wheelhouse
-	$(PIP) download --only-binary=:all: --platform win_amd64 --python-version 3.11 \
+	$(PIP) download $(FOR_OTHER_PYTHON) --platform win_amd64 --python-version 3.11 \
 	  --dest build/windows/wheelhouse pip ifaddr "$$(echo dist/windows/*.whl)[lan]"
 	@touch $@
 
 $(STAMPS)/wine: tests/platforms.mk | $(STAMPS)/windows-python
 	$(call install,wine wine64)
-	$(call conda,build/windows/nodejs,--platform=win-64 nodejs=22)
+	$(call conda,build/windows/nodejs,--platform=win-64 nodejs)
 	@touch $@
 
 # Their makers publish both on npm.

@@ -136,7 +136,7 @@ def write_locks() -> None:
     """Writes the lock files, without download addresses, so that they suit any registry."""
     for directory in (REFERENCE, WEB):
         options = ("--package-lock-only", "--omit-lockfile-registry-resolved")
-        npm_run(directory, "install", *options, *QUIET)
+        npm_run(directory, "update", *options, *QUIET)
 
 
 @functools.cache

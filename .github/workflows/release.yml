@@ -9,7 +9,7 @@ jobs:
   build:
     runs-on: ubuntu-latest
     container:
-      image: debian:12
+      image: python:3.15-bookworm
       options: --privileged
     timeout-minutes: 90
     steps:
@@ -18,6 +18,9 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3 # the Makefile installs from conda-forge
         with:
           init-shell: none

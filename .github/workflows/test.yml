@@ -9,7 +9,7 @@ jobs:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
     container:
-      image: debian:12
+      image: python:3.15-bookworm
       options: --privileged
     timeout-minutes: 90
     steps:
@@ -18,13 +18,16 @@ jobs:
         with:
           fetch-depth: 0 # the tests build earlier releases
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: .ci/run
-  # As a newcomer runs it: an unpacked archive, in a container without privileges.
+  # As a newcomer runs it: an unpacked archive and the system's Python, without privileges.
   test:
     if: github.event_name != 'schedule'
     strategy:
       matrix:
-        image: ["debian:13", "ubuntu:24.04"]
+        image: ["debian:12", "debian:13", "ubuntu:24.04"]
     runs-on: ubuntu-latest
     container: ${{ matrix.image }}
     timeout-minutes: 30
@@ -54,7 +57,7 @@ jobs:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
     container:
-      image: debian:12
+      image: python:3.15-bookworm
       options: --privileged
     timeout-minutes: 360
     steps:
@@ -63,6 +66,9 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3 # the Makefile installs from conda-forge
         with:
           init-shell: none
@@ -78,7 +84,7 @@ jobs:
   tarball:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    container: debian:12
+    container: python:3.15-bookworm
     timeout-minutes: 30
     steps:
       - run: apt-get update && apt-get install --yes ca-certificates git make
@@ -88,7 +94,7 @@ jobs:
   windows-wheel:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    container: debian:12
+    container: python:3.15-bookworm
     timeout-minutes: 30
     steps:
       - run: apt-get update && apt-get install --yes ca-certificates git make
@@ -107,7 +113,7 @@ jobs:
     needs: windows-wheel
     strategy:
       matrix:
-        python: ["3.11", "3.x"]
+        python: ["3.11", "3.15"]
     runs-on: windows-latest
     timeout-minutes: 30
     defaults:
@@ -134,7 +140,7 @@ jobs:
           fetch-depth: 0 # pip clones this folder
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.x"
+          python-version-file: .python-version
       - run: brew install openssl@3
       - run: python -m pip install "srpnode[lan] @ git+file://$GITHUB_WORKSPACE@$GITHUB_SHA"
       # Only root may use the local network without asking the user.

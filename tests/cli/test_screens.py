@@ -32,16 +32,22 @@ def test_a_window_of_40_columns_shows_whole_words(command: str) -> None:
 
 def on_terminal(*words: str, **environment: str) -> str:
     """What a command writes to a terminal of 80 columns."""
-    pid, terminal = pty.fork()
-    if pid == 0:
-        os.execve(EXECUTABLE, [EXECUTABLE, *words], {**clean_environment(), **environment})
+    terminal, device = pty.openpty()
+    process = subprocess.Popen(
+        [EXECUTABLE, *words],
+        env={**clean_environment(), **environment},
+        stdin=device,
+        stdout=device,
+        stderr=device,
+    )
+    os.close(device)
     got = b""
     try:
         while piece := os.read(terminal, 65_536):
             got += piece
     except OSError:  # the end of a terminal
         pass
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+    assert process.wait() == 0
     os.close(terminal)
     return got.decode()
 

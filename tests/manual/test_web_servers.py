@@ -18,6 +18,7 @@ pytestmark = pytest.mark.full
 
 APP, VIEW = blocks("docs/guide/blocking.md", "python")[:2]
 UWSGI = ROOT / "build/uwsgi/usr"
+DEBIAN_VENV = ROOT / "build/debian-venv"  # uWSGI embeds Debian's Python
 
 
 @pytest.fixture(scope="module")
@@ -89,7 +90,7 @@ def test_gunicorn_starts_in_an_outage_and_sends_from_each_worker(
 @pytest.mark.parametrize("more", ["", "--threads=4", "--lazy-apps", "--py-call-uwsgi-fork-hooks"])
 def test_the_workers_of_uwsgi_send(server, secret, listener, tmp_path, more):
     plugin = next(UWSGI.glob("lib/uwsgi/plugins/python3*_plugin.so"))
-    command = [UWSGI / "bin/uwsgi-core", "--plugin", plugin, "--virtualenv", sys.prefix]
+    command = [UWSGI / "bin/uwsgi-core", "--plugin", plugin, "--virtualenv", DEBIAN_VENV]
     command += ["--module=app:app", f"--http-socket=fd://{listener.fileno()}", "--die-on-term"]
     command += ["--master", "--processes=2", "--enable-threads", *more.split()]
 

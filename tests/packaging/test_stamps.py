@@ -50,7 +50,7 @@ def plan_after_a_build(folder, version, *words):
         path.mkdir(parents=True)
     (venv / "bin/python").symlink_to(sys.executable)
     (venv / "pyvenv.cfg").touch()
-    for name in ("base-packages", "packages-oldest", "bare-venv", "docs-tools"):
+    for name in ("base-packages", "packages-locked", "bare-venv", "docs-tools"):
         (stamps / name).touch()
     goals = [stamps / "bare-venv", stamps / "docs-tools"]
     command = ["make", "--dry-run", f"STAMPS={stamps}", f"VENV={venv}", *words, *goals]
@@ -61,7 +61,7 @@ def test_an_upgrade_of_python_replaces_the_venv_and_what_pip_has_installed(tmp_p
     steps = plan_after_a_build(tmp_path, "3.9")
 
     assert steps.index("-m venv") < steps.index("project.py build")
-    assert "--target build/docs-tools" in steps
+    assert "-r requirements/docs.txt" in steps
 
 
 def test_naming_another_python_replaces_the_venv(tmp_path):
@@ -156,3 +156,33 @@ def test_the_python_of_an_outdated_venv_is_not_needed_after_its_removal(tmp_path
     steps = plan_after_a_build(tmp_path, "3.9", f"PYTHON={named}")
 
     assert f"{link.resolve()} -m venv" in steps
+
+
+def test_a_new_venv_gets_the_python_of_the_path(tmp_path):
+    (tmp_path / "python3").write_text(f'#!/bin/sh\nexec "{sys.executable}" "$@"\n')
+    (tmp_path / "python3").chmod(0o755)
+
+    assert f"{sys.executable} -m venv" in plan_new_venv(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "exit 127",
+        f'exec "{sys.executable}" -c "import sys; sys.version_info = 3, 10; '
+        'exec(open(sys.argv[1]).read())" "$@"',
+    ],
+    ids=["a shim without its version", "too old"],
+)
+def test_the_systems_python_replaces_an_unusable_one_of_the_path(tmp_path, script):
+    (tmp_path / "python3").write_text(f"#!/bin/sh\n{script}\n")
+    (tmp_path / "python3").chmod(0o755)
+
+    assert "/usr/bin/python3 -m venv" in plan_new_venv(tmp_path)
+
+
+def plan_new_venv(folder):
+    """What make would run for a first venv, with this folder at the start of the PATH."""
+    command = ["make", "--dry-run", f"VENV={folder}/venv", f"{folder}/venv/pyvenv.cfg"]
+    path = {"PATH": f"{folder}:{os.environ['PATH']}"}
+    return subprocess.check_output(command, cwd=ROOT, env=path, text=True)

@@ -172,7 +172,8 @@ def _examine_name(peer: Whereabouts, has_lost: bool) -> Finding:
 def _describe_pair(a: Whereabouts, b: Whereabouts, setup: Setup) -> dict[str, Any]:
     both = [(at, b.sightings[name]) for name, at in a.sightings.items() if name in b.sightings]
     relayed_s = _find_relayed_age_s(both)
-    pair = _judge_pair(a, b, both, relayed_s, setup) | {"relayedAge": relayed_s}
+    pair = _judge_pair(a, b, both, relayed_s, setup)
+    pair["relayedAge"] = relayed_s
     if obstacle := _find_obstacle(a, b, pair["sharedRooms"], setup):
         outdated = (*OF_MEETING, obstacle["name"])
         others = [each for each in pair["findings"] if each["name"] not in outdated]

@@ -8,13 +8,13 @@ import importlib
 import os
 import subprocess
 import sys
-import sysconfig
 from pathlib import Path
 
 from cext.dependencies import find_sources
 
 ROOT = Path(__file__).parents[3]
 HERE = Path(__file__).parent
+BUILT = HERE / "inside.abi3.so"  # every supported Python imports this name
 
 
 def inputs() -> list[Path]:
@@ -30,15 +30,14 @@ def inputs() -> list[Path]:
 
 def stale() -> bool:
     """Whether it is missing, older than its sources, or built with other sanitizers."""
-    built = HERE / f"inside{sysconfig.get_config_var('EXT_SUFFIX')}"  # names Python's version
     stamp = HERE / "inside.built"
     if (
-        not built.exists()
+        not BUILT.exists()
         or not stamp.exists()
         or stamp.read_text() != os.environ.get("SRPNODE_SANITIZE", "0")
     ):
         return True
-    return built.stat().st_mtime < max(path.stat().st_mtime for path in inputs())
+    return BUILT.stat().st_mtime < max(path.stat().st_mtime for path in inputs())
 
 
 def ensure() -> None:
@@ -98,6 +97,7 @@ def build() -> None:
         setattr(command, name, value)
     command.ensure_finalized()
     command.run()
+    Path(command.get_ext_fullpath(extension.name)).replace(BUILT)
     (HERE / "inside.built").write_text(os.environ.get("SRPNODE_SANITIZE", "0"))
 
 
