@@ -23,7 +23,8 @@ PRINT_ALL_KEYS = r"""
 import dataclasses, re, toml
 from srpnode.config.load import load
 text = toml.dumps(dataclasses.asdict(load("all.toml").config))
-print(re.sub(r'\n(secret_file = ""|has_given_up_history = false)', "", text), end="")  # no keys
+no_keys = r'\n(secret_file = ""|has_given_up_history = false|ignored = \[\])'
+print(re.sub(no_keys, "", text), end="")
 """
 
 
