@@ -33,7 +33,6 @@ FILES = {
     for name, size in {"a complete": 1000, "b/größer": 9000, "c missing": 500}.items()
 }
 PART_BYTES = 2000
-SHORT_CLUSTER_ID = b"TEST"  # as createClusterId('TEST') of Socket 0.5.4
 
 URL = f"http://{ADDRESS}:13516"
 PRIVATE = f"""
