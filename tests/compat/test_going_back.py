@@ -1,0 +1,48 @@
+"""An operator upgrades, goes back to the last release for a day, and upgrades again."""
+
+import time
+from contextlib import closing
+
+import pytest
+
+from tests.compat.stored.record_week import ROOMS, say
+from tests.compat.stored.weeks import DatedNode, on_day, visiting
+from tests.support.clients.release import RELEASED, TODAY
+
+pytestmark = [pytest.mark.full, pytest.mark.lossless("nothing repeats a publish")]
+
+
+def read(visitor, room):
+    return [each["message"].decode() for each in visitor.fetch_room(ROOMS[room])]
+
+
+def test_the_old_release_starts_empty_and_a_further_upgrade_joins_both_weeks():
+    RELEASED.require()
+    with closing(DatedNode("")) as node:
+        node.boot(RELEASED, on_day(0))
+        with visiting(node) as visitor:
+            say(visitor, "lines", "before")
+        node.end()
+        node.boot(TODAY, on_day(1))
+        with visiting(node) as visitor:
+            say(visitor, "lines", "upgraded")
+            say(visitor, "purged", "regretted")
+            assert read(visitor, "lines") == ["before", "upgraded"]
+        node.end()
+        assert list(node.state.glob("*.cache")) == []
+
+        node.boot(RELEASED, on_day(1) + 60)
+        with visiting(node) as visitor:
+            assert read(visitor, "lines") == []
+            assert visitor.gets_notice(ROOMS["lines"], on_day(0.5))
+            say(visitor, "lines", "gone back")
+        assert node.purge(*ROOMS["purged"]) == 0
+        time.sleep(1)  # the file forgets the purge at its next rewrite
+        node.end()
+
+        node.boot(TODAY, on_day(2))
+        node.wait_for("repeat the purges")
+        with visiting(node) as visitor:
+            assert read(visitor, "lines") == ["before", "upgraded", "gone back"]
+            assert not visitor.gets_notice(ROOMS["lines"], on_day(0.5))
+        assert node.purge(*ROOMS["purged"]) == 1
