@@ -86,7 +86,7 @@ cdef inline void take_servers(State *s, Choice *choice, const srp.Peer *sender) 
     """Adds the identities to which a server relays a new packet.
 
     The identity at which a packet enters a server relays it to its siblings, and to two servers
-    other than the sender's. That reaches all of up to four servers. The news bring the rest.
+    other than the sender's. That reaches all of up to four servers. Any others read our archive.
     If a remote identity is out of its reach, its siblings relay to other servers too.
     """
     cdef const Choice *siblings = &s.selection.siblings
