@@ -20,6 +20,7 @@ from typing import Any
 
 from srpnode.core import codec
 from tests.support.core import inside
+from tests.support.core.shelf import LIST, Shelved
 from tests.support.core.world import (
     MAIN,
     NODE_ADDRESS,
@@ -95,7 +96,8 @@ class Sequence:
         )
         settings = self.draw_settings()
         self.fanout: int = settings.get("publish_fan_out", 108) + 4
-        self.world = World(siblings=self.siblings, **settings)
+        has_archive = not self.client and rng.random() < 0.5
+        self.world = (Shelved if has_archive else World)(siblings=self.siblings, **settings)
         self.node = self.world.node
         if self.client:
             self.node.open_pool(rng.choice([0, 16, 256]))
@@ -333,7 +335,7 @@ class Sequence:
         room = codec.decode(rng.choice([self.publish(peer), *inside.packets(self.node).values()]))
         since_s = rng.choice([0, self.world.wall_ms // 1000 - rng.randrange(100), 2**32 - 1])
         body = rng.randbytes(8) + cursor + rng.choice([bytes(8), rng.randbytes(8), b"\xff" * 8])
-        body += peer.given_cookie.to_bytes(4) + (since_s % 2**32).to_bytes(4)
+        body += peer.given_cookie.to_bytes(4) + (since_s % 2**32).to_bytes(4) + rng.randbytes(1)
         return codec.encode(
             codec.SYNC,
             clock=peer.given_cookie,
@@ -342,6 +344,11 @@ class Sequence:
             usr1=rng.choice(PAGE_REQUESTS),
             message=body[: rng.choice([None, None, rng.randrange(1, len(body))])],
         )
+
+    def outbox_list(self, _peer: Liar) -> bytes:
+        ids = [self.packet_id() for _ in range(self.rng.choice([0, 1, 8, 128]))]
+        items = b"".join(each[:7] for each in ids)
+        return codec.encode(codec.SYNC, usr1=LIST, message=items)
 
     def query(self, peer: Liar) -> bytes:
         rng = self.rng
@@ -376,8 +383,9 @@ class Sequence:
                 self.query,
                 self.keep_alive,
                 self.page_request,
+                self.outbox_list,
             ],
-            weights=[4, 5, 4, 1, 8, 2, 4, 4, 4, 2],
+            weights=[4, 5, 4, 1, 8, 2, 4, 4, 4, 2, 1],
         )[0]
         data = make(peer)
         luck = rng.random()
@@ -704,6 +712,25 @@ class Sequence:
             self.node.reflect()
             self.keep(world.take())
 
+    def archive(self) -> None:
+        """A server's archive commits, responds, purges, or finds that it has lost its files."""
+        rng, world = self.rng, self.world
+        if not isinstance(world, Shelved):
+            return
+        before, validated = world.counters(), self.validated()
+        rng.choice(
+            [
+                lambda: world.shelf.commit(rng.randrange(3)),
+                world.shelf.answer,
+                lambda: world.core.refuse([self.packet_id()]),
+                world.core.rewind,
+            ]
+        )()
+        sent = world.take()
+        self.check_counts(before, 0, sent)
+        self.check_sent(sent, validated, None)
+        self.keep(sent)
+
     def settle(self) -> None:
         """A quiet moment: the summary that pongs carry is that of the cache."""
         held: dict[bytes, bytes] = {}
@@ -731,6 +758,8 @@ class Sequence:
             self.answer()
         elif what < 0.82:
             self.batch()
+        elif what < 0.85:
+            self.archive()
         elif what < 0.97:
             self.time()
         elif what < 0.995:

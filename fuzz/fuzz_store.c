@@ -11,7 +11,7 @@
         if (!(x)) abort();                                                                         \
     } while (0)
 
-enum { ADDRESSES = 6, SIZE_MAX_BYTES = 1421, KEPT = 4096, RETENTION_S = 500 };
+enum { ADDRESSES = 6, SIZE_MAX_BYTES = 1421, KEPT = 4096, HIDDEN_S = 500, POOLS = 3 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -60,21 +60,31 @@ static void take_out(world *w, uint32_t e)
 static void give_way(world *w, uint32_t e)
 {
     check_bytes(w, e);
-    srp_store_forget(&w->store, e);
+    srp_store_purge(&w->store, e);
     CHECK(!srp_store_holds(&w->store, e));
 }
 
-static void retain(world *w, uint32_t e)
+static void hide(world *w, uint32_t e)
 {
-    srp_store_retain(&w->store, e);
-    w->store.entry[e].expires_s = w->now_s + RETENTION_S;
+    if (srp_store_holds(&w->store, e)) give_way(w, e);
+    srp_store_hide(&w->store, e);
+    w->store.entry[e].expires_s = w->now_s + HIDDEN_S;
+}
+
+/* What a server's archive does: it saves a part of the queue, or names a purged id. */
+static void act_as_archive(world *w, const uint8_t id[32], uint8_t choice)
+{
+    if (choice & 1)
+        srp_store_note_saved(&w->store, w->store.serial - choice / 16u);
+    else if (srp_store_find(&w->store, id) == SRP_NONE)
+        srp_store_refuse(&w->store, id, w->now_s, w->now_s + HIDDEN_S);
 }
 
 /* hops / 16: one of two contents with the same id. */
 static void put(world *w, const uint8_t id[32], uint16_t size, uint8_t hops, uint32_t ttl_s)
 {
     uint8_t bytes[SIZE_MAX_BYTES];
-    const uint32_t content = hops / 16u;
+    const uint32_t content = 1u + hops / 16u;
     srp_arrival packet = {id,
                           bytes,
                           content,
@@ -83,7 +93,8 @@ static void put(world *w, const uint8_t id[32], uint16_t size, uint8_t hops, uin
                           w->now_s,
                           w->now_s + ttl_s,
                           size,
-                          srp_hash_word(&w->store.key, hops)};
+                          srp_hash_word(&w->store.key, hops),
+                          hops % w->store.pools};
     uint32_t victim;
     if (srp_store_same(&w->store, id, content) != SRP_NONE) return;
     for (uint32_t i = 0; i < size; i++) bytes[i] = byte_of(id, i);
@@ -96,6 +107,7 @@ static void put(world *w, const uint8_t id[32], uint16_t size, uint8_t hops, uin
     }
     const uint32_t e = srp_store_insert(&w->store, &packet);
     CHECK(srp_store_same(&w->store, id, content) == e);
+    if (size & 2) srp_store_queue(&w->store, e);
     check_bytes(w, e);
 }
 
@@ -146,9 +158,9 @@ static void ask(world *w, const srp_prefix *p, const uint8_t id[32], uint32_t co
         uint8_t expected[20];
         for (end = from; end < count && srp_check_digit(sorted[end], p->len) == digit; end++) {
         }
-        CHECK((mask >> digit & 1u) == (from != end));
-        srp_check_bucket(sorted + from, sorted + end, expected);
-        CHECK(from == end || memcmp(expected, bucket[digit], 20) == 0);
+        const bool is_shown = srp_check_bucket(sorted + from, sorted + end, expected);
+        CHECK((mask >> digit & 1u) == is_shown);
+        CHECK(!is_shown || memcmp(expected, bucket[digit], 20) == 0);
     }
     const uint32_t size = srp_write_summary(p, hash, mask, (const uint8_t (*)[20])bucket, out);
     srp_prefix read;
@@ -191,6 +203,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     w.now_s = 1000;
     const uint8_t own_id[32] = {data[0], (uint8_t)(data[0] * 3u), 0xcd};
     srp_store_init(&w.store, memory, max_bytes, key, data[0] & 4 ? own_id : NULL);
+    const uint32_t reserved[POOLS] = {0, w.store.blocks / 2u, w.store.blocks / 8u};
+    if (data[0] & 8) srp_store_reserve(&w.store, reserved, POOLS);
     consistent(&w);
     unsigned since = 0;
     for (size_t i = 1; i + 3 < len; i += 4) {
@@ -211,8 +225,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
             w.now_s += c == 255 ? 100000u : c % 40u;
             while ((e = srp_store_expired(&w.store, w.now_s, &looks)) != SRP_NONE) {
                 CHECK((int32_t)(w.store.entry[e].expires_s - w.now_s) <= 0);
-                if (a & 1 && srp_store_is_current(&w.store, e))
-                    retain(&w, e);
+                if (a & 1 && !w.store.entry[e].is_hidden)
+                    hide(&w, e);
                 else if (srp_store_holds(&w.store, e))
                     take_out(&w, e);
                 else
@@ -223,11 +237,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
                 CHECK((int32_t)(w.store.entry[e].expires_s - w.now_s) > 0);
         } else if (op == 6) {
             srp_store_refresh(&w.store, c % 4u);
+            if (c & 0x80) act_as_archive(&w, id, a);
         } else {
             srp_prefix p;
             p.len = (uint8_t)(c % 66u > 64u ? 64u : c & 0x40 ? c % 66u : c % 5u);
             for (unsigned d = 0; d < p.len; d++) p.digit[d] = (uint8_t)srp_check_digit(id, d);
-            ask(&w, &p, id, data[i] >> 7);
+            ask(&w, &p, id, 1u + (data[i] >> 7));
         }
         if (max_bytes < 1000000 || ++since % 16 == 0) consistent(&w);
     }

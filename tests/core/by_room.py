@@ -13,8 +13,8 @@ from tests.support.wire import summaries
 OTHER = named("another room")
 HOPS_MAX = 16
 STEP_S = 0.25
-PLAIN, CONFINED, OLD_MODULE, MODULE = "plain", "confined", "old module", "module"
-WALKER = "module that requests pages"
+PLAIN, CONFINED, MODULE = "plain", "confined", "module"
+METERED = "metered"  # it keeps to its rooms, but requests no pages
 
 
 class Device(Reader):
@@ -41,11 +41,9 @@ class Device(Reader):
         if self.kind == CONFINED:
             proof = codec.decode(Holder(self.address, token=mint()).pong(ping))
             fields |= {"sig": proof["sig"], "usr1": proof["usr1"]}
-        if self.kind in (OLD_MODULE, MODULE, WALKER):
+        if self.kind in (METERED, MODULE):
             fields["usr4"] = b"\2"
-        if self.kind in (MODULE, WALKER):
-            fields["usr2"] = b"\1"
-        if self.kind == WALKER:
+        if self.kind == MODULE:
             fields["next_id"] = b"\1"
         return codec.encode(codec.PONG, **fields)
 
@@ -93,7 +91,7 @@ class Scene:
     `packets`, `asked` and `invited` have what the device has got in the last `run()`.
     """
 
-    def __init__(self, kind=MODULE, cached=20, **limits):
+    def __init__(self, kind=METERED, cached=20, **limits):
         self._limits = {"replicated_per_minute": 0, **limits}
         self._boot()
         self.publish("another room", 1, OTHER)

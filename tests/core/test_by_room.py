@@ -9,18 +9,17 @@ from srpnode.core import codec
 from tests.core.by_room import (
     CONFINED,
     HOPS_MAX,
+    METERED,
     MODULE,
-    OLD_MODULE,
     OTHER,
     PLAIN,
-    WALKER,
     Device,
     Scene,
 )
 from tests.core.syncing import Reader, below, got
 from tests.support.core.world import KEEP_ALIVE, SUB, named, only
 
-KINDS = PLAIN, CONFINED, MODULE
+KINDS = PLAIN, CONFINED, METERED
 FULL = 6604
 ROOT = ""
 ROUNDS = 3
@@ -50,7 +49,7 @@ def test_a_new_member_gets_its_room_at_once_and_then_only_heartbeats(kind):
 
 
 def test_a_member_that_requests_pages_is_neither_asked_nor_sent_anything():
-    scene = Scene(WALKER).start()
+    scene = Scene(MODULE).start()
     scene.miss("lost", 1)
 
     assert scene.run(4 * KEEP_ALIVE) == scene.invited == scene.asked == []
@@ -215,7 +214,7 @@ def test_a_room_whose_job_gives_way_is_sent_later_although_the_count_shows_no_lo
     scene.device.keep("expired", 100, hops=HOPS_MAX)
     scene.restart(keeps_cache=True)
     scene.start().run(5)
-    newcomer = scene.world.prove(Device(MODULE, "203.0.114.1"))
+    newcomer = scene.world.prove(Device(METERED, "203.0.114.1"))
     newcomer.subcluster = OTHER
 
     scene.world.send(newcomer, newcomer.join())
@@ -229,7 +228,7 @@ def test_a_room_whose_job_gives_way_is_sent_later_although_the_count_shows_no_lo
 
 def test_two_long_rooms_do_not_keep_taking_one_job_from_each_other():
     scene = Scene(cached=50, sync_per_minute=30, sync_jobs=1)
-    other = scene.world.prove(Device(MODULE, "203.0.114.1"))
+    other = scene.world.prove(Device(METERED, "203.0.114.1"))
     scene.world.send(other, other.join())
     scene.world.advance(5)
 
@@ -280,7 +279,7 @@ def test_a_heartbeat_during_a_long_room_does_not_start_it_again():
 def test_a_room_that_finds_no_free_job_comes_after_the_next_pong():
     scene = Scene(sync_jobs=1)
     scene.publish("long", 400, named("long"))
-    other = scene.world.prove(Device(MODULE, "203.0.114.1"))
+    other = scene.world.prove(Device(METERED, "203.0.114.1"))
     other.subcluster = named("long")
     scene.world.send(other, other.join())
     other.alive = False
@@ -530,20 +529,15 @@ def test_expiry_and_a_packet_that_is_always_lost_bring_no_other_packet_again():
     assert scene.run(3 * KEEP_ALIVE) == live + [lost] * ROUNDS
 
 
-@pytest.mark.parametrize(
-    ("cache_bytes", "first", "per_second"),
-    [(600_000, 1800, 32), (8_000_000, FULL + 10, 0)],
-    ids=["evictions", "more than a cache"],
-)
-def test_a_busy_room_hides_no_packet_of_a_quiet_one(cache_bytes, first, per_second):
-    scene = Scene(cache_max_bytes=cache_bytes).start()
+def test_a_busy_room_hides_no_packet_of_a_quiet_one():
+    scene = Scene(cache_max_bytes=600_000).start()
     scene.join(OTHER)
     scene.run(KEEP_ALIVE + 3)
     (lost,) = scene.miss("lost", 1)
-    scene.miss("busy", first, OTHER)
+    scene.miss("busy", 1800, OTHER)
 
     for second in range(0, 200, 5):
-        scene.publish(f"more {second}", 5 * per_second, OTHER)
+        scene.publish(f"more {second}", 160, OTHER)
         scene.world.advance(5)
         scene.join(SUB)
         scene.join(OTHER)
@@ -557,7 +551,7 @@ def test_a_gap_is_filled_although_its_job_gives_way_at_each_heartbeat():
 
     for number in range(16):
         keep_running(scene, 1)
-        newcomer = scene.world.prove(Device(MODULE, f"203.0.{114 + number}.1"))
+        newcomer = scene.world.prove(Device(METERED, f"203.0.{114 + number}.1"))
         newcomer.subcluster = OTHER
         scene.world.send(newcomer, newcomer.join())
     keep_running(scene, 4)
@@ -699,7 +693,7 @@ def test_a_second_gap_is_filled_although_the_first_is_still_being_sent(has_newco
     missed += scene.miss("second", 50)
     keep_running(scene, 1)
     if has_newcomer:
-        newcomer = scene.world.prove(Device(MODULE, "203.0.114.1"))
+        newcomer = scene.world.prove(Device(METERED, "203.0.114.1"))
         newcomer.subcluster = OTHER
         scene.world.send(newcomer, newcomer.join())
 
@@ -774,15 +768,13 @@ def test_packets_that_another_member_uploads_are_not_sent_a_second_time():
     assert scene.run(3 * KEEP_ALIVE) == uploaded
 
 
-@pytest.mark.parametrize(
-    ("kind", "is_asked"), [(PLAIN, False), (OLD_MODULE, False), (MODULE, True)]
-)
-def test_a_full_cache_is_asked_only_if_it_remembers_what_it_evicts(kind, is_asked):
+@pytest.mark.parametrize("kind", [PLAIN, METERED])
+def test_a_peer_with_a_full_cache_is_not_asked(kind):
     scene = settled(kind, cache_ttl=KEEP_ALIVE + 10)
     scene.device.cache |= dict.fromkeys(named(str(number)) for number in range(FULL))
-    lost = scene.miss("lost", 1)
+    scene.miss("lost", 1)
 
-    assert scene.run(KEEP_ALIVE) == lost * is_asked
+    assert scene.run(KEEP_ALIVE) == []
 
 
 # --- outages

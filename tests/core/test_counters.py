@@ -12,6 +12,7 @@ from srpnode.core import codec, node
 from tests.core.private import REFUSED, intercepted, refusing
 from tests.support.core import inside
 from tests.support.core.applications import crowded, saturated
+from tests.support.core.shelf import LIST, Shelved
 from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
@@ -323,6 +324,17 @@ def address_bandwidth() -> World:
     other = world.connect(Peer("198.51.100.8"))
     world.node.set_limits(address_out_bytes_per_second=100)
     world.send(HERE, HERE.stream(other.peer_id, b"x" * 100))
+    return world
+
+
+@drop
+def archive_busy() -> World:
+    world = Shelved()
+    peer = world.prove(Peer(*HERE.endpoint))
+    request = codec.encode(codec.SYNC, usr1=LIST, message=bytes(7))
+    for _ in range(1000):
+        world.pass_time(0.001)
+        world.send(peer, request)
     return world
 
 

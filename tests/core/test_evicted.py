@@ -1,14 +1,12 @@
 """A comparison of summaries brings a full node nothing that it has evicted."""
 
 import json
-import random
-from functools import partial
 from pathlib import Path
 
 import pytest
 
-from srpnode.core import codec, node
-from tests.support.core.linked import Network, without_news
+from srpnode.core import codec
+from tests.support.core.linked import Network
 from tests.support.core.world import SUB, Peer, World, client, named, only
 from tests.support.wire import summaries
 
@@ -82,12 +80,11 @@ def test_only_a_full_node_tells_its_fullness_and_only_to_our_peers(packets, trai
     assert {item.frame["usr2"].hex() for item in sent} == {fullness}
 
 
-def aged_servers(large_bytes=4 * SMALL_BYTES, alter=None):
+def aged_servers():
     """The small server has forgotten packets that the large one holds."""
     net = Network()
-    net.alter = alter or net.alter
     small = net.add_server(cache_max_bytes=SMALL_BYTES)
-    large = net.add_server(cache_max_bytes=large_bytes)
+    large = net.add_server(cache_max_bytes=4 * SMALL_BYTES)
     ids = []
     net.link_all()
     net.every(EVERY_S, lambda: ids.extend(net.publish(large.endpoints[:1], size=554)))
@@ -101,38 +98,11 @@ def count_old_arrivals(net, server, ids, seconds):
     return server.count("cache_inserted") - 2 * len(ids) - before
 
 
-@pytest.mark.parametrize("alter", [None, without_news])
-def test_a_large_server_sends_a_small_one_no_packet_twice(alter):
-    net, small, _, ids = aged_servers(alter=alter)
+def test_a_large_server_sends_a_small_one_no_packet_twice():
+    net, small, _, ids = aged_servers()
 
     assert count_old_arrivals(net, small, ids, 600) <= 2  # a repair may be late
     assert small.missing(ids[-220:-100]) == [0, 0]
-
-
-def count_link_bytes(net, seconds):
-    net.link_bytes = 0
-    net.run(seconds)
-    return net.link_bytes
-
-
-@pytest.mark.parametrize(("ratio", "alter"), [(8, None), (2, without_news), (8, without_news)])
-def test_unequal_servers_exchange_as_many_bytes_as_equal_ones(ratio, alter):
-    equal, unequal = (aged_servers(each * SMALL_BYTES, alter)[0] for each in (1, ratio))
-
-    assert count_link_bytes(unequal, 1800) < 1.25 * count_link_bytes(equal, 1800)
-
-
-def test_a_socket_peer_is_asked_about_a_packet_that_the_servers_no_longer_compare():
-    net, _, large, ids = aged_servers(8 * SMALL_BYTES, without_news)
-    member = net.client(1)
-    member.peer.pong = partial(member.peer.pong, cacheSize=1)
-
-    member.join(large.endpoints[0])
-    net.run(60)
-
-    questions = [sent.frame["message"] for sent in only(member.peer.received, codec.SYNC)]
-    prefix = ids[0].hex()[:8]
-    assert summaries.encode(prefix, *summaries.summarize(ids[:1], prefix)) in questions
 
 
 @pytest.mark.full
@@ -229,28 +199,3 @@ def test_a_small_server_that_restarts_fetches_none_of_the_older_days():
 
     assert small.missing(held[-200:]) == [0, 0]
     assert large.count("sync_packets") - before <= 4 * 200
-
-
-def summary_of(identity):
-    return node.unpack_gauges(identity.command(node.GAUGES, bytes(node.GAUGES_BYTES))[1])["summary"]
-
-
-def test_servers_that_evict_in_different_orders_forget_the_same_ids():
-    """Each charges the rooms that the other has relayed to one account, so each evicts others."""
-    net = Network(loss=0)
-    net.alter = without_news
-    servers = [net.add_server(cache_max_bytes=SMALL_BYTES, ports=[3511]) for _ in range(2)]
-    net.link_all()
-    net.run(30)
-    draws = random.Random(1)
-
-    for _ in range(1700):
-        user = draws.randrange(10)
-        room = named(str(user))
-        net.publish(servers[user % 2].endpoints, size=554, sender=user, subcluster_id=room)
-        net.run(0.2)
-    net.run(10)
-
-    first, second = (server.identities[0] for server in servers)
-    assert set(first.held()) != set(second.held())
-    assert summary_of(first) == summary_of(second)

@@ -3,15 +3,14 @@
 import pytest
 
 from srpnode.config.schema import Application
-from srpnode.core import codec
-from tests.core.syncing import below, got
+from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.applications import Host
 from tests.support.core.world import CLUSTER, MAIN, SUB, Peer, named, number
 
 pytestmark = pytest.mark.full
 
-PLAIN_PACKETS, MODULE_IDS, LIVE_PACKETS = 6604, 32_768, 1024
+PLAIN_PACKETS, LIVE_PACKETS = 6604, 1024
 OTHER = named("another room")
 UNLIMITED = {"sync_per_minute": 0, "sync_summaries_per_minute": 0, "cache_max_bytes": 16_000_000}
 
@@ -20,9 +19,8 @@ class Member(Peer):
     """It tells the size of its cache only once, so it gets one round of questions."""
 
     def pong(self, ping):
-        message = codec.decode(super().pong(ping, **self.size))["message"]
-        self.size = {}
-        return codec.encode(codec.PONG, usr2=self.mark_of_outbox, message=message)
+        size, self.size = self.size, {}
+        return super().pong(ping, **size)
 
 
 def fill(host, rooms):
@@ -40,9 +38,9 @@ def fill(host, rooms):
     return ids
 
 
-def join(host, rooms, packets=0, has_outbox=False):
+def join(host, rooms):
     member = Member("198.51.100.1")
-    member.size, member.mark_of_outbox = {"cacheSize": packets}, b"\1" if has_outbox else None
+    member.size = {"cacheSize": 0}
     host.prove(member)
     for member.subcluster in rooms:
         host.send(member, member.join())
@@ -59,16 +57,6 @@ def test_a_plain_peer_gets_the_newest_packets_of_all_its_rooms_together():
     host.advance(25)
 
     assert sorted(got(member)) == sorted(own[-PLAIN_PACKETS:])
-
-
-def test_a_module_without_pages_is_asked_about_no_more_than_it_remembers():
-    host = Host(**UNLIMITED)
-    ids = fill(host, [SUB] * (MODULE_IDS + 100))
-
-    member = join(host, [SUB], packets=6000, has_outbox=True)
-    host.advance(0.1)
-
-    assert below(member.received)[0] == ids[-MODULE_IDS].hex()[:8]
 
 
 def test_retained_packets_leave_a_plain_peer_room_for_new_events():

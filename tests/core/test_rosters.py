@@ -18,7 +18,7 @@ class Device(Peer):
 
     def pong(self, ping, **message):
         text = codec.decode(super().pong(ping, **message))["message"]
-        return codec.encode(codec.PONG, previous_id=b"\x01", message=text)
+        return codec.encode(codec.PONG, next_id=b"\x01", message=text)
 
 
 def enter(world, count, kind=Device, first=1, **values):

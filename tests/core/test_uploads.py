@@ -8,11 +8,10 @@ from srpnode.daemon.node.applications import pack_settings
 from tests.core.by_room import (
     CONFINED,
     HOPS_MAX,
+    METERED,
     MODULE,
-    OLD_MODULE,
     OTHER,
     PLAIN,
-    WALKER,
     Device,
     Scene,
 )
@@ -20,7 +19,7 @@ from tests.core.syncing import got
 from tests.support.core.linked import Network
 from tests.support.core.world import KEEP_ALIVE, SUB, Peer, named
 
-WITHOUT_OUTBOX = PLAIN, CONFINED, OLD_MODULE
+WITHOUT_OUTBOX = PLAIN, CONFINED, METERED
 HOUR = 3600
 DIGITS = 16
 SMALL_SURPLUS = 32
@@ -110,8 +109,8 @@ def test_a_cache_with_a_short_ttl_invites_nobody_to_bring_back_expired_packets()
 @pytest.mark.parametrize(
     ("kind", "unsent", "taken"),
     [
-        (OLD_MODULE, SMALL_SURPLUS, SMALL_SURPLUS),
-        (OLD_MODULE, SMALL_SURPLUS + 1, 0),
+        (METERED, SMALL_SURPLUS, SMALL_SURPLUS),
+        (METERED, SMALL_SURPLUS + 1, 0),
         (MODULE, 1, 0),
     ],
 )
@@ -136,7 +135,7 @@ def test_a_peer_with_an_outbox_is_not_invited_once_the_cache_is_six_hours_old(re
     assert scene.invited == []
 
 
-@pytest.mark.parametrize("kind", [PLAIN, MODULE, WALKER])
+@pytest.mark.parametrize("kind", [PLAIN, MODULE])
 def test_a_sender_brings_its_events_back_after_a_reboot_without_the_file_and_a_restart(kind):
     scene = Scene(kind, cached=0)
     scene.leave(7 * HOUR)
@@ -177,7 +176,7 @@ def test_uploads_after_a_reboot_end_before_they_evict_fresh_events(kind):
 
 
 def test_a_copy_from_the_cache_does_not_come_back_after_its_expiry():
-    scene = Scene(OLD_MODULE)
+    scene = Scene(METERED)
     scene.leave(5 * HOUR)
     scene.start().run(3)
     scene.leave(2 * HOUR)
@@ -315,7 +314,7 @@ def test_a_new_room_hides_no_event_of_an_outage():
 
 
 def test_a_packet_in_flight_hides_no_unsent_event():
-    scene = Scene(OLD_MODULE, cached=0)
+    scene = Scene(METERED, cached=0)
     scene.device.keep("unsent", 1)
     scene.start().run(0.75)
     scene.world.advance(0.26)  # until the node has sent its ping
