@@ -1,7 +1,7 @@
 """Damages the requests, listings and copies between linked servers. These must hold:
 
 the tables are consistent
-no cache gains a packet that nobody has published
+no archive gains a packet that nobody has published
 the refill ends once the link works
 
 python -m fuzz.refill [SEED [SEQUENCES]]
@@ -34,8 +34,9 @@ def run(seed: int) -> None:
     rng = random.Random(seed)
     net = Network(jitter_ms=rng.choice([0, 50]), seed=seed)
     week = Application("cluster", cache_retention="7d")
-    sizes = [rng.choice([20_000, 300_000]) for _ in range(2)]
-    servers = [net.add_server(week, cache_max_bytes=size, cache_ttl=5) for size in sizes]
+    sizes = [rng.choice([200_000, 2_000_000]) for _ in range(2)]
+    settings = {"cache_max_bytes": 300_000, "cache_ttl": 5, "on_disk": True}
+    servers = [net.add_server(week, disk_bytes=size, **settings) for size in sizes]
     ids: list[bytes] = []
     for server in servers:
         net.client(1).join(server.endpoints[0])
@@ -51,7 +52,8 @@ def run(seed: int) -> None:
         net.run(rng.choice([0.5, 3]))
         for identity in (each for server in servers for each in server.identities):
             inside.check(identity.node)
-            assert set(identity.held()) <= set(ids), f"seed {seed}"
+        for server in servers:
+            assert set(server.stored()) <= set(ids), f"seed {seed}"
         rng.choice(servers).restart()
     net.alter = unchanged
     for server in servers:

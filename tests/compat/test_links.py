@@ -1,69 +1,108 @@
-"""A server of the last release and one of today repair each other's caches, in virtual time."""
+"""A server of the last release and one of today read each other's packets, in virtual time."""
 
 from contextlib import closing
 
 import pytest
 
 from srpnode.core import codec
+from tests.archive.linking import DAY, NOISE, NOISY, SMALL_BYTES, cut, mend, post, regular
 from tests.compat.remote_core import RemoteCores
 from tests.support.clients.release import RELEASED
-from tests.support.core.linked import Network, make_core
+from tests.support.core.linked import Network, Server
+from tests.support.core.linked_reader import Reader
+from tests.support.core.walker import tags
 
 pytestmark = pytest.mark.full
 
 
+class Released(Server):
+    """Its cores keep the week themselves, so it has no archive."""
+
+    def __init__(self, *arguments, cores, **settings):
+        self.make_core = cores.make_core
+        super().__init__(*arguments, **settings)
+
+    def open(self):
+        pass
+
+    def close(self, *, is_killed):
+        pass
+
+    def note_links(self):
+        pass
+
+    def note_datagram(self, data):
+        pass
+
+
 @pytest.fixture
-def linked():
+def link():
+    """Links a released server and one of today, whose archive has this size."""
     RELEASED.require()
     with closing(RemoteCores(RELEASED.python)) as cores:
-        net = Network()
-        old, new = net.add_server(make_core=cores.make_core), net.add_server()
-        net.link_all()
-        net.run(40)
-        yield net, old, new
+
+        def link(old_bytes=16_000_000, new_bytes=100_000_000):
+            net = Network()
+            old = net.add_server(kind=Released, cores=cores, cache_max_bytes=old_bytes)
+            new = net.add_server(disk_bytes=new_bytes)
+            net.link_all()
+            net.run(40)
+            return net, old, new
+
+        yield link
 
 
-def publish_at_both(net, old, new):
-    return net.publish(old.endpoints[:1], 50) + net.publish(new.endpoints[:1], 50)
+def has_all(net, server, ids):
+    return set(Reader(net).visit(server)) == set(tags(ids))
 
 
-def test_they_repair_a_cut(linked):
-    net, old, new = linked
-    net.loss = 1
-    ids = publish_at_both(*linked)
-    net.run(1)
-    net.skip(3600)
+def test_they_repair_a_cut_of_a_day_without_summaries(link):
+    net, old, new = link()
+    cut(net)
+    ids = post(net, old, 50) + post(net, new, 50)
+    net.skip(DAY)
 
-    net.loss = 0
-    net.run(200)
+    mend(net)
 
-    assert old.missing(ids) + new.missing(ids) == [0] * 4
-    assert new.count("sync_summaries") > 0
+    assert (has_all(net, old, ids), has_all(net, new, ids)) == (True, True)
+    assert new.count("sync_summaries") == 0
 
 
 @pytest.mark.parametrize("rebooted", [0, 1], ids=["old", "new"])
-def test_each_refills_from_the_other(linked, rebooted):
-    net, *servers = linked
-    ids = publish_at_both(*linked)
+def test_each_refills_from_the_other(link, rebooted):
+    net, *servers = link()
+    ids = post(net, servers[0], 50) + post(net, servers[1], 50)
     net.run(60)
-    net.skip(86_400)
+    net.skip(DAY)
 
     servers[rebooted].reboot()
-    servers[rebooted].wait_until_ready()
-
-    assert servers[rebooted].missing(ids) == [0, 0]
-
-
-def test_the_link_reads_the_news_once_both_are_upgraded(linked):
-    net, old, new = linked
-    old.make_core = make_core
-    old.reboot()
     net.run(60)
-    net.alter = lambda _source, _to, data: None if data[4] == codec.PUBLISH else data
-    before = new.count("sync_summaries")
 
-    ids = publish_at_both(*linked)
+    assert has_all(net, servers[rebooted], ids)
+
+
+def test_the_news_bring_what_the_link_loses(link):
+    net, old, new = link()
+    net.alter = lambda _source, _to, data: None if data[4] == codec.PUBLISH else data
+
+    ids = post(net, old, 50) + post(net, new, 50)
     net.run(40)
 
-    assert old.missing(ids) + new.missing(ids) == [0] * 4
-    assert new.count("sync_summaries") == before
+    assert (has_all(net, old, ids), has_all(net, new, ids)) == (True, True)
+
+
+@pytest.mark.parametrize("small", [0, 1], ids=["old", "new"])
+def test_each_tells_its_readers_what_the_other_has_evicted_during_a_cut(link, small):
+    net, *servers = link(**[{"old_bytes": 200_000}, {"new_bytes": SMALL_BYTES}][small])
+    source, other = servers[small], servers[1 - small]
+    quiet, noisy = regular(net, other), regular(net, other, NOISY)
+    cut(net)
+    lines = post(net, source, 20)
+    net.skip(DAY)
+    for _ in range(5):
+        post(net, source, 200, **NOISE)
+
+    mend(net)
+
+    noisy.visit(other)
+    assert (quiet.visit(other), quiet.is_told, noisy.is_told) == (tags(lines), False, True)

@@ -4,15 +4,14 @@ import io
 
 import pytest
 
-from srpnode.daemon.node.refill import Link, Outcome, Refill
+from srpnode.archive.follow import LinkReport
+from srpnode.daemon.node.refill import Refill
 from srpnode.process.journal import Journal
 
-HALF = Link(Outcome.WAITING, True, True, packets=300, items=300, held=600, skipped=0)
-WHOLE = HALF._replace(outcome=Outcome.DONE, packets=600, items=600)
-OVERDUE = HALF._replace(outcome=Outcome.OVERDUE)
-COMPARING = Link(Outcome.WAITING, True, False, packets=0, items=0, held=0, skipped=0)
-COMPARED = COMPARING._replace(outcome=Outcome.DONE)
-GUESSED = COMPARING._replace(outcome=Outcome.GUESSED)
+HALF = LinkReport(False, False, False, packets=300, percent=50, has_skipped=False)
+WHOLE = HALF._replace(is_read=True, packets=600, percent=100)
+OVERDUE = HALF._replace(is_overdue=True)
+IGNORED = HALF._replace(is_ignored=True, packets=0, percent=0)
 
 
 def remote(name, state="up"):
@@ -24,20 +23,20 @@ class Watch:
         self.journal = io.StringIO()
         self.refill = Refill(Journal(stream=self.journal))
 
-    def see(self, remotes, *tables):
-        self.refill.observe(remotes, tables)
+    def see(self, remotes, links):
+        self.refill.observe(remotes, links)
         return self.refill.describe(remotes)
 
 
-def test_a_refill_waits_until_both_identities_have_every_cache():
+def test_a_refill_waits_for_the_archive_of_every_server():
     watch, remotes = Watch(), [remote("small"), remote("full")]
     done = {"small": WHOLE._replace(packets=0), "full": WHOLE}
 
-    progress = watch.see(remotes, done, done | {"full": HALF})
+    progress = watch.see(remotes, done | {"full": HALF})
 
-    assert progress == {"percent": 75, "packets": 600, "delays_readiness": True}
-    assert watch.see(remotes, done, done) is None
-    assert "fetched 600 packets from the cache of full" in watch.journal.getvalue()
+    assert progress == {"percent": 50, "packets": 300, "delays_readiness": True}
+    assert watch.see(remotes, done) is None
+    assert "fetched 600 packets from the archive of full" in watch.journal.getvalue()
 
 
 def test_a_failed_link_is_awaited_until_it_is_overdue_and_then_reported_once():
@@ -54,8 +53,8 @@ def test_a_failed_link_is_awaited_until_it_is_overdue_and_then_reported_once():
 
 def test_skipped_packets_are_reported_once_for_all_readings():
     watch = Watch()
-    for skipped in 0, 1, 3, 0, 3:
-        watch.see([remote("a")], {"a": HALF._replace(skipped=skipped)})
+    for has_skipped in False, True, True, False, True:
+        watch.see([remote("a")], {"a": HALF._replace(has_skipped=has_skipped)})
     assert watch.journal.getvalue().count("loses every copy") == 1
 
 
@@ -72,17 +71,16 @@ def test_a_server_is_awaited_from_the_moment_that_it_responds():
     assert watch.refill.describe([remote("a", "connecting")])["delays_readiness"]
 
 
-@pytest.mark.parametrize(("link", "waits"), [(WHOLE, False), (COMPARED, False), (GUESSED, True)])
-def test_a_server_that_has_had_a_whole_cache_stays_ready_in_later_refills(link, waits):
+@pytest.mark.parametrize(("link", "waits"), [(WHOLE, False), (IGNORED, True)])
+def test_a_server_that_has_had_a_whole_archive_stays_ready_in_later_refills(link, waits):
     watch = Watch()
     watch.see([remote("a")], {"a": link})
     progress = watch.see([remote("a"), remote("b")], {"a": WHOLE, "b": HALF})
     assert progress == {"percent": 50, "packets": 300, "delays_readiness": waits}
 
 
-@pytest.mark.parametrize(("state", "link"), [("up", GUESSED), ("silent", COMPARING)])
-def test_an_end_that_is_only_guessed_is_reported_as_such(state, link):
+def test_a_server_that_does_not_list_us_is_no_longer_awaited_and_is_reported():
     watch = Watch()
-    assert watch.see([remote("old")], {"old": COMPARING})
-    assert watch.see([remote("old", state)], {"old": link}) is None
+    assert watch.see([remote("a")], {"a": HALF})
+    assert watch.see([remote("a")], {"a": IGNORED}) is None
     assert "packets may be missing" in watch.journal.getvalue()

@@ -27,6 +27,7 @@ from tests.support.core.world import NODE_ADDRESS, SMALL, START_US, named, numbe
 HOUR, DAY = 3600, 86_400
 DELAY_S = 0.02
 SYNC_S = 0.005
+COMMIT_S = 0.25  # of packets that nobody waits for
 IDLE_STEP_S = 1200  # of the node while no client runs
 BUSY_S = 2 * HOUR  # with clients; it ends a test that waits for something that never happens
 PORTS = 3511, 3512
@@ -34,13 +35,17 @@ ENTRIES = [
     {"address": NODE_ADDRESS, "port": port, "peerId": named(str(port)).hex()} for port in PORTS
 ]
 KEY = bytes(range(32))
-LIST = b"\x09"
 
 
 def read_clocks():
     """The wall clock in milliseconds, and the uptime in microseconds."""
     loop = asyncio.get_running_loop()
     return int(1000 * (loop.start_s + loop.time())), START_US + int(1e6 * loop.time())
+
+
+def read_clocks_ms():
+    wall_ms, mono_us = read_clocks()
+    return wall_ms, mono_us // 1000
 
 
 class Machine:
@@ -51,7 +56,7 @@ class Machine:
         self.bytes = 0  # sent and received
         self.on_datagram = lambda _: None
         self._days, self._on_events = days, on_events
-        self._stepper = Stepper(node)
+        self.stepper = Stepper(node)
         self._timer = asyncio.get_running_loop().call_soon(self.step)
         for port in ports:
             days.machines[address, port] = self
@@ -59,28 +64,28 @@ class Machine:
     def command(self, kind, data, size, _):
         buffer = bytearray(data.ljust(size, b"\0"))
         self._set_time()
-        result = self._stepper.command(kind, buffer)
+        result = self.stepper.command(kind, buffer)
         self.step()
         return result, bytes(buffer)
 
     def receive(self, data, source, port):
         self.bytes += len(data)
         self._set_time()
-        self._stepper.receive(data, *source, self.ports.index(port), self.address)
+        self.stepper.receive(data, *source, self.ports.index(port), self.address)
         self.step()
         self.on_datagram(data)
 
     def step(self):
         now_us = self._set_time()
-        self._stepper.tick()
-        for socket, address, port, data in self._stepper.take_output():
+        self.stepper.tick()
+        for socket, address, port, data in self.stepper.take_output():
             if socket < len(self.ports):
                 self.bytes += len(data)
                 self._days.carry(data, (self.address, self.ports[socket]), (address, port))
-        if self._on_events and self._stepper.has_events():
+        if self._on_events and self.stepper.has_events():
             self._on_events()
         least_s = IDLE_STEP_S if self._days.is_idle else 0.001
-        pause_s = max((self._stepper.due_us() - now_us) / 1e6, least_s)
+        pause_s = max((self.stepper.due_us() - now_us) / 1e6, least_s)
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(pause_s, self.step)
 
@@ -91,7 +96,7 @@ class Machine:
 
     def _set_time(self):
         wall_ms, mono_us = read_clocks()
-        self._stepper.set_time(mono_us, wall_ms)
+        self.stepper.set_time(mono_us, wall_ms)
         return mono_us
 
 
@@ -119,7 +124,7 @@ def start_peer(parts):
 
 
 class Days(contextlib.AsyncExitStack):
-    """`alter` may replace each datagram, and `is_stalled` keeps the node from saving."""
+    """`alter` may replace each datagram, and `is_stalled` keeps the archive from saving."""
 
     def __init__(self, folder, seed):
         super().__init__()
@@ -127,7 +132,9 @@ class Days(contextlib.AsyncExitStack):
         self.machines, self.hosts = {}, itertools.count()
         self.loss, self.is_idle, self.is_stalled = 0.0, False, False
         self.alter = lambda data: data
-        self._disks = [Disk(read_clocks, SMALL["cache_max_bytes"]) for _ in PORTS]
+        self._disk = Disk(read_clocks_ms, SMALL, is_real=True)
+        self._timers = {}  # of the archive's two threads
+        self._written_s = 0
         wall = SimpleNamespace(time_ns=lambda: read_clocks()[0] * 1_000_000)
         for owner, name, value in (
             (core, "now_ns", lambda: read_clocks()[1] * 1000),
@@ -189,28 +196,62 @@ class Days(contextlib.AsyncExitStack):
 
     def kill_node(self):
         """The node starts again with what it has saved."""
-        for machine, disk in zip(self.identities, self._disks, strict=True):
+        for machine in self.identities:
             machine.stop()
-            disk.crash()
+        self._disk.crash()
         self._start_node()
 
     def _start_node(self):
         wall_ms, mono_us = read_clocks()
         siblings = [(number(NODE_ADDRESS), port, named(str(port))) for port in PORTS]
         self.identities = []
-        for (address, port, peer_id), disk in zip(siblings, self._disks, strict=True):
+        for address, port, peer_id in siblings:
             place = {"address": address, "port": port, "probe_port": port + 2}
             start = {"seed": self.random.randbytes(32), "mono_us": mono_us, "wall_ms": wall_ms}
             node = Node(peer_id=peer_id, indexed_peers=siblings, **place, **start, **SMALL)
-            disk.start(node)
             machine = Machine(self, node, NODE_ADDRESS, (port, port + 2))
-            machine.on_datagram = functools.partial(self._save_soon, disk)
+            machine.on_datagram = self._note_datagram
             self.identities.append(machine)
+        self._disk.start([machine.stepper for machine in self.identities], frozenset())
+        self._disk.archive.wake_writer = functools.partial(self._plan, self._write, SYNC_S)
+        self._write()
 
-    def _save_soon(self, disk, data):
-        is_list = data[4] == codec.SYNC and codec.decode(data)["usr1"] == LIST
-        if is_list and not self.is_stalled:
-            asyncio.get_running_loop().call_later(SYNC_S, disk.step)
+    # --- the archive's two threads ---
+
+    def _plan(self, action, after_s):
+        loop = asyncio.get_running_loop()
+        planned = self._timers.get(action)
+        if planned and planned.when() <= loop.time() + after_s:
+            return
+        if planned:
+            planned.cancel()
+        self._timers[action] = loop.call_later(after_s, self._run, action)
+
+    def _run(self, action):
+        del self._timers[action]
+        action()
+        for machine in self.identities:
+            machine.step()
+
+    def _note_datagram(self, data):
+        if data[4] == codec.PUBLISH:
+            self._plan(self._write, COMMIT_S)
+        elif data[4] in (codec.SYNC, codec.QUERY):
+            self._plan(self._answer, 0)
+
+    def _write(self):
+        if self.is_stalled:
+            return
+        self._written_s = asyncio.get_running_loop().time()
+        if self._disk.archive.write() <= read_clocks_ms()[1]:
+            self._plan(self._write, SYNC_S)
+
+    def _answer(self):
+        if asyncio.get_running_loop().time() - self._written_s > 1:  # it would look stalled
+            self._write()
+        archive = self._disk.archive
+        if archive.answer(archive.cores) is not None:
+            self._plan(self._answer, SYNC_S)
 
 
 def live(test, folder, run=0):

@@ -24,7 +24,6 @@ from srpnode.config.schema import Config
 from srpnode.daemon.node import archive_settings, archive_status
 from srpnode.daemon.node.archive_thread import ArchiveThread, Failure
 from srpnode.daemon.node.federation import Remote, has_unfound_server
-from srpnode.daemon.node.refill import Link, Outcome
 from srpnode.daemon.node.worker import Worker
 from srpnode.errors import OperatorError
 from srpnode.net.clock import now_ns
@@ -199,11 +198,10 @@ class ArchiveKeeper:
         self._archive.link_ids = frozenset(peer_ids)
         self._archive.has_unfound_server = has_unfound_server(remotes)
 
-    def list_links(self) -> dict[str, Link]:
+    def list_links(self) -> dict[str, LinkReport]:
         """How far the archive has read each of those identities, by peer ID."""
         follower = self._archive.follower
-        reports = follower.report(_now_ms()) if follower else {}
-        return {peer_id: _make_link(report) for peer_id, report in reports.items()}
+        return follower.report(_now_ms()) if follower else {}
 
     # --- removing packets ---
 
@@ -227,19 +225,6 @@ class ArchiveKeeper:
         if cluster not in self._expiring:  # else requests would pile up while the disk fails
             self._expiring.add(cluster)
             self._archive.purge(cluster, None, age_s, lambda _: self._expiring.discard(cluster))
-
-
-def _make_link(report: LinkReport) -> Link:
-    outcome = Outcome.OVERDUE if report.is_overdue else Outcome.WAITING
-    return Link(
-        outcome=Outcome.DONE if report.is_read or report.is_ignored else outcome,
-        has_responded=True,
-        uses_listings=not report.is_ignored,
-        packets=report.packets,
-        items=report.percent,
-        held=100,
-        skipped=report.has_skipped,
-    )
 
 
 def _now_ms() -> int:

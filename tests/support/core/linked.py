@@ -11,12 +11,12 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from srpnode.archive.settings import Settings
-
 from srpnode.archive.archive import Archive
+from srpnode.archive.settings import Settings
 from srpnode.config.applications import cache_retention_s, cluster_id
 from srpnode.core import codec, node
 from srpnode.daemon.node.applications import pack_settings
+from srpnode.daemon.node.refill import judge
 from srpnode.net.stepper import Stepper
 from tests.support.core import inside
 from tests.support.core.world import CLUSTER, MAIN, START_MS, SUB, Peer, Sent, named, number
@@ -240,7 +240,7 @@ class Server:
         if self.endpoints[0] not in self.net.hosts:
             return
         for at in self.remotes:
-            self.command(self.find_command("ADD_BOOTSTRAP"), node.pack_bootstrap(*at, id_at(at)))
+            self.command(node.ADD_BOOTSTRAP, node.pack_bootstrap(*at, id_at(at)))
         self.note_links()
 
     def unlink(self, *endpoints):
@@ -263,9 +263,6 @@ class Server:
     def note_question(self):
         self.threads.wake_reader()
 
-    def find_command(self, name):
-        return getattr(node, name)
-
     def command(self, kind, data):
         for identity in self.identities:
             identity.command(kind, data)
@@ -275,11 +272,10 @@ class Server:
         return follower.report(self.read_clocks()[1]) if follower else {}
 
     def is_ready(self):
-        """Whether it waits for no linked server."""
-        reports = [self.links().get(id_at(at).hex()) for at in self.remotes]
-        return all(
-            each and (each.is_read or each.is_ignored or each.is_overdue) for each in reports
-        )
+        remotes = [
+            {"address": at[0], "peerId": id_at(at).hex(), "state": "up"} for at in self.remotes
+        ]
+        return not judge(remotes, self.links(), was_filled=False).is_delayed
 
     def wait_until_ready(self, limit_s=800):
         """Returns how many seconds that took."""
@@ -354,10 +350,10 @@ class Network:
         self._order = itertools.count()
         self._packets = itertools.count()
 
-    def add_server(self, *applications, **settings):
+    def add_server(self, *applications, kind=Server, **settings):
         address = f"203.0.113.{len(self.servers) + 1}"
         settings = {"replicated_per_minute": 0, **settings}
-        self.servers[address] = Server(self, address, *applications, **settings)
+        self.servers[address] = kind(self, address, *applications, **settings)
         return self.servers[address]
 
     def link_all(self):
