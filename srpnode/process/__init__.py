@@ -16,6 +16,7 @@ The other files connect a process to its machine:
     crash.pyx, crash_handler.c     the report of a fatal signal
     systemd.py, signals.py         readiness, the watchdog, kept descriptors and signals
     state_dir.py, state_files.py   the state directory, and its small JSON files
+    disk_thread.py                 waits for a disk that may be stalled
     certificate.py                 the gateway's certificate in its state directory
     interfaces.py, own_names.py    the machine's addresses, and the one to advertise
     tcp_ports.py                   listening TCP ports
