@@ -1,6 +1,7 @@
 """A condition with several causes gives the remedy of the one that applies."""
 
 import shlex
+from collections import defaultdict
 
 import pytest
 
@@ -20,6 +21,7 @@ def remedy_of(**usage):
     status = {
         "uptime": 1,
         "identities": [],
+        "archive": defaultdict(int),
         "federation": [],
         "refill": None,
         "volume": {"used": 0, "quota": 0},

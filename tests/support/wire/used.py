@@ -14,11 +14,10 @@ from hashlib import sha256
 from pathlib import Path
 from unittest import mock
 
-from srpnode.archive.settings import Settings
-
 from srpnode.archive import space
 from srpnode.archive.archive import Archive
 from srpnode.archive.cores import Arrival
+from srpnode.archive.settings import Settings
 from srpnode.core import codec
 from srpnode.net.clock import now_ns
 from tests.support.base.waiting import eventually
@@ -105,6 +104,8 @@ def await_caches(read_status):
 
     def are_filled():
         status = read_status()
+        if "archive" not in status:  # the last release fills them before it serves
+            return True
         wanted = min(status["archive"]["packets"], FULL_PACKETS)
         counts = (each["counters"]["cache_inserted"] for each in status["identities"])
         return status["archive"]["is_open"] and min(counts) >= wanted
