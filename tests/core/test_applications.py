@@ -6,6 +6,7 @@ import pytest
 
 from srpnode.config.schema import Application
 from srpnode.core import codec
+from tests.support.core import inside
 from tests.support.core.applications import CHAT, GAME, Host, crowded, relay, saturated
 from tests.support.core.world import SUB, Peer, named, only
 
@@ -24,9 +25,9 @@ def test_a_flood_evicts_nothing_from_a_reservation(flooder, size, prefix):
 def test_a_full_reservation_evicts_only_its_own_oldest_packets():
     host = Host(CHAT)
     others, ids = host.publish("unnamed", 100), host.publish("chat", 300)
-    usage = host.usage()["chat"]
-    assert 85_000 < usage["cache_bytes"] <= 100_000
-    assert host.held("chat") == ids[-usage["cache_packets"] :]
+    held = host.held("chat")
+    assert 75 < len(held) < 200  # it may also use free memory
+    assert held == ids[-len(held) :]
     assert host.held("unnamed") == others
 
 
@@ -40,12 +41,12 @@ def test_a_new_reservation_protects_packets_that_are_already_cached():
     assert host.usage()["game"]["in_bytes"] == received > 50_000
 
 
-def test_reservations_that_do_not_fit_change_nothing():
-    host = Host(CHAT)
-    host.publish("chat", 5)
-    with pytest.raises(OSError, match="Errno 28"):
-        host.configure(Application("game", cache_bytes=300_000))
-    assert host.usage()["chat"]["cache_packets"] == 5
+def test_reservations_that_exceed_the_cache_share_it_equally():
+    host = Host(*(Application(name, cache_bytes=10**9) for name in ("chat", "game")))
+    for name in ("chat", "game", "unnamed"):
+        host.publish(name, 300)
+    assert len(host.held("chat")) == len(host.held("game")) > 100
+    assert host.held("unnamed")
 
 
 def test_accounts_stay_exact_through_reloads_floods_and_expiry():
@@ -57,12 +58,8 @@ def test_accounts_stay_exact_through_reloads_floods_and_expiry():
             size, ttl = draw.choice([1, 300, 1000]), draw.choice([2000, 900_000])
             host.publish(name, draw.randrange(300), size, ttl=ttl)
         host.advance(3)
-        usage = host.usage()
-        for name in names:
-            assert usage[name]["cache_packets"] == len(host.held(name))
-            assert usage[name]["cache_bytes"] <= (usage[name]["cache_max_bytes"] or 300_000)
-        for key in ("cache_packets", "cache_bytes") if names else ():
-            assert sum(row[key] for row in usage.values()) == host.node.gauges()[key]
+        inside.check(host.node)
+        assert sum(len(host.held(name)) for name in "abcd") == host.cached()
 
 
 def test_a_peer_above_the_limit_is_admitted_when_another_has_gone():

@@ -1,7 +1,7 @@
 """The cache gives up the packets that history has removed, and does not take them back."""
 
+from srpnode.archive.cores import FORGETTING
 from srpnode.core import codec, node
-from srpnode.daemon.state.cache_records import FORGETTING
 from tests.support.core import inside
 from tests.support.core.world import World, only
 

@@ -1,10 +1,9 @@
 """A node that hosts several applications."""
 
-import struct
-
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
+from tests.support.core import inside
 from tests.support.core.world import SUB, Peer, World, named, only
 
 
@@ -35,12 +34,7 @@ class Host(World):
 
     def held(self, cluster):
         """The IDs of a cluster's cached packets, oldest first."""
-        data, at, frames = bytearray(2_000_000), 0, []
-        end = self.node.run_command(node.EXPORT_CACHE, data)
-        while at < end:
-            _, size = struct.unpack_from(">II", data, at)
-            at += 8 + size
-            frames.append(codec.decode(bytes(data[at - size : at])))
+        frames = map(codec.decode, inside.packets(self.node).values())
         return [frame["packet_id"] for frame in frames if frame["cluster_id"] == named(cluster)]
 
     def join(self, cluster, number):
