@@ -117,7 +117,7 @@ class Scene:
         texts = [f"{name} {number}".encode() for number in range(count)]
         for text in texts:
             self.world.send(self.writer, self.writer.publish(text, subcluster_id=room))
-            self.world.shelf.commit()
+        self.world.shelf.commit()
         return [codec.sha256(text) for text in texts]
 
     def start(self):
@@ -154,7 +154,7 @@ class Scene:
             self.world.advance(STEP_S)
             while self.device.received:
                 self._read_input()
-            self.world.shelf.commit()
+                self.world.shelf.commit()
         return self.packets
 
     def _read_input(self):

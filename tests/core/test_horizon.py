@@ -6,6 +6,7 @@ from srpnode.config.schema import Application
 from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.applications import Host
+from tests.support.core.archived import Server
 from tests.support.core.world import CLUSTER, MAIN, SUB, Peer, named, number
 
 pytestmark = pytest.mark.full
@@ -60,10 +61,10 @@ def test_a_plain_peer_gets_the_newest_packets_of_all_its_rooms_together():
 
 
 def test_retained_packets_leave_a_plain_peer_room_for_new_events():
-    host = Host(Application("cluster", cache_retention="7d"), **UNLIMITED)
+    host = Server(Application("cluster", cache_retention="7d"), **UNLIMITED)
     ids = fill(host, [SUB] * 7000)
-    host.pass_time(86_400)
-    host.advance(200)
+    host.save()
+    host.wait(86_400)
     current = fill(host, [SUB] * 100)
 
     member = join(host, [SUB])

@@ -37,3 +37,11 @@ def test_a_pong_announces_that_the_node_takes_lists():
     packet_id = pong.frame["packet_id"]
     assert packet_id[25] & 128
     assert packet_id[19] & 1
+
+
+@pytest.mark.parametrize("kind", [World, Shelved])
+def test_only_a_node_with_an_archive_offers_it_to_linked_servers(kind):
+    world, peer = kind(), Peer("198.51.100.9")
+    (pong,) = only(world.send(peer, peer.ping()), codec.PONG)
+    packet_id = pong.frame["packet_id"]
+    assert (packet_id[25] & 8, packet_id[19] & 128) == ((8, 128) if kind is Shelved else (0, 0))

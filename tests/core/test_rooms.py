@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec, node
-from srpnode.daemon.health.reached_limits import Ceilings
 from tests.core.pair import Pair
 from tests.core.syncing import got
 from tests.support.core import inside
@@ -120,24 +119,14 @@ def test_a_large_room_loses_its_oldest_packets_and_a_small_one_none(address):
     inside.check(world.node)
 
 
-def observe(world):
-    identity = {"counters": world.counters(), "gauges": world.node.gauges()}
-    status = {"uptime": 1, "web": None, "http": None, "identities": [identity]}
-    return list(Ceilings().observe(status))
-
-
-def test_the_operator_is_told_at_what_age_packets_are_evicted():
+def test_a_gauge_tells_at_what_age_packets_are_evicted():
     world = World(cache_max_bytes=65_536)
     fill(world, 50, room=None)
-    assert observe(world) == []
+    assert world.node.gauges()["cache_eviction_age_s"] == 0
     world.pass_time(17 * 60)
 
     fill(world, 20, room=None, address="192.0.2.2")
 
-    ((name, text, _),) = observe(world)
-    assert name == "cache_full"
-    assert text.startswith("cache.max_bytes")
-    assert text.endswith("packets are evicted after 17 min")
     assert world.node.gauges()["cache_eviction_age_s"] == 17 * 60
 
 

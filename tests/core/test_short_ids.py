@@ -11,6 +11,7 @@ from tests.core.private import SHOP, Holder, mint, private, verdicts
 from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.applications import Host
+from tests.support.core.archived import ArchivedWorld
 from tests.support.core.shelf import core_of
 from tests.support.core.world import CLUSTER, START_MS, SUB, Peer, World, client, named, only
 
@@ -143,24 +144,27 @@ def test_the_peer_limit_counts_all_spellings_together(cluster):
     assert (host.usage()["test"]["peers"], host.usage()["test"]["dropped"]) == (2, 1)
 
 
-def test_bandwidth_and_cache_count_all_spellings_together():
-    host = Host(application(bytes_per_second=10_000, cache_bytes=20_000))
+def test_bandwidth_counts_all_spellings_together():
+    host = Host(application(bytes_per_second=10_000))
     sender, receiver = join(host, 1, TEST), join(host, 2, PADDED)
-    for number, cluster in enumerate(SPELLINGS * 30):
+    for cluster in SPELLINGS * 30:
         host.send(sender, replace(sender, cluster=cluster).stream(receiver.peer_id, bytes(800)))
-        publish(host, cluster, bytes([number]) * 800)
-    assert host.usage()["test"]["out_bytes"] < 12_000
-    assert 15_000 < host.usage()["test"]["cache_bytes"] <= 20_000
-    assert host.usage()["other"]["cache_packets"] == 0
+    assert 9000 < host.usage()["test"]["out_bytes"] < 12_000
+
+
+def test_cache_bytes_count_all_spellings_together():
+    server = ArchivedWorld(application(cache_bytes=20_000))
+    for number, cluster in enumerate(SPELLINGS * 30):
+        publish(server, cluster, bytes([number]) * 800)
+    assert 15 <= len(server.list_stored()) <= 20_000 // 800
 
 
 def test_a_single_zero_byte_is_no_cluster_but_more_zeros_are_one():
     host = Host(application(ZEROS))
     for number, cluster in enumerate([b"\0", bytes(2), ZEROS]):
         join(host, number, cluster)
-        publish(host, cluster, b"for " + cluster)
     assert host.count("drop_cluster_id") == 1
-    assert (host.usage()["test"]["peers"], host.usage()["test"]["cache_packets"]) == (2, 2)
+    assert host.usage()["test"]["peers"] == 2
 
 
 @pytest.mark.parametrize(("purged", "count"), [(PADDED, 3), (ZEROS, 1)])
@@ -173,17 +177,12 @@ def test_a_purge_takes_every_spelling_and_nothing_else(purged, count):
 
 
 def test_packets_are_retained_and_survive_a_restart():
-    week = application(cache_retention="7d")
-    host = Host(week)
-    old = publish(host, TEST)
-    host.pass_time(86_400)
-    host.advance(200)
+    server = ArchivedWorld(application(cache_retention="7d"), on_disk=True)
+    old = publish(server, TEST)
 
-    write_cache(host.node, file := io.BytesIO())
-    host = Host(week, mono_us=host.mono_us)
-    read_cache(host.node, file)
-    member = join(host, 1, TEST)
-    host.advance(2)
+    server.restart(86_400)
+    member = join(server, 1, TEST)
+    server.advance(3)
 
     assert got(member) == [old]
 

@@ -2,9 +2,7 @@
 
 import pytest
 
-from srpnode.config.schema import Application
-from srpnode.core import codec, node
-from srpnode.daemon.node.applications import pack_settings
+from srpnode.core import codec
 from tests.core.by_room import (
     CONFINED,
     HOPS_MAX,
@@ -37,7 +35,7 @@ def aged(kind, further, **limits):
     return scene
 
 
-@pytest.mark.parametrize("kind", [*WITHOUT_OUTBOX, MODULE])
+@pytest.mark.parametrize("kind", WITHOUT_OUTBOX)
 def test_after_a_reboot_a_member_brings_back_its_packets_also_the_copies_of_a_cache(kind):
     scene = Scene(kind, cached=60).start()
     scene.run(1)
@@ -344,19 +342,14 @@ def test_a_small_surplus_at_an_almost_full_cache_ends_no_later_invitation():
     assert scene.count_new(2 * KEEP_ALIVE) == 40
 
 
-@pytest.mark.parametrize(("has_retained", "unsent"), [(True, 0), (True, 1), (False, 1)])
-def test_retained_packets_are_no_surplus_and_hide_none(has_retained, unsent):
+@pytest.mark.parametrize("unsent", [0, 1])
+def test_expired_packets_from_the_archive_do_not_come_back_and_hide_no_unsent_one(unsent):
     scene = Scene(PLAIN, cached=0)
-    settings = pack_settings([Application("cluster", cache_retention="7d")])
-    scene.world.node.run_command(node.APPLICATIONS, bytearray(settings))
-    retained = scene.publish("retained", 5)
     scene.leave(7 * HOUR)
+    scene.device.keep("from the archive", 5, hops=HOPS_MAX, ttl=60_000)
     scene.device.keep("unsent", unsent)
-    scene.device.losses = dict.fromkeys(retained, int(not has_retained))
 
     assert scene.start().count_new(5) == unsent
-    assert set(retained) <= set(scene.packets)
-    assert bool(scene.invited) == bool(unsent)
 
 
 def test_an_invitation_that_the_limit_on_summaries_interrupts_goes_on():

@@ -41,7 +41,7 @@ from tests.support.core.world import (
 pytestmark = pytest.mark.usefixtures("both_modes")
 
 CHECKS, ADMITTED, LISTED = 1, 2, 4
-SUPPLIES, RELAYS, FEATURES = 8, 16, 128  # in the mark of every node's pong
+RELAYS, FEATURES = 16, 128  # in the mark of every node's pong
 CLUSTER_REFUSED, APPLICATION_FULL = 32, 64
 MARK_AT, SUBJECT = 25, slice(8, 16)  # in the packetId
 ANN = codec.sha256(b"shop:ann")[:8]
@@ -68,7 +68,7 @@ def test_each_pong_tells_its_receiver_where_it_stands(settings, peer, mark):
     world = private(settings, siblings=(SERVER,))
     world.send(peer, peer.ping(), follow=True)
 
-    assert pong_for(world, peer).frame["packet_id"][MARK_AT] == mark | SUPPLIES | RELAYS | FEATURES
+    assert pong_for(world, peer).frame["packet_id"][MARK_AT] == mark | RELAYS | FEATURES
 
 
 def refusal_marked_for(world, peer):
@@ -141,7 +141,7 @@ def test_a_refused_join_leaves_a_reference_peer_admitted():
     world.send(peer, peer.join())
 
     mark = pong_for(world, peer).frame["packet_id"][MARK_AT]
-    assert mark == CHECKS | ADMITTED | SUPPLIES | RELAYS | FEATURES | CLUSTER_REFUSED
+    assert mark == CHECKS | ADMITTED | RELAYS | FEATURES | CLUSTER_REFUSED
 
 
 def test_a_client_does_not_tell_its_node_that_it_is_a_linked_server():

@@ -188,7 +188,12 @@ def test_members_serve_what_the_nodes_lack():
     internet = holding([])
     holder = internet.peer()
     internet.wait(10)
-    store(internet, [holder.host], events(900, rooms(30)) + events(50))
+    internet.restrict(holder.host, internet.nodes)
+    for packet in events(900, rooms(30)) + events(50):
+        holder.command(node.PUBLISH, packet)
+    internet.wait(0.1)
+    internet.world.lift_restrictions()
+    assert node_count(internet, "cache_inserted") == 0
     reader = internet.peer()
 
     internet.wait(5)

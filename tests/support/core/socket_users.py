@@ -13,7 +13,6 @@ Aged users begin with the events of earlier hours. Like the reference peer, they
 in their pongs, but summarize and upload only those of the last six hours.
 """
 
-import io
 import math
 import random
 import time
@@ -25,12 +24,11 @@ from typing import Any
 
 from srpnode.config.schema import Limits
 from srpnode.core import codec
-from srpnode.core.node import EXPORT_CACHE, GREET, Node, pack_endpoint
-from srpnode.daemon.state import cache_records, handover
+from srpnode.core.node import GREET, Node, pack_endpoint
 from srpnode.daemon.state.known_peers import LEAST_PER_SECOND, SPAN_MAX_S
 from srpnode.net.stepper import Stepper
-from tests.support.core.disk import write_cache
-from tests.support.core.old_packets import TTL_S, fill_caches
+from tests.support.core.disk import Disk
+from tests.support.core.old_packets import fill_archive
 from tests.support.core.polls import ROSTERS_LABEL, encode_poll, read_digests
 from tests.support.core.walks import LISTING_LABEL, Walk
 from tests.support.core.world import (
@@ -49,6 +47,8 @@ STEPS_PER_S = 100
 DELAY_STEPS = 2  # between a user and the node
 KEEP_ALIVE_STEPS = 30 * STEPS_PER_S
 MINUTE_STEPS = 60 * STEPS_PER_S
+COMMIT_STEPS = 25  # of packets that nobody waits for
+TTL_S = codec.TTL_MS // 1000
 HEADER_BYTES = 28
 HOPS_MAX = 16
 SERVED_HOPS = 15  # the node's mark
@@ -121,7 +121,7 @@ class User:
 
 
 class Users:
-    """`totals` counts the node's datagrams and their bytes, and `cpu_s` is the cores' time.
+    """`totals` counts the node's datagrams and their bytes, and `cpu_s` is its CPU time.
 
     aged_hours   the users have talked for so long before, and the node has served them
     module       they behave like socket-relay.js
@@ -154,6 +154,7 @@ class Users:
         self._inputs: defaultdict[tuple[int, int], list[Any]] = defaultdict(list)
         self._fill_rooms()
         self._rooms = list(self.members)
+        self._disk: Disk | None = None
         self.restart_node()
         if aged_hours:
             self._age(round(3600 * aged_hours))
@@ -190,7 +191,7 @@ class Users:
                 user.older_packets += len(ages_s) - len(events)
         for user in self.users:
             user.cache.sort()
-        fill_caches(self.nodes, imported, self._now_us() // 1_000_000)
+        fill_archive(self._disk.archive, imported)
 
     def _find_packet(self, event: str) -> bytes:
         """The packet of an old event follows from its ID, because millions would fill the memory."""
@@ -209,8 +210,13 @@ class Users:
         )
 
     def restart_node(self, *, keeps_cache: bool = False, keeps_peers: bool = False) -> None:
-        """A real node keeps its saved peers in a reboot, and also its cache in a restart."""
-        earlier = self.nodes if keeps_cache else []
+        """A real node keeps its saved peers in a reboot, and also its archive in a restart."""
+        if keeps_cache:
+            self._disk.stop()
+        else:
+            if self._disk:
+                self._disk.discard()
+            self._disk = Disk(self._read_clocks, self._limits, is_real=True)
         identities = [(number(NODE_ADDRESS), port, named(str(port))) for port in PORTS]
         self.nodes = [
             Node(
@@ -226,11 +232,10 @@ class Users:
             )
             for address, port, peer_id in identities
         ]
-        for old, new in zip(earlier, self.nodes, strict=False):
-            file = io.BytesIO()
-            write_cache(old, file)
-            handover.read_cache(new, file)
         self._steppers = [Stepper(node) for node in self.nodes]
+        self._disk.start(self._steppers, frozenset())
+        self._disk.archive.wake_writer = self._wake_writer
+        self._commit_step, self._answer_ms = self._step, None
         if keeps_peers:
             for identity in range(len(PORTS)):
                 self._plan_greetings(identity)
@@ -257,11 +262,8 @@ class Users:
         return sum((Counter(node.counters()) for node in self.nodes), Counter())
 
     def count_cached(self) -> int:
-        """The packets that the first identity holds."""
-        buffer, packets = bytearray(handover.CHUNK_BYTES), 0
-        while size := self.nodes[0].run_command(EXPORT_CACHE, buffer):
-            packets += len(list(cache_records.unpack(bytes(buffer[:size]))))
-        return packets
+        """The packets in the archive."""
+        return self._disk.archive.report().packets
 
     def count_lost(self, emitted: list[tuple[str, list[User]]]) -> int:
         return sum(not user.list_cached(event) for event, users in emitted for user in users)
@@ -276,12 +278,16 @@ class Users:
             # The identities reach each other within a step.
             for identity in (0, 1, 0):
                 self._step_node(identity)
+            self._step_archive()
 
     def _now_us(self) -> int:
         return START_US + self._step * 1_000_000 // STEPS_PER_S
 
     def _wall_ms(self) -> int:
         return START_MS + self._step * 1000 // STEPS_PER_S
+
+    def _read_clocks(self) -> tuple[int, int]:
+        return self._wall_ms(), self._now_us() // 1000
 
     def _plan(self, steps: int, action: Any, user: User) -> None:
         self._actions[self._step + steps].append((action, user))
@@ -309,7 +315,27 @@ class Users:
             stepper.receive(*datagram)
         stepper.tick()
         self.cpu_s += time.thread_time() - started_s
-        for _, address, port, data in stepper.take_output():
+        if inputs:
+            self._answer_ms = 0
+        self._pass_output(identity)
+
+    def _wake_writer(self) -> None:
+        self._commit_step = min(self._commit_step, self._step + DELAY_STEPS)
+
+    def _step_archive(self) -> None:
+        """Does what the daemon's two threads do."""
+        archive, started_s = self._disk.archive, time.thread_time()
+        if self._step >= self._commit_step:
+            self._commit_step = self._step + COMMIT_STEPS
+            archive.write()
+        if self._answer_ms is not None and self._answer_ms <= self._read_clocks()[1]:
+            self._answer_ms = archive.answer(archive.cores)
+        self.cpu_s += time.thread_time() - started_s
+        for identity in range(len(PORTS)):
+            self._pass_output(identity)
+
+    def _pass_output(self, identity: int) -> None:
+        for _, address, port, data in self._steppers[identity].take_output():
             if address != NODE_ADDRESS:
                 self._receive(self._by_address[address], identity, data)
             elif port in PORTS:

@@ -7,7 +7,7 @@ from srpnode.core import codec
 from tests.support.core.world import CLUSTER
 
 REQUEST_LABEL, LISTING_LABEL = b"\x08", b"\x02"
-REQUEST = struct.Struct(">8s8sQII")  # token, cursor, wanted packets, cookie, since
+REQUEST = struct.Struct(">8s8sQIIx")  # token, cursor, wanted packets, cookie, since, flags
 LISTING_HEAD = struct.Struct(">8s8s?B")  # token, next cursor, whether more follows, packets sent
 LISTING_TIMES = struct.Struct(">III")  # complete, since, reach
 TAG_BYTES = 8
