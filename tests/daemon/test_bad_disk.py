@@ -1,34 +1,34 @@
 """A real node on a real file system that is full, read-only or stalled."""
 
 import os
+import random
 import shutil
 import signal
 import subprocess
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from srpnode.daemon.node.cache_keeper import PAUSE_S
-from tests.daemon.surroundings import first_entry, run_before_main
+from srpnode.daemon.node.archive_keeper import PAUSE_S
+from tests.daemon.surroundings import run_before_main
 from tests.support.base import needs
 from tests.support.base.c_files import built
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.command import srpnode
-from tests.support.wire import datagram
+from tests.support.servers.status import first_entry, read_archive
 from tests.support.wire.raw import RawPeer
+from tests.support.wire.sending import CLUSTER, ROOM, WITHHELD, connect, list_room, send_confirmed
 
 pytestmark = pytest.mark.full
 
 needs_root = needs.root("mounting")
 
-CLUSTER = bytes(range(32))
-LIST, STATES = b"\x09", b"\x0a"  # the labels of an outbox's list
-WITHHELD, CONFIRMED = 2, 3
+WEEK_S = 7 * 86_400
 # The file system thaws and goes when the test closes the pipe, however the test ends.
 MOUNT = 'mount -o loop "$0" "$1"; echo mounted; cat; fsfreeze --unfreeze "$1" 2>/dev/null'
-NO_TIMER = "from srpnode.daemon.node import cache_keeper; cache_keeper.STEP_S = 3600"
+NO_TIMER = "from srpnode.archive import writer; writer.STEP_MS = 3_600_000"
 
 
 class Machine:
@@ -78,59 +78,17 @@ class Machine:
         figures = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
         return 512 * int(figures.split()[6])
 
-    def read_gauge(self, name):
-        return self.node.ask("status")["identities"][0]["gauges"][name]
+    def await_packets(self, count):
+        eventually(lambda: read_archive(self.node)["packets"] == count, f"{count} packets")
 
-    def describe_unsaved(self):
-        conditions = self.node.ask("status")["conditions"]
-        return "\n".join(each["text"] for each in conditions if each["name"] == "cache_unsaved")
-
-
-class Sender:
-    def __init__(self, peer, entry):
-        self._peer = peer
-        self._entry = entry
-
-    def publish(self, size=600):
-        packet_id = os.urandom(32)
-        fields = {"cluster_id": CLUSTER, "packet_id": packet_id, "message": bytes(size)}
-        self._peer.send(datagram.Packet(datagram.PUBLISH, hops=1, **fields), self._entry)
-        return packet_id
-
-    def ask(self, packet_id):
-        """What the node responds to an outbox's list."""
-
-        def list_states():
-            packets = (each.packet for each in self._peer.arrivals(datagram.SYNC))
-            return [each.message[6] for each in packets if each.usr1 == STATES]
-
-        before = len(list_states())
-        fields = {"usr1": LIST, "message": packet_id[:6] + b"\0", "packet_id": os.urandom(32)}
-        self._peer.send(datagram.Packet(datagram.SYNC, **fields), self._entry)
-        return eventually(lambda: list_states()[before:], "the states", nap_s=0.002)[0]
-
-    def await_confirmation(self, packet_id):
-        eventually(lambda: self.ask(packet_id) == CONFIRMED, "the confirmation", nap_s=0.005)
-
-
-@contextmanager
-def connect(node):
-    entry = first_entry(node)
-    with closing(RawPeer("127.0.0.1")) as peer:
-        peer.connect(entry, cluster_id=CLUSTER)
-        yield Sender(peer, entry)
-
-
-def send_confirmed(node, count):
-    with connect(node) as sender:
-        for packet_id in [sender.publish() for _ in range(count)]:
-            sender.await_confirmation(packet_id)
+    def read_conditions(self):
+        return {each["name"]: each["text"] for each in self.node.query("status")["conditions"]}
 
 
 @pytest.fixture
 def node(make_node):
     node = make_node()
-    node.write(top="private_network = true")
+    node.write("[limits]", "replicated_per_minute = 0", top="private_network = true")
     return node
 
 
@@ -144,24 +102,33 @@ def machine(node):
 
 
 @needs_root
-def test_a_full_disk_costs_no_stored_event_and_a_later_loss_is_told(machine):
+def test_on_a_full_disk_the_node_keeps_its_events_and_confirms_from_the_disk(machine):
     machine.fill()
-    machine.cut_power()
-    machine.fill()
-    machine.start(days_later=1)  # the daily rewrite is due, and finds no room
-    eventually(machine.describe_unsaved, "the condition")
-    assert machine.read_gauge("cache_reach_s") == 7 * 86_400
 
-    send_confirmed(machine.node, 5)
-    assert "senders get confirmations from memory" in machine.describe_unsaved()
+    sent = send_confirmed(machine.node, 400)
+    machine.fill()  # others take whatever the archive has left
+    sent += send_confirmed(machine.node, 5)
+    eventually(lambda: "disk_full" in machine.read_conditions(), "the condition", nap_s=0.5)
     machine.cut_power()
-    (machine.folder / "filler").unlink(missing_ok=True)
+    machine.fill()
     machine.start(days_later=1)
 
-    assert machine.read_gauge("cache_packets") == 10
-    assert machine.read_gauge("cache_reach_s") < DEADLINE_S
-    assert any(f"{machine.state}/a.cache is incomplete" in line for line in machine.node.lines)
-    assert machine.node.ask("status")["conditions"] == []
+    sent += send_confirmed(machine.node, 5)
+    machine.await_packets(10 + len(sent))
+    assert read_archive(machine.node)["reach_s"] == WEEK_S
+
+
+@needs_root
+def test_on_a_full_disk_new_events_evict_old_ones(machine):
+    machine.fill()
+
+    for _ in range(12):
+        send_confirmed(machine.node, 250, size=1000)
+
+    archive = read_archive(machine.node)
+    assert (archive["failure"], archive["is_disk_tight"]) == ("", True)
+    assert archive["counters"]["evicted"] > 0
+    assert archive["packets"] > 500
 
 
 @needs_root
@@ -170,22 +137,62 @@ def test_a_full_disk_costs_no_stored_event_and_a_later_loss_is_told(machine):
 )
 def test_a_disk_that_takes_no_write_gets_no_confirmation_while_the_node_serves(machine, fault):
     node = machine.node
+    node.end()
+    machine.start(days_later=1)  # so only the archive has the old events
+    old = send_confirmed(node, 1)
+    eventually(lambda: len(list_room(node)) == 11, "the old events")
     machine.run(*fault)
 
     with connect(node) as sender, closing(RawPeer("127.0.0.1")) as listener:
         listener.connect(first_entry(node), cluster_id=CLUSTER)
-        listener.join_cluster(first_entry(node), CLUSTER)
+        listener.join_cluster(first_entry(node), CLUSTER, ROOM)
         packet_id = sender.publish()
         listener.wait(lambda each: each.packet.packet_id == packet_id, "the live event")
         assert "cannot be saved" in srpnode("block", "192.0.2.1", "-c", str(node.file)).stderr
-        text = eventually(machine.describe_unsaved, "the condition", nap_s=0.5)
+        text = eventually(lambda: machine.read_conditions().get("cache_unsaved"), "the condition")
         assert "senders get no confirmation" in text
         assert sender.ask(packet_id) == WITHHELD
+        assert set(list_room(node)[10:]) == {old[0][:8], packet_id[:8]}
+
+    machine.cut_power()
+    machine.start(days_later=1)
+    machine.await_packets(11)
+    assert read_archive(node)["reach_s"] == WEEK_S
+
+
+@needs_root
+def test_confirmations_resume_when_a_stalled_disk_does(machine):
+    machine.run("fsfreeze", "--freeze")
+
+    with connect(machine.node) as sender:
+        packet_id = sender.publish()
+        eventually(lambda: "cache_unsaved" in machine.read_conditions(), "the condition")
+        machine.run("fsfreeze", "--unfreeze")
+        sender.await_confirmation(packet_id)
 
     machine.cut_power()
     machine.start()
-    assert machine.read_gauge("cache_packets") == 10
-    assert machine.read_gauge("cache_reach_s") == 7 * 86_400
+    machine.await_packets(11)
+
+
+@needs_root
+@pytest.mark.parametrize("rounds", [4, pytest.param(100, marks=pytest.mark.long)])
+def test_kills_and_power_cuts_under_load_lose_no_confirmed_event(machine, rounds):
+    draw, confirmed = random.Random(rounds), []
+
+    for number in range(rounds):
+        with connect(machine.node) as sender:
+            sent = [sender.publish(200) for _ in range(draw.randint(5, 40))]
+            sender.await_confirmation(sent[-1])
+            confirmed += sent
+            for _ in range(draw.randint(5, 40)):  # so that a commit is under way
+                sender.ask(sender.publish(200))
+        machine.cut_power() if number % 2 else machine.node.end(signal.SIGKILL)
+        machine.start()
+
+    read_archive(machine.node)
+    assert {each[:8] for each in confirmed} <= set(list_room(machine.node))
+    assert read_archive(machine.node)["reach_s"] == WEEK_S
 
 
 @needs_root
@@ -203,14 +210,15 @@ def test_a_start_tells_a_read_only_disk_from_a_sandbox(node, options, advice):
 
 
 @needs_root
-def test_a_small_event_writes_about_a_page_for_each_identity(machine):
+def test_a_small_event_writes_a_few_blocks(machine):
     before = machine.count_written_bytes()
 
     with connect(machine.node) as sender:
         for _ in range(40):
             sender.await_confirmation(sender.publish())
 
-    assert (machine.count_written_bytes() - before) / 40 < 24_000  # with the journal: 40 000
+    # A new log grows, so each sync also writes the journal of the file system.
+    assert (machine.count_written_bytes() - before) / 40 < 48_000
 
 
 def test_a_waiting_client_makes_the_node_save_at_once_but_not_without_pause(node):
@@ -230,4 +238,6 @@ def test_a_node_without_files_confirms_from_memory(node):
     node.start()
 
     with connect(node) as sender:
-        assert sender.ask(sender.publish()) == CONFIRMED
+        sender.await_confirmation(sender.publish())
+
+    assert not list(node.directory.glob("state/archive*"))
