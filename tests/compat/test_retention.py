@@ -10,8 +10,8 @@ from srpnode.config.load import load
 from srpnode.core import codec
 from srpnode.daemon.commands import control
 from tests.support.base.c_files import built
+from tests.support.base.waiting import eventually
 from tests.support.clients.release import RELEASED, TODAY
-from tests.support.servers.descriptor_store import DescriptorStore
 from tests.support.servers.fixtures import Clients
 from tests.support.servers.node import Node
 from tests.support.wire import used
@@ -27,7 +27,7 @@ APPLICATION = '[[application]]\nname = "cluster"\n'
 def test_it_gets_the_events_except_purged_ones(net):
     RELEASED.require()
     clients = Clients(net)
-    with closing(Node()) as node, DescriptorStore(node) as systemd, closing(clients.process):
+    with closing(Node()) as node, closing(clients.process):
 
         def start(version, days):
             # The sixth day is today, so that the newcomer's clock agrees with the node's.
@@ -36,10 +36,14 @@ def test_it_gets_the_events_except_purged_ones(net):
             node.command = lambda *words: ["env", *shift, *version.srpnode, *words]
             if node.process:
                 node.end()
-            systemd.start_node()
+            node.start()
 
-        def cached():
-            return {each["gauges"]["cache_packets"] for each in node.query("status")["identities"]}
+        def await_packets(count):
+            def is_reached():
+                archive = node.query("status")["archive"]
+                return archive["is_open"] and archive["packets"] == count
+
+            eventually(is_reached, f"an archive with {count} packets")
 
         def purge(data, age_s=None):
             room = codec.decode(data)["subcluster_id"]
@@ -70,12 +74,13 @@ def test_it_gets_the_events_except_purged_ones(net):
 
         node.write(APPLICATION, 'cache_retention = "7d"')
         start(TODAY, 0)
+        await_packets(len(kept) + 1)
         start(TODAY, 3)
         assert purge(late, age_s=4 * DAY)["packets"] == 0
         assert purge(late, age_s=2 * DAY) == {"packets": 1, "unsaved": ""}
         start(TODAY, 6)
         publish()
-        assert cached() == {len(kept)}
+        await_packets(len(kept))
 
         newcomer = clients(SimpleNamespace(entries=entries))
         for room in ("kept", "early", "late"):
@@ -87,5 +92,4 @@ def test_it_gets_the_events_except_purged_ones(net):
         newcomer.close()
 
         start(TODAY, 8)
-        assert cached() == {0}
-        assert not systemd.stored()
+        await_packets(0)
