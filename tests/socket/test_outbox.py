@@ -153,7 +153,9 @@ def test_more_offline_events_than_the_cache_holds_all_arrive(model, is_closed):
     )
 
     assert sorted(list_received(run, "offline")) == sorted(f"offline {n}" for n in range(150))
-    assert count_taken(run) == FILLERS + 150
+    # This cache cannot hold a burst until its commit, so the outbox repeats what it has dropped.
+    dropped = sum(each["cache_dropped"] for each in run.counters)
+    assert FILLERS + 150 <= count_taken(run) <= FILLERS + 150 + dropped
 
 
 @pytest.mark.one_version

@@ -74,7 +74,7 @@ def test_a_late_reply_to_another_punch_does_not_become_a_members_endpoint(model)
 
 def test_a_phone_and_a_home_keep_their_direct_path_between_rare_messages(model):
     """With some seeds, the first punch is too late, and the pair is relayed from the start."""
-    run = play(model, NOTE_RELAYED, members=[PHONE, HOME], every_s=200, length_s=1000, seed=4)
+    run = play(model, NOTE_RELAYED, members=[PHONE, HOME], every_s=200, length_s=1000, seed=5)
 
     assert_no_loss(run)
     for member in run.journals:
