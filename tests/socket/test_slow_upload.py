@@ -16,7 +16,8 @@ PHOTO_PACKETS = 1000  # twice as many as the cache holds
 SYNC_MS = 2000
 PHOTO = f"""{SENDER}
 if (!isSender) await room.on('photo', value => note(value.length))
-at(12, async () => {{
+// A new server invites the upload of a newcomer's whole cache at its first heartbeat.
+at(40, async () => {{
   await room.emit('photo', Buffer.alloc({1024 * PHOTO_PACKETS}, 7))
   await sent(peer)
   note('sent')
@@ -53,7 +54,7 @@ class Server(Cores):
 def test_a_photo_passes_a_slow_disk_with_each_packet_sent_once(model, module):
     server = Server()
 
-    run = play(model, PHOTO, cores=server, module=module, is_idle=True, length_s=60)
+    run = play(model, PHOTO, cores=server, module=module, is_idle=True, length_s=90)
 
     assert [list_notes(journal) for journal in run.journals] == [["sent"], [1024 * PHOTO_PACKETS]]
     assert sum(counters["uploads_slowed"] for counters in run.counters) > 0
