@@ -14,10 +14,10 @@ pytestmark = [pytest.mark.full, pytest.mark.one_version]
 CACHE_BYTES = 600_000
 PHOTO_PACKETS = 1000  # twice as many as the cache holds
 SYNC_MS = 2000
+DAY_S = 86_400
 PHOTO = f"""{SENDER}
 if (!isSender) await room.on('photo', value => note(value.length))
-// A new server invites the upload of a newcomer's whole cache at its first heartbeat.
-at(40, async () => {{
+at(12, async () => {{
   await room.emit('photo', Buffer.alloc({1024 * PHOTO_PACKETS}, 7))
   await sent(peer)
   note('sent')
@@ -37,6 +37,9 @@ class Server(Cores):
         super().start(entries, mono_us, wall_ms)
         archive = self._disks[0].archive
         archive.settings = replace(archive.settings, max_bytes=100 * CACHE_BYTES)
+        archive.write()
+        for core in archive.cores:
+            core.attach(DAY_S)  # a new server would also invite the sender's whole cache
 
     def _write(self, server):
         if self._time[1] >= self._synced_ms:
@@ -54,7 +57,7 @@ class Server(Cores):
 def test_a_photo_passes_a_slow_disk_with_each_packet_sent_once(model, module):
     server = Server()
 
-    run = play(model, PHOTO, cores=server, module=module, is_idle=True, length_s=90)
+    run = play(model, PHOTO, cores=server, module=module, is_idle=True, length_s=60)
 
     assert [list_notes(journal) for journal in run.journals] == [["sent"], [1024 * PHOTO_PACKETS]]
     assert sum(counters["uploads_slowed"] for counters in run.counters) > 0
