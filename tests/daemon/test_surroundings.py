@@ -29,7 +29,8 @@ def test_a_node_starts_on_a_full_disk_and_saves_once_there_is_room(make_node):
     node.write()
     mount = "cp -a state keys; mount -t tmpfs -o size=20m,mode=700 full state; cp keys/* state"
     inside = with_mounts(node, f"{mount}; cp /dev/zero state/filler || true")
-    assert active(node) == {"state_unsaved", "cache_unsaved"}
+    expected = {"state_unsaved", "cache_unsaved", "disk_full"}
+    eventually(lambda: active(node) == expected, "the conditions", nap_s=0.1)
     assert "cannot be saved" in srpnode("block", "192.0.2.1", "-c", str(node.file)).stderr
 
     (inside / "state/filler").unlink()

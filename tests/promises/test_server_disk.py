@@ -12,11 +12,13 @@ from tests.promises.scene import DEADLINE, Room, Server, connect
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.status import first_entry, read_archive
-from tests.support.wire import datagram, summaries
+from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet
 from tests.support.wire.raw import RawPeer
 
 pytestmark = pytest.mark.xdist_group("promises")
+LIST, STATES = b"\x09", b"\x0a"  # the labels of an outbox's list, and of the response
+CONFIRMED = 3
 
 
 def run(command):
@@ -133,15 +135,13 @@ def test_a_block_that_cannot_be_synced_has_a_warning(server, disk):
 
 def test_a_packet_that_an_outbox_may_drop_survives_a_power_failure(server, disk):
     packet_id = os.urandom(32)
-    digits = packet_id.hex()
-    buckets = [bytes(20) if f"{digit:x}" == digits[11] else None for digit in range(16)]
-    question = Packet(datagram.SYNC, message=summaries.encode(digits[:11], bytes(20), buckets))
     entry = first_entry(server.node)
 
     def is_confirmed():
-        sender.send(question, entry)
-        responses = (summaries.decode(at.packet.message) for at in sender.arrivals(datagram.SYNC))
-        return any(prefix == digits[:12] and any(found) for prefix, _, found in responses)
+        fields = {"usr1": LIST, "message": packet_id[:6] + b"\0", "packet_id": os.urandom(32)}
+        sender.send(Packet(datagram.SYNC, **fields), entry)
+        responses = (at.packet for at in sender.arrivals(datagram.SYNC))
+        return any(each.usr1 == STATES and each.message[6] == CONFIRMED for each in responses)
 
     with closing(RawPeer("127.0.0.1")) as sender:
         sender.connect(entry)
