@@ -50,7 +50,7 @@ def ask_next_start_s(entry, since_s):
                     sock.send(peer.ping())
                 elif sent.type == codec.PONG:
                     cookie = sent.frame["clock"]
-                message = bytes(24) + struct.pack(">II", cookie, since_s)
+                message = bytes(24) + struct.pack(">IIB", cookie, since_s, 0)
                 ids = {"cluster_id": CLUSTER, "subcluster_id": SUB}
                 sock.send(codec.encode(codec.SYNC, usr1=SOCKET_REQUEST, message=message, **ids))
         except TimeoutError:
