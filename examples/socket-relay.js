@@ -1398,6 +1398,73 @@ function composeMessage(core, [head, ...fragments]) {
   return core.cache.compose({ ...head, index, previousId, nextId }, parts)
 }
 
+// --- messages/commitments.js ---
+// Lets a sealed payload commit to its `meta`, so that the payload's signature covers that too.
+//
+// A sealed box begins with a public key that its sender has drawn. We derive that key from the
+// room's key, the box's content and the `meta` instead. The result is an ordinary sealed box, which
+// any peer opens. X25519 ignores the highest bit of a key, so that bit says that the box commits.
+
+const BOX_KEY_BYTES = 32
+const BOX_NONCE_BYTES = 24
+const CONTENT_ID_BYTES = 64 // the content begins with a signature of its random rest
+const COMMITS_BIT = 0x80 // in the last byte of the key
+const COMMITMENT_LABEL = 'srpnode\0meta'
+
+/** @type {(sealed: Uint8Array) => boolean} */
+function isCommitting(sealed) {
+  return Boolean(sealed[BOX_KEY_BYTES - 1] & COMMITS_BIT)
+}
+
+/** @type {(roomKey: Uint8Array, sealed: Uint8Array, text: string) => Uint8Array} */
+function commitTo(roomKey, sealed, text) {
+  const { content, receiver } = openOuterBox(roomKey, sealed)
+  const { publicKey, privateKey } = deriveBoxKeys(roomKey, content, text)
+  const nonce = sodium.crypto_generichash(BOX_NONCE_BYTES, joinBytes(publicKey, receiver))
+  return joinBytes(publicKey, sodium.crypto_box_easy(content, nonce, receiver, privateKey))
+}
+
+/** @type {(roomKey: Uint8Array, sealed: Uint8Array, text: string) => boolean} */
+function isCommittedTo(roomKey, sealed, text) {
+  try {
+    const { publicKey } = deriveBoxKeys(roomKey, openOuterBox(roomKey, sealed).content, text)
+    return publicKey.every((byte, at) => byte === sealed[at])
+  } catch {
+    return false // it is no box for this room
+  }
+}
+
+/**
+ * @param {Uint8Array} roomKey its second half is the public key
+ * @param {Uint8Array} sealed
+ * @returns {{content: Uint8Array, receiver: Uint8Array}}
+ */
+function openOuterBox(roomKey, sealed) {
+  const receiver = sodium.crypto_sign_ed25519_pk_to_curve25519(roomKey.subarray(BOX_KEY_BYTES))
+  const secret = sodium.crypto_sign_ed25519_sk_to_curve25519(roomKey)
+  return { content: sodium.crypto_box_seal_open(sealed, receiver, secret), receiver }
+}
+
+/**
+ * @param {Uint8Array} roomKey
+ * @param {Uint8Array} content
+ * @param {string} text
+ * @returns {{publicKey: Uint8Array, privateKey: Uint8Array}}
+ */
+function deriveBoxKeys(roomKey, content, text) {
+  const covered = joinBytes(COMMITMENT_LABEL, content.subarray(0, CONTENT_ID_BYTES), text)
+  const keys = sodium.crypto_box_seed_keypair(
+    sodium.crypto_generichash(BOX_KEY_BYTES, covered, roomKey)
+  )
+  keys.publicKey[BOX_KEY_BYTES - 1] |= COMMITS_BIT
+  return keys
+}
+
+/** @type {(...parts: (Uint8Array | string)[]) => Uint8Array} */
+function joinBytes(...parts) {
+  return Buffer.concat(parts.map(part => Buffer.from(part)))
+}
+
 // --- messages/fragments.js ---
 // Repairs the handling of large messages, which travel in fragments.
 
@@ -1410,7 +1477,7 @@ const META_BYTES = 940 // the rest of the first fragment holds the size and the 
  * @type {Wrapper}
  */
 function makeHeadsUnique(split, type, message, fields) {
-  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  const isLarge = message?.byteLength > FRAGMENT_BYTES // the answer to a query may be no buffer
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
@@ -1489,15 +1556,17 @@ function keepConvertedKeys() {
 }
 
 // --- messages/meta.js ---
-// Encrypts the `meta` of a large message, which the peer sends in the clear.
+// Sends the `meta` of a message of any size, encrypted and bound to its payload (commitments.js).
 //
-// It must fit into the first fragment, as ASCII text in JSON, and base64 would take a quarter of
+// The peer sends it in the clear, and only in the head of a large message. So a small message with
+// a `meta` becomes a head and one fragment.
+//
+// The `meta` must fit into that head, as ASCII text in JSON, and base64 would take a quarter of
 // that space. So a stream cipher maps each character to another of the same 94. Each message has
 // its own key stream, from the room's key and the random start of the sealed payload.
-// Like a clear `meta`, the result is not authenticated.
 
-const SMALL_MESSAGE_BYTES = 1024 // such a message has no `meta` on the wire
-const META_CHARACTERS = 956 // the rest of the first fragment holds the size and the time
+const SMALL_MESSAGE_BYTES = 1024 // when it is sealed
+const META_CHARACTERS = 956 // the rest of the head holds the size and the time
 const SEED_BYTES = 32
 const ASCII = String.fromCharCode(...Array.from({ length: 96 }, (_, at) => 0x20 + at))
 const PLAIN_ALPHABET = ASCII.replace(/[~\x7f]/g, '') // JSON can escape these two
@@ -1506,29 +1575,60 @@ const CIPHER_ALPHABET = ASCII.replace(/["\\]/g, '') // and would have to escape 
 /** @type {(core: Core, signing: Signing) => Wrapper} */
 function encryptMeta(core, { sendsClear }) {
   return async (split, kind, sealed, fields) => {
-    const hasMeta = fields.meta && sealed?.length > SMALL_MESSAGE_BYTES
-    const roomKey = hasMeta && findRoomKey(core, fields)
-    if (!roomKey) return split(kind, sealed, fields)
+    if (!fields.sig) return split(kind, sealed, fields) // the answer to a query
     const text = writeMeta(fields.meta)
-    if (sendsClear) return split(kind, sealed, fields)
-    const shifts = deriveShifts(roomKey, sealed, text.length)
-    const srp = shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET)
-    return split(kind, sealed, { ...fields, meta: { srp } })
+    if (!text && sealed.length <= SMALL_MESSAGE_BYTES) return split(kind, sealed, fields)
+    if (sendsClear) return split(kind, demandHead(sealed), fields)
+    const roomKey = findRoomKey(core, fields)
+    const committed = commitTo(roomKey, sealed, text)
+    const shifts = deriveShifts(roomKey, committed, text.length)
+    const meta = text ? { srp: shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET) } : {}
+    return split(kind, demandHead(committed), { ...fields, meta })
   }
 }
 
-/** @type {(core: Core) => Wrapper} */
+/**
+ * The peer decides on a head by `byteLength`, and then splits by `length`.
+ * @type {(sealed: Uint8Array) => Uint8Array}
+ */
+function demandHead(sealed) {
+  if (sealed.length > SMALL_MESSAGE_BYTES) return sealed
+  const value = SMALL_MESSAGE_BYTES + 1
+  return Object.defineProperty(Buffer.from(sealed), 'byteLength', { value })
+}
+
+/**
+ * It follows verifyMessages(). A verified message keeps only its encrypted `meta` and the time that
+ * the peer adds, because anybody can write the rest of a head.
+ * @type {(core: Core) => Wrapper}
+ */
 function decryptMeta(core) {
   return (deliver, packet, ...rest) => {
-    packet.meta = readEncrypted(core, packet) ?? unescapeJson(packet.meta)
+    const { srp, ...added } = packet.meta ?? {}
+    const roomKey = findRoomKey(core, packet)
+    const text = decryptText(roomKey, packet.message, srp)
+    if (packet.verified && !isSendersText(roomKey, packet.message, text)) delete packet.verified
+    const time = Number.isFinite(added.ts) ? { ts: added.ts } : {}
+    if (packet.verified) packet.meta = parseMeta(text, time) ?? time
+    else packet.meta = parseMeta(text, added) ?? unescapeJson(packet.meta)
     return deliver(packet, ...rest)
   }
 }
 
-/** @type {(meta: unknown) => string} */
+/**
+ * The payloads of 0.20.0 commit to nothing, but its small messages never have a `meta`.
+ * @type {(roomKey: Uint8Array, sealed: Uint8Array, text: string) => boolean}
+ */
+function isSendersText(roomKey, sealed, text) {
+  if (isCommitting(sealed)) return isCommittedTo(roomKey, sealed, text)
+  return !text || sealed.length > SMALL_MESSAGE_BYTES
+}
+
+/** @type {(meta: unknown) => string} empty if there is nothing to send */
 function writeMeta(meta) {
   const escapeCharacter = each => `\\u00${each.charCodeAt(0).toString(16)}`
-  const text = JSON.stringify(escapeJson(meta)).replace(/[~\x7f]/g, escapeCharacter)
+  const text = JSON.stringify(escapeJson(meta || {})).replace(/[~\x7f]/g, escapeCharacter)
+  if (text === '{}') return ''
   if (text.length <= META_CHARACTERS) return text
   const message =
     `\`meta\` takes ${text.length} bytes, but only ${META_CHARACTERS} fit. ` +
@@ -1536,16 +1636,19 @@ function writeMeta(meta) {
   throw Object.assign(new RangeError(message), { code: 'too_large' })
 }
 
-/** @type {(core: Core, packet: Decoded) => unknown} nothing for a clear or a damaged `meta` */
-function readEncrypted(core, packet) {
-  const { srp, ...added } = packet.meta ?? {}
-  if (typeof srp !== 'string') return undefined
+/** @type {(roomKey: Uint8Array, sealed: unknown, srp: unknown) => string} empty without one */
+function decryptText(roomKey, sealed, srp) {
+  if (!roomKey || !(sealed instanceof Uint8Array) || typeof srp !== 'string') return ''
+  const shifts = deriveShifts(roomKey, sealed, srp.length)
+  const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
+  return shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET)
+}
+
+/** @type {(text: string, added: object) => unknown} nothing for an empty or a damaged text */
+function parseMeta(text, added) {
+  if (!text) return undefined
   try {
-    const shifts = deriveShifts(findRoomKey(core, packet), packet.message, srp.length)
-    const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
-    const meta = unescapeJson(
-      JSON.parse(shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET))
-    )
+    const meta = unescapeJson(JSON.parse(text))
     return meta.constructor === Object ? { ...added, ...meta } : meta
   } catch {
     return undefined
@@ -2344,10 +2447,10 @@ function pauseFailingPunches(core, entries) {
 // If the member has this module, they arrive once and in the order of their emits, or the program
 // is told. Nothing is sent again to a member that has restarted, and nothing arrives after its ttl.
 //
-// undecided  No hello has told yet whether the member sends receipts. Each message goes out at once
-//            as an early copy, which only other software delivers, and also waits here.
-// open       Its hello has offered receipts. sender.js and receiver.js do the work.
-// plain      It has not, or it has sent none for UNDECIDED_TICKS. Each message goes out once.
+// undecided  No hello has come yet, so the member may lack this module. Each message goes out at
+//            once as an early copy, which only other software delivers, and also waits here.
+// open       Its hello has come. sender.js and receiver.js do the work.
+// plain      It has sent none for UNDECIDED_TICKS. Each message goes out once.
 // ended      The member has left or restarted, or our peer has closed. Nothing leads out of it.
 //
 // Invariants:
@@ -2387,7 +2490,7 @@ class Channel {
   /** @type {Map<DirectMessage, (value?: unknown) => void>} only of waiting messages */
   #blockedEmits = new Map()
   #ticks = 0
-  #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
+  #hasSentUnconfirmable = false // if a hello then comes, that may have been a loss
   #hasReported = false
   /** @type {Set<string>} the member has refused their last message, and the program knows that */
   #refusedRooms = new Set()
@@ -2420,8 +2523,7 @@ class Channel {
   /** @type {(ourId: string, hello: Hello) => void} one with an ID */
   readHello(ourId, { id, clockMs }) {
     if (this.#state === 'open' || this.#state === 'ended') return
-    if (clockMs === undefined) this.#becomePlain()
-    else this.#open(new Stamps(ourId, id), clockMs)
+    this.#open(new Stamps(ourId, id), clockMs)
   }
 
   /** Runs once a tick. */
@@ -3606,22 +3708,17 @@ class Ways {
 }
 
 // --- members/arrival.js ---
-// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+// One arrival of a member in a room: `#join` fires once, when the member can receive messages.
 //
 // 1. The peer lists the member. We send it hellos at doubling intervals, until one is echoed.
 // 2. `#join` fires at that echo, or before the member's first message. Other software sends no
 //    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
-// 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
-//    ticks after the echo. It drops such copies.
 //
 // A server also introduces a member in the rooms that it had before a restart. So one that sends
 // hellos in other rooms must show itself in this room, or its arrival ends without any event.
 
 const ECHO_TICKS = 3
 const DOUBT_TICKS = 10
-const GREETING_TICKS = 32
-const GREETING_COPIES = 2
-const GREETING_PACKETS = 64
 
 class Arrival {
   /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
@@ -3634,8 +3731,6 @@ class Arrival {
   #isEchoed = false
   #isInDoubt = false
   #hasFired = false
-  #copiesLeft = GREETING_COPIES
-  #greeting = []
   /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
   #listening = Promise.resolve()
 
@@ -3663,16 +3758,11 @@ class Arrival {
     return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
   }
 
-  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  /** @param {boolean} sendsHellos */
   tick(sendsHellos) {
     this.#ticks += 1
     this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
     if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
-    if (this.#ticks > GREETING_TICKS) this.#copiesLeft = 0
-    if (this.#copiesLeft === 0) this.#greeting = []
-    if (!this.#isEchoed || this.#copiesLeft === 0) return []
-    this.#copiesLeft -= 1
-    return this.#greeting
   }
 
   noteEcho() {
@@ -3680,17 +3770,11 @@ class Arrival {
     this.#announce()
   }
 
-  /** @param {Decoded[]} packets of a direct message to the member */
-  noteSent(packets) {
-    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
-    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
-  }
-
   /** @param {() => unknown} callHandlers of a message from the member */
   async deliver(callHandlers) {
     this.#announce()
     await this.#listening
-    callHandlers()
+    return callHandlers()
   }
 
   end() {
@@ -4006,7 +4090,8 @@ function skipStrangers(core, gossip) {
 // id      random, and new whenever the sender begins to list the receiver; empty while it does not
 // echo    the last `id` that the sender has got from the receiver, or empty
 // asks    "1" if the receiver should respond. A response never asks.
-// clock   the low 32 bits of the sender's time in ms. This word offers receipts (channel.js).
+// clock   the low 32 bits of the sender's time in ms (channel.js)
+// signed  "1" if the sender signs all its messages, and so this hello. 0.20.0 omits the word.
 
 const HELLO_LABEL = 'srp/hello' // in `usr1`
 const HELLO_INDEX = 1
@@ -4019,12 +4104,13 @@ function isHello({ usr1 }) {
 
 /**
  * Returns the fields for a partner's write().
- * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ * @type {(core: Core, signing: Signing, hello: Hello) => object}
  */
-function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+function writeHello(core, { key, sendsClear }, { id = '', echo = '', asks }) {
   const sender = core.peerId.slice(0, SENDER_DIGITS)
-  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0].join(' ')
-  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0, Number(!sendsClear)].join(' ')
+  const fields = { usr1: Buffer.from(HELLO_LABEL), usr2: key, message: Buffer.from(text) }
+  return sendsClear ? fields : { ...fields, sig: Buffer.alloc(1) } // signatures.js replaces it
 }
 
 /** @type {Wrapper} */
@@ -4035,14 +4121,17 @@ async function disguiseHello(split, ...message) {
 }
 
 /** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
-function readHello(core, { message, subclusterId, usr4 }) {
+function readHello(core, packet) {
+  const { message, subclusterId, usr4 } = packet
   try {
     const opened = core.encryption.open(message, subclusterId.toString('base64'))
     const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
-    const [sender, id, echo, asks, clock] = text.split(' ')
+    const [sender, id, echo, asks, clock, signed] = text.split(' ')
     const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
-    const clockMs = clock ? Number(clock) : undefined
-    return isOwnName ? { id, echo, asks: asks === '1', clockMs } : undefined
+    const signs = signed === '1'
+    if (!isOwnName || !clock) return undefined
+    if (signs && !isSigned(findRoomKey(core, packet), packet)) return undefined
+    return { id, echo, asks: asks === '1', clockMs: Number(clock), signs }
   } catch {
     return undefined
   }
@@ -4060,6 +4149,9 @@ function readHello(core, { message, subclusterId, usr4 }) {
 //
 // A server goes on introducing a member for minutes after it has vanished. So a member that has
 // not responded returns only with a sign of life.
+//
+// Anybody can put a member's peer ID or public key on a packet. So once a member is known to sign,
+// an unverified message reaches only room.on(), and not member.on().
 
 const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
 const QUESTION_EVERY_TICKS = 4 // after that silence
@@ -4071,7 +4163,7 @@ const UNASKED_TICKS_PER_MEMBER = 30
 const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
 const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
 const ECHO_HOPS = 16 // of a join that a server writes about a member
-const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+const DISOWNED = 'nobody' // in `streamFrom`, which the peer prefers to a packet's own claim
 
 class Members {
   #peer
@@ -4079,7 +4171,7 @@ class Members {
   #entries
   #partners
   #direct
-  #signingKey
+  #signing
   /** @type {Map<string, Presence>} by peer ID */
   #present = new Map()
   #vanished = new Map() // its keys are peer IDs
@@ -4089,16 +4181,15 @@ class Members {
 
   /**
    * @param {Bus} peer
-   * @param {{core: Core, entries: Entry[], partners: Partners, direct: DirectMessages}} parts
-   * @param {Uint8Array} signingKey our public one
+   * @param {Pick<Parts, 'core' | 'entries' | 'partners' | 'direct'> & {signing: Signing}} parts
    */
-  constructor(peer, { core, entries, partners, direct }, signingKey) {
+  constructor(peer, { core, entries, partners, direct, signing }) {
     this.#peer = peer
     this.#core = core
     this.#entries = entries
     this.#partners = partners
     this.#direct = direct
-    this.#signingKey = signingKey
+    this.#signing = signing
   }
 
   /** @type {Wrapper} */
@@ -4173,7 +4264,7 @@ class Members {
   async #sayHello(room, peerId, { asks, relay }) {
     await Promise.resolve() // partners.js and the reader of a hello finish first
     const { id, itsId: echo } = this.#present.get(peerId) ?? {}
-    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    const fields = writeHello(this.#core, this.#signing, { id, echo, asks })
     const partner = this.#partners.find(peerId)
     if (partner && relay)
       await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
@@ -4185,7 +4276,6 @@ class Members {
     const isForUs = packet.usr3.toString('hex') === this.#core.peerId
     if (isForUs && isHello(packet)) return this.#takeHello(packet, { address, port })
     await onStream(packet, port, address, ...rest)
-    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
   }
 
   /** @type {(packet: Decoded, from: Endpoint) => void} */
@@ -4201,6 +4291,7 @@ class Members {
     const arrival = this.#listSender(packet, partner)
     if (!arrival) return
     const presence = this.#present.get(peerId)
+    noteSigner(presence, packet, hello.signs)
     if (hello.id) presence.itsId = hello.id
     if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
     if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
@@ -4214,6 +4305,7 @@ class Members {
    */
   #meetAgain(presence, room) {
     const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    presence.signs = false
     this.#beginChannel(presence)
     this.#endArrivals(presence)
     for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
@@ -4227,9 +4319,7 @@ class Members {
     const room = this.#findRoom(packet)
     const isListed = room?.peers.get(partner.peerId)?._peer === partner
     if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
-    const presence = this.#present.get(partner.peerId)
-    if (presence) presence.signingKey = packet.usr2
-    const arrival = presence?.arrivals.get(room)
+    const arrival = this.#present.get(partner.peerId)?.arrivals.get(room)
     if (arrival) arrival.hasShownItself = true
     return arrival
   }
@@ -4242,7 +4332,13 @@ class Members {
   /** @type {Wrapper} */
   deliverMessage = (deliver, packet, partner, ...rest) => {
     const callHandlers = () => deliver(packet, partner, ...rest)
+    if (isDisowned(this.#present.get(partner.peerId), packet)) {
+      packet.streamFrom = DISOWNED
+      return callHandlers()
+    }
     const arrival = this.#listSender(packet, partner)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) noteSigner(presence, packet, packet.verified)
     return arrival ? arrival.deliver(callHandlers) : callHandlers()
   }
 
@@ -4255,20 +4351,10 @@ class Members {
     const room = this.#findRoom(packet)
     const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
     const sender = !isOwn && [...this.#present.values()].find(isSender)
-    if (!sender) return callHandlers()
+    if (!sender || isDisowned(sender, packet)) return callHandlers()
+    noteSigner(sender, packet, packet.verified)
     packet.streamFrom = sender.peerId
     return sender.arrivals.get(room).deliver(callHandlers)
-  }
-
-  /** @type {Wrapper} */
-  keepGreetings = async (split, ...message) => {
-    const packets = await split(...message)
-    const [first] = packets
-    if (first.type !== STREAM || isHello(first)) return packets
-    const peerId = first.usr3.toString('hex')
-    const arrival = this.#present.get(peerId)?.arrivals.get(this.#findRoom(first))
-    if (!this.#direct.sendsReceipts(peerId)) arrival?.noteSent(packets)
-    return packets
   }
 
   /** @type {Wrapper} */
@@ -4351,21 +4437,11 @@ class Members {
   /** @type {(presence: Presence, room: Bus) => void} */
   #checkArrival({ peerId, itsId, arrivals }, room) {
     const arrival = arrivals.get(room)
-    const greeting = arrival.tick(Boolean(itsId))
-    if (!this.#direct.sendsReceipts(peerId)) {
-      for (const packet of greeting) this.#sendAgain(peerId, packet)
-    }
+    arrival.tick(Boolean(itsId))
     if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
     if (!arrival.isMistaken) return
     arrivals.delete(room)
     room.peers.delete(peerId)
-  }
-
-  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
-  async #sendAgain(peerId, packet) {
-    const partner = this.#partners.find(peerId)
-    const way = partner?.proxy ?? partner
-    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
   }
 
   /** @type {(presence: Presence, server: Entry) => void} */
@@ -4380,6 +4456,18 @@ class Members {
     if (isOurFault) presence.silentTicks = 0
     else this.#remove(presence)
   }
+}
+
+/** @type {(presence: Presence | undefined, packet: Decoded) => boolean} */
+function isDisowned(presence, packet) {
+  return Boolean(presence?.signs) && !packet.verified
+}
+
+/** @type {(presence: Presence, packet: Decoded, isVerified: boolean) => void} */
+function noteSigner(presence, { usr2 }, isVerified) {
+  if (presence.signs && !isVerified) return
+  presence.signingKey = usr2
+  presence.signs = Boolean(isVerified)
 }
 
 /** @type {(presence: Presence) => number} for how long the member may be silent */
@@ -8383,9 +8471,8 @@ function listen(core) {
 //                        fragments.js    Large messages of one size and millisecond share an ID.
 //                        signatures.js   A signature covers only a part of the payload, and
 //                                        confirms guesses of that part.
-//                        meta.js         A large message's `meta` travels in the clear.
+//                        meta.js         A `meta` is clear and unsigned. A small message loses it.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
-//                        members.js      A greeting may come before the member can receive it.
 //                        direct.js       Nothing repeats a lost direct message.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
@@ -8433,7 +8520,6 @@ function listen(core) {
 // socketPool and its     pool.js         The runtime does not read from these sockets. The peer
 //   sockets                              never closes them, and ignores their errors.
 // gate                   retries.js      The peer does not remember a failed punch.
-//                        members.js      It forgets a greeting before the last copy arrives.
 // unpublished            outbox.js       The peer would send an event whose ttl has passed.
 // peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
 //   write and proxy                      peer drops the messages of a member that it has removed.
@@ -8488,7 +8574,7 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
     gossip,
     partners,
     direct,
-    members: new Members(peer, { core, entries, partners, direct }, signing.key),
+    members: new Members(peer, { core, entries, partners, direct, signing }),
     rosters: new Rosters(core, entries),
     moves
   }
@@ -8573,7 +8659,7 @@ function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, mov
   wrap(peer, 'emit', keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent, members.keepGreetings]
+  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', ...observers, ...encoders)
   wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)

@@ -12,7 +12,7 @@ from srpnode import Encryption, network
 from tests.support.base.c_files import built
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually, eventually_async
-from tests.support.clients.manual import blocks, talking
+from tests.support.clients.manual import blocks, substitute, talking
 from tests.support.clients.members import Room, start_driver
 from tests.support.clients.release import RELEASED, TODAY
 from tests.support.clients.socket_runtime import FIRST_PROGRAM, fill_in_sample, make_command
@@ -164,6 +164,21 @@ def test_a_bot_with_the_url_gets_missed_events_oldest_first(language, tmp_path):
             bot.wait_for("21 verified")
 
         assert bot.lines == ["17 verified", "21 verified", "closed"]
+
+
+@pytest.mark.parametrize("language", ["python", "nodejs"])
+def test_a_bot_opens_the_events_of_a_socket_program_that_have_a_meta(stopped, language):
+    scene = Scene(stopped, TODAY)
+    scene.restart(0)
+    emits = """['small', 'large'.padEnd(3000)].forEach(text => {
+      cats.emit('mew', text, { meta: { name: 'cat' } })
+    })"""
+    program = substitute(FIRST_PROGRAM, {"cats.emit('mew', { food: true })": emits})
+    source = fill_in_sample(stopped.query("info"), program)
+
+    with scene.bot(language) as bot, talking(make_command("0.5.4", source)):
+        bot.wait_for("small signed")
+        bot.wait_for("large signed")
 
 
 def test_the_bot_of_the_guide_answers_the_first_program(stopped, tmp_path):

@@ -44,9 +44,8 @@
 //                        fragments.js    Large messages of one size and millisecond share an ID.
 //                        signatures.js   A signature covers only a part of the payload, and
 //                                        confirms guesses of that part.
-//                        meta.js         A large message's `meta` travels in the clear.
+//                        meta.js         A `meta` is clear and unsigned. A small message loses it.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
-//                        members.js      A greeting may come before the member can receive it.
 //                        direct.js       Nothing repeats a lost direct message.
 // onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
@@ -94,7 +93,6 @@
 // socketPool and its     pool.js         The runtime does not read from these sockets. The peer
 //   sockets                              never closes them, and ignores their errors.
 // gate                   retries.js      The peer does not remember a failed punch.
-//                        members.js      It forgets a greeting before the last copy arrives.
 // unpublished            outbox.js       The peer would send an event whose ttl has passed.
 // peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
 //   write and proxy                      peer drops the messages of a member that it has removed.
@@ -216,7 +214,7 @@ export function attachParts(peer, core, entries, credential, { signing, hasState
     gossip,
     partners,
     direct,
-    members: new Members(peer, { core, entries, partners, direct }, signing.key),
+    members: new Members(peer, { core, entries, partners, direct, signing }),
     rosters: new Rosters(core, entries),
     moves
   }
@@ -301,7 +299,7 @@ function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, mov
   wrap(peer, 'emit', keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent, members.keepGreetings]
+  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', ...observers, ...encoders)
   wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)

@@ -3,10 +3,10 @@
 // If the member has this module, they arrive once and in the order of their emits, or the program
 // is told. Nothing is sent again to a member that has restarted, and nothing arrives after its ttl.
 //
-// undecided  No hello has told yet whether the member sends receipts. Each message goes out at once
-//            as an early copy, which only other software delivers, and also waits here.
-// open       Its hello has offered receipts. sender.js and receiver.js do the work.
-// plain      It has not, or it has sent none for UNDECIDED_TICKS. Each message goes out once.
+// undecided  No hello has come yet, so the member may lack this module. Each message goes out at
+//            once as an early copy, which only other software delivers, and also waits here.
+// open       Its hello has come. sender.js and receiver.js do the work.
+// plain      It has sent none for UNDECIDED_TICKS. Each message goes out once.
 // ended      The member has left or restarted, or our peer has closed. Nothing leads out of it.
 //
 // Invariants:
@@ -54,7 +54,7 @@ export class Channel {
   /** @type {Map<DirectMessage, (value?: unknown) => void>} only of waiting messages */
   #blockedEmits = new Map()
   #ticks = 0
-  #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
+  #hasSentUnconfirmable = false // if a hello then comes, that may have been a loss
   #hasReported = false
   /** @type {Set<string>} the member has refused their last message, and the program knows that */
   #refusedRooms = new Set()
@@ -87,8 +87,7 @@ export class Channel {
   /** @type {(ourId: string, hello: Hello) => void} one with an ID */
   readHello(ourId, { id, clockMs }) {
     if (this.#state === 'open' || this.#state === 'ended') return
-    if (clockMs === undefined) this.#becomePlain()
-    else this.#open(new Stamps(ourId, id), clockMs)
+    this.#open(new Stamps(ourId, id), clockMs)
   }
 
   /** Runs once a tick. */

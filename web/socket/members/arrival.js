@@ -1,10 +1,8 @@
-// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+// One arrival of a member in a room: `#join` fires once, when the member can receive messages.
 //
 // 1. The peer lists the member. We send it hellos at doubling intervals, until one is echoed.
 // 2. `#join` fires at that echo, or before the member's first message. Other software sends no
 //    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
-// 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
-//    ticks after the echo. It drops such copies.
 //
 // A server also introduces a member in the rooms that it had before a restart. So one that sends
 // hellos in other rooms must show itself in this room, or its arrival ends without any event.
@@ -13,9 +11,6 @@ import { wrap } from '../base/base.js'
 
 const ECHO_TICKS = 3
 const DOUBT_TICKS = 10
-const GREETING_TICKS = 32
-const GREETING_COPIES = 2
-const GREETING_PACKETS = 64
 
 export class Arrival {
   /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
@@ -28,8 +23,6 @@ export class Arrival {
   #isEchoed = false
   #isInDoubt = false
   #hasFired = false
-  #copiesLeft = GREETING_COPIES
-  #greeting = []
   /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
   #listening = Promise.resolve()
 
@@ -57,16 +50,11 @@ export class Arrival {
     return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
   }
 
-  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  /** @param {boolean} sendsHellos */
   tick(sendsHellos) {
     this.#ticks += 1
     this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
     if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
-    if (this.#ticks > GREETING_TICKS) this.#copiesLeft = 0
-    if (this.#copiesLeft === 0) this.#greeting = []
-    if (!this.#isEchoed || this.#copiesLeft === 0) return []
-    this.#copiesLeft -= 1
-    return this.#greeting
   }
 
   noteEcho() {
@@ -74,17 +62,11 @@ export class Arrival {
     this.#announce()
   }
 
-  /** @param {Decoded[]} packets of a direct message to the member */
-  noteSent(packets) {
-    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
-    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
-  }
-
   /** @param {() => unknown} callHandlers of a message from the member */
   async deliver(callHandlers) {
     this.#announce()
     await this.#listening
-    callHandlers()
+    return callHandlers()
   }
 
   end() {

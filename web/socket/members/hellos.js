@@ -7,10 +7,12 @@
 // id      random, and new whenever the sender begins to list the receiver; empty while it does not
 // echo    the last `id` that the sender has got from the receiver, or empty
 // asks    "1" if the receiver should respond. A response never asks.
-// clock   the low 32 bits of the sender's time in ms. This word offers receipts (channel.js).
+// clock   the low 32 bits of the sender's time in ms (channel.js)
+// signed  "1" if the sender signs all its messages, and so this hello. 0.20.0 omits the word.
 
 import { Buffer } from 'socket:buffer'
-import { steadyMs } from '../base/base.js'
+import { findRoomKey, steadyMs } from '../base/base.js'
+import { isSigned } from '../messages/signatures.js'
 
 const HELLO_LABEL = 'srp/hello' // in `usr1`
 const HELLO_INDEX = 1
@@ -23,12 +25,13 @@ export function isHello({ usr1 }) {
 
 /**
  * Returns the fields for a partner's write().
- * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ * @type {(core: Core, signing: Signing, hello: Hello) => object}
  */
-export function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+export function writeHello(core, { key, sendsClear }, { id = '', echo = '', asks }) {
   const sender = core.peerId.slice(0, SENDER_DIGITS)
-  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0].join(' ')
-  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0, Number(!sendsClear)].join(' ')
+  const fields = { usr1: Buffer.from(HELLO_LABEL), usr2: key, message: Buffer.from(text) }
+  return sendsClear ? fields : { ...fields, sig: Buffer.alloc(1) } // signatures.js replaces it
 }
 
 /** @type {Wrapper} */
@@ -39,14 +42,17 @@ export async function disguiseHello(split, ...message) {
 }
 
 /** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
-export function readHello(core, { message, subclusterId, usr4 }) {
+export function readHello(core, packet) {
+  const { message, subclusterId, usr4 } = packet
   try {
     const opened = core.encryption.open(message, subclusterId.toString('base64'))
     const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
-    const [sender, id, echo, asks, clock] = text.split(' ')
+    const [sender, id, echo, asks, clock, signed] = text.split(' ')
     const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
-    const clockMs = clock ? Number(clock) : undefined
-    return isOwnName ? { id, echo, asks: asks === '1', clockMs } : undefined
+    const signs = signed === '1'
+    if (!isOwnName || !clock) return undefined
+    if (signs && !isSigned(findRoomKey(core, packet), packet)) return undefined
+    return { id, echo, asks: asks === '1', clockMs: Number(clock), signs }
   } catch {
     return undefined
   }

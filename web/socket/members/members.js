@@ -9,8 +9,10 @@
 //
 // A server goes on introducing a member for minutes after it has vanished. So a member that has
 // not responded returns only with a sign of life.
+//
+// Anybody can put a member's peer ID or public key on a packet. So once a member is known to sign,
+// an unverified message reaches only room.on(), and not member.on().
 
-import { Packet } from 'socket:network'
 import { Arrival } from './arrival.js'
 import {
   INTRO,
@@ -41,7 +43,7 @@ const UNASKED_TICKS_PER_MEMBER = 30
 const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
 const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
 const ECHO_HOPS = 16 // of a join that a server writes about a member
-const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+const DISOWNED = 'nobody' // in `streamFrom`, which the peer prefers to a packet's own claim
 
 export class Members {
   #peer
@@ -49,7 +51,7 @@ export class Members {
   #entries
   #partners
   #direct
-  #signingKey
+  #signing
   /** @type {Map<string, Presence>} by peer ID */
   #present = new Map()
   #vanished = new Map() // its keys are peer IDs
@@ -59,16 +61,15 @@ export class Members {
 
   /**
    * @param {Bus} peer
-   * @param {{core: Core, entries: Entry[], partners: Partners, direct: DirectMessages}} parts
-   * @param {Uint8Array} signingKey our public one
+   * @param {Pick<Parts, 'core' | 'entries' | 'partners' | 'direct'> & {signing: Signing}} parts
    */
-  constructor(peer, { core, entries, partners, direct }, signingKey) {
+  constructor(peer, { core, entries, partners, direct, signing }) {
     this.#peer = peer
     this.#core = core
     this.#entries = entries
     this.#partners = partners
     this.#direct = direct
-    this.#signingKey = signingKey
+    this.#signing = signing
   }
 
   /** @type {Wrapper} */
@@ -143,7 +144,7 @@ export class Members {
   async #sayHello(room, peerId, { asks, relay }) {
     await Promise.resolve() // partners.js and the reader of a hello finish first
     const { id, itsId: echo } = this.#present.get(peerId) ?? {}
-    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    const fields = writeHello(this.#core, this.#signing, { id, echo, asks })
     const partner = this.#partners.find(peerId)
     if (partner && relay)
       await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
@@ -155,7 +156,6 @@ export class Members {
     const isForUs = packet.usr3.toString('hex') === this.#core.peerId
     if (isForUs && isHello(packet)) return this.#takeHello(packet, { address, port })
     await onStream(packet, port, address, ...rest)
-    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
   }
 
   /** @type {(packet: Decoded, from: Endpoint) => void} */
@@ -171,6 +171,7 @@ export class Members {
     const arrival = this.#listSender(packet, partner)
     if (!arrival) return
     const presence = this.#present.get(peerId)
+    noteSigner(presence, packet, hello.signs)
     if (hello.id) presence.itsId = hello.id
     if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
     if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
@@ -184,6 +185,7 @@ export class Members {
    */
   #meetAgain(presence, room) {
     const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    presence.signs = false
     this.#beginChannel(presence)
     this.#endArrivals(presence)
     for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
@@ -197,9 +199,7 @@ export class Members {
     const room = this.#findRoom(packet)
     const isListed = room?.peers.get(partner.peerId)?._peer === partner
     if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
-    const presence = this.#present.get(partner.peerId)
-    if (presence) presence.signingKey = packet.usr2
-    const arrival = presence?.arrivals.get(room)
+    const arrival = this.#present.get(partner.peerId)?.arrivals.get(room)
     if (arrival) arrival.hasShownItself = true
     return arrival
   }
@@ -212,7 +212,13 @@ export class Members {
   /** @type {Wrapper} */
   deliverMessage = (deliver, packet, partner, ...rest) => {
     const callHandlers = () => deliver(packet, partner, ...rest)
+    if (isDisowned(this.#present.get(partner.peerId), packet)) {
+      packet.streamFrom = DISOWNED
+      return callHandlers()
+    }
     const arrival = this.#listSender(packet, partner)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) noteSigner(presence, packet, packet.verified)
     return arrival ? arrival.deliver(callHandlers) : callHandlers()
   }
 
@@ -225,20 +231,10 @@ export class Members {
     const room = this.#findRoom(packet)
     const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
     const sender = !isOwn && [...this.#present.values()].find(isSender)
-    if (!sender) return callHandlers()
+    if (!sender || isDisowned(sender, packet)) return callHandlers()
+    noteSigner(sender, packet, packet.verified)
     packet.streamFrom = sender.peerId
     return sender.arrivals.get(room).deliver(callHandlers)
-  }
-
-  /** @type {Wrapper} */
-  keepGreetings = async (split, ...message) => {
-    const packets = await split(...message)
-    const [first] = packets
-    if (first.type !== STREAM || isHello(first)) return packets
-    const peerId = first.usr3.toString('hex')
-    const arrival = this.#present.get(peerId)?.arrivals.get(this.#findRoom(first))
-    if (!this.#direct.sendsReceipts(peerId)) arrival?.noteSent(packets)
-    return packets
   }
 
   /** @type {Wrapper} */
@@ -321,21 +317,11 @@ export class Members {
   /** @type {(presence: Presence, room: Bus) => void} */
   #checkArrival({ peerId, itsId, arrivals }, room) {
     const arrival = arrivals.get(room)
-    const greeting = arrival.tick(Boolean(itsId))
-    if (!this.#direct.sendsReceipts(peerId)) {
-      for (const packet of greeting) this.#sendAgain(peerId, packet)
-    }
+    arrival.tick(Boolean(itsId))
     if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
     if (!arrival.isMistaken) return
     arrivals.delete(room)
     room.peers.delete(peerId)
-  }
-
-  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
-  async #sendAgain(peerId, packet) {
-    const partner = this.#partners.find(peerId)
-    const way = partner?.proxy ?? partner
-    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
   }
 
   /** @type {(presence: Presence, server: Entry) => void} */
@@ -350,6 +336,18 @@ export class Members {
     if (isOurFault) presence.silentTicks = 0
     else this.#remove(presence)
   }
+}
+
+/** @type {(presence: Presence | undefined, packet: Decoded) => boolean} */
+function isDisowned(presence, packet) {
+  return Boolean(presence?.signs) && !packet.verified
+}
+
+/** @type {(presence: Presence, packet: Decoded, isVerified: boolean) => void} */
+function noteSigner(presence, { usr2 }, isVerified) {
+  if (presence.signs && !isVerified) return
+  presence.signingKey = usr2
+  presence.signs = Boolean(isVerified)
 }
 
 /** @type {(presence: Presence) => number} for how long the member may be silent */

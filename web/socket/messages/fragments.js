@@ -12,7 +12,7 @@ const META_BYTES = 940 // the rest of the first fragment holds the size and the 
  * @type {Wrapper}
  */
 export function makeHeadsUnique(split, type, message, fields) {
-  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  const isLarge = message?.byteLength > FRAGMENT_BYTES // the answer to a query may be no buffer
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 

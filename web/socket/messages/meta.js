@@ -1,16 +1,20 @@
-// Encrypts the `meta` of a large message, which the peer sends in the clear.
+// Sends the `meta` of a message of any size, encrypted and bound to its payload (commitments.js).
 //
-// It must fit into the first fragment, as ASCII text in JSON, and base64 would take a quarter of
+// The peer sends it in the clear, and only in the head of a large message. So a small message with
+// a `meta` becomes a head and one fragment.
+//
+// The `meta` must fit into that head, as ASCII text in JSON, and base64 would take a quarter of
 // that space. So a stream cipher maps each character to another of the same 94. Each message has
 // its own key stream, from the room's key and the random start of the sealed payload.
-// Like a clear `meta`, the result is not authenticated.
 
+import { Buffer } from 'socket:buffer'
 import { sodium } from 'socket:crypto'
 import { findRoomKey } from '../base/base.js'
+import { commitTo, isCommittedTo, isCommitting } from './commitments.js'
 import { escapeJson, unescapeJson } from './fragments.js'
 
-const SMALL_MESSAGE_BYTES = 1024 // such a message has no `meta` on the wire
-const META_CHARACTERS = 956 // the rest of the first fragment holds the size and the time
+const SMALL_MESSAGE_BYTES = 1024 // when it is sealed
+const META_CHARACTERS = 956 // the rest of the head holds the size and the time
 const SEED_BYTES = 32
 const ASCII = String.fromCharCode(...Array.from({ length: 96 }, (_, at) => 0x20 + at))
 const PLAIN_ALPHABET = ASCII.replace(/[~\x7f]/g, '') // JSON can escape these two
@@ -19,29 +23,60 @@ const CIPHER_ALPHABET = ASCII.replace(/["\\]/g, '') // and would have to escape 
 /** @type {(core: Core, signing: Signing) => Wrapper} */
 export function encryptMeta(core, { sendsClear }) {
   return async (split, kind, sealed, fields) => {
-    const hasMeta = fields.meta && sealed?.length > SMALL_MESSAGE_BYTES
-    const roomKey = hasMeta && findRoomKey(core, fields)
-    if (!roomKey) return split(kind, sealed, fields)
+    if (!fields.sig) return split(kind, sealed, fields) // the answer to a query
     const text = writeMeta(fields.meta)
-    if (sendsClear) return split(kind, sealed, fields)
-    const shifts = deriveShifts(roomKey, sealed, text.length)
-    const srp = shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET)
-    return split(kind, sealed, { ...fields, meta: { srp } })
+    if (!text && sealed.length <= SMALL_MESSAGE_BYTES) return split(kind, sealed, fields)
+    if (sendsClear) return split(kind, demandHead(sealed), fields)
+    const roomKey = findRoomKey(core, fields)
+    const committed = commitTo(roomKey, sealed, text)
+    const shifts = deriveShifts(roomKey, committed, text.length)
+    const meta = text ? { srp: shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET) } : {}
+    return split(kind, demandHead(committed), { ...fields, meta })
   }
 }
 
-/** @type {(core: Core) => Wrapper} */
+/**
+ * The peer decides on a head by `byteLength`, and then splits by `length`.
+ * @type {(sealed: Uint8Array) => Uint8Array}
+ */
+function demandHead(sealed) {
+  if (sealed.length > SMALL_MESSAGE_BYTES) return sealed
+  const value = SMALL_MESSAGE_BYTES + 1
+  return Object.defineProperty(Buffer.from(sealed), 'byteLength', { value })
+}
+
+/**
+ * It follows verifyMessages(). A verified message keeps only its encrypted `meta` and the time that
+ * the peer adds, because anybody can write the rest of a head.
+ * @type {(core: Core) => Wrapper}
+ */
 export function decryptMeta(core) {
   return (deliver, packet, ...rest) => {
-    packet.meta = readEncrypted(core, packet) ?? unescapeJson(packet.meta)
+    const { srp, ...added } = packet.meta ?? {}
+    const roomKey = findRoomKey(core, packet)
+    const text = decryptText(roomKey, packet.message, srp)
+    if (packet.verified && !isSendersText(roomKey, packet.message, text)) delete packet.verified
+    const time = Number.isFinite(added.ts) ? { ts: added.ts } : {}
+    if (packet.verified) packet.meta = parseMeta(text, time) ?? time
+    else packet.meta = parseMeta(text, added) ?? unescapeJson(packet.meta)
     return deliver(packet, ...rest)
   }
 }
 
-/** @type {(meta: unknown) => string} */
+/**
+ * The payloads of 0.20.0 commit to nothing, but its small messages never have a `meta`.
+ * @type {(roomKey: Uint8Array, sealed: Uint8Array, text: string) => boolean}
+ */
+function isSendersText(roomKey, sealed, text) {
+  if (isCommitting(sealed)) return isCommittedTo(roomKey, sealed, text)
+  return !text || sealed.length > SMALL_MESSAGE_BYTES
+}
+
+/** @type {(meta: unknown) => string} empty if there is nothing to send */
 function writeMeta(meta) {
   const escapeCharacter = each => `\\u00${each.charCodeAt(0).toString(16)}`
-  const text = JSON.stringify(escapeJson(meta)).replace(/[~\x7f]/g, escapeCharacter)
+  const text = JSON.stringify(escapeJson(meta || {})).replace(/[~\x7f]/g, escapeCharacter)
+  if (text === '{}') return ''
   if (text.length <= META_CHARACTERS) return text
   const message =
     `\`meta\` takes ${text.length} bytes, but only ${META_CHARACTERS} fit. ` +
@@ -49,16 +84,19 @@ function writeMeta(meta) {
   throw Object.assign(new RangeError(message), { code: 'too_large' })
 }
 
-/** @type {(core: Core, packet: Decoded) => unknown} nothing for a clear or a damaged `meta` */
-function readEncrypted(core, packet) {
-  const { srp, ...added } = packet.meta ?? {}
-  if (typeof srp !== 'string') return undefined
+/** @type {(roomKey: Uint8Array, sealed: unknown, srp: unknown) => string} empty without one */
+function decryptText(roomKey, sealed, srp) {
+  if (!roomKey || !(sealed instanceof Uint8Array) || typeof srp !== 'string') return ''
+  const shifts = deriveShifts(roomKey, sealed, srp.length)
+  const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
+  return shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET)
+}
+
+/** @type {(text: string, added: object) => unknown} nothing for an empty or a damaged text */
+function parseMeta(text, added) {
+  if (!text) return undefined
   try {
-    const shifts = deriveShifts(findRoomKey(core, packet), packet.message, srp.length)
-    const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
-    const meta = unescapeJson(
-      JSON.parse(shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET))
-    )
+    const meta = unescapeJson(JSON.parse(text))
     return meta.constructor === Object ? { ...added, ...meta } : meta
   } catch {
     return undefined

@@ -50,7 +50,7 @@ export function verifyMessages(core, { acceptsClear }) {
 }
 
 /** @type {(roomKey: Uint8Array, packet: Decoded) => boolean} */
-function isSigned(roomKey, packet) {
+export function isSigned(roomKey, packet) {
   const { type, sig, usr2, message } = packet
   if (sig.length !== SIGNATURE_BYTES || usr2.length !== PUBLIC_KEY_BYTES) return false
   if (!(message instanceof Uint8Array)) return false // the peer has parsed a stranger's JSON
