@@ -101,6 +101,7 @@
 //   syncs
 
 import { askAboutQuota, rejoinWhenAdmitted, reportRefusals } from './access/admission.js'
+import { Clones } from './access/clones.js'
 import { JOIN, PONG, PUBLISH, STREAM, findAt, runEachTick, wrap } from './base/base.js'
 import { CatchUp, takeListings } from './catchup/catchup.js'
 import { compareCommonRooms, offerCommonRooms, withholdRetained } from './catchup/comparisons.js'
@@ -221,6 +222,7 @@ export function attachParts(peer, core, entries, credential, { signing, hasState
   parts.beats = new Beats(parts)
   parts.copies = new Copies(parts)
   parts.routine = new Routine(parts)
+  parts.clones = new Clones(parts)
 
   wrapMethods(parts)
   wrapMessages(peer, parts, signing)
@@ -335,6 +337,7 @@ function readPacket(peer, parts, packet, from) {
       entry.readPong(packet)
       moves.readPong(entry, packet)
       parts.rosters.readPong(entry, packet)
+      parts.clones.readPong(entry, packet)
     }
     if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
     parts.catchUp.readPong(packet, from)
@@ -367,6 +370,7 @@ function startChecks(parts) {
     () => members.check(),
     () => parts.direct.check(),
     () => moves.check(),
+    () => parts.clones.check(),
     () => parts.beats.check(),
     () => parts.copies.check(),
     () => parts.largeEvents.check(),

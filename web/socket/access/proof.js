@@ -41,6 +41,11 @@ export class Prover {
     }
   }
 
+  /** @type {(entry: Entry) => Uint8Array | undefined} the last one to its ping, without a proof */
+  findResponse(entry) {
+    return this.#lastResponses.get(entry)
+  }
+
   /**
    * Returns the changed datagram, or undefined if it is no such response.
    * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
