@@ -1428,7 +1428,7 @@ function commitTo(roomKey, sealed, text) {
 function isCommittedTo(roomKey, sealed, text) {
   try {
     const { publicKey } = deriveBoxKeys(roomKey, openOuterBox(roomKey, sealed).content, text)
-    return publicKey.every((byte, at) => byte === sealed[at])
+    return sodium.memcmp(publicKey, sealed.subarray(0, BOX_KEY_BYTES))
   } catch {
     return false // it is no box for this room
   }
