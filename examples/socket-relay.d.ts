@@ -22,14 +22,19 @@ export type Token = string | (() => string | Promise<string>) | null | undefined
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token, clearSignatures?: boolean | 'accept'}} [settings] `token` is for a private
- *   server. `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
+ * @param {{token?: Token, replay?: boolean | number, clearSignatures?: boolean | 'accept'}} [settings]
+ *   `token` is for a private server. `replay` also brings the events that earlier starts have had:
+ *   all that the server still has, or those of so many milliseconds. Pass it whenever the program's
+ *   own store is empty.
+ *   `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
  *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
+ *   An error with the code `events_missed` has the `room` that has lost events.
  */
 export declare function connect(options: object, nodes: string | readonly (string | object)[], settings?: {
     token?: Token;
+    replay?: boolean | number;
     clearSignatures?: boolean | 'accept';
 }): Promise<Peer>;
 /**
@@ -64,7 +69,8 @@ export declare function unsent(peer: Peer): Promise<{
 }>;
 /**
  * Waits until the room's handlers have got every event that a server holds at the time of the
- * call. It keeps waiting while the device is offline, or no server responds and admits it.
+ * call, or until `events_missed` has told of the rest. It waits for no handler to be added or to
+ * finish, but it keeps waiting while the device is offline, or no server responds and admits it.
  *
  * @param {Room} room the result of `subcluster()`, with its handlers added
  * @returns {Promise<void>} rejects with the code `closed` if the peer closes first, and with

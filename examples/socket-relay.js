@@ -34,15 +34,20 @@ const outboxes = new WeakMap() // by peer
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token, clearSignatures?: boolean | 'accept'}} [settings] `token` is for a private
- *   server. `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
+ * @param {{token?: Token, replay?: boolean | number, clearSignatures?: boolean | 'accept'}}
+ *   [settings] `token` is for a private server. `replay` also brings the events that earlier starts
+ *   have had: all that the server still has, or those of so many milliseconds. Pass it whenever the
+ *   program's own store is empty.
+ *   `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
  *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
+ *   An error with the code `events_missed` has the `room` that has lost events.
  */
 export async function connect(options, nodes, settings) {
   const entries = readEntries(nodes)
   const credential = new TokenSupply(settings?.token)
+  const replayMs = readReplayMs(settings?.replay)
   const onCore = core => credentials.set(core, credential)
   const { peer, core } = await startPeer(options, entries, onCore)
   if (!core && credentials.has(peer.peer)) {
@@ -52,7 +57,7 @@ export async function connect(options, nodes, settings) {
     keepConvertedKeys()
     const { signingKeys } = /** @type {any} */ (options)
     const signing = readSigning(signingKeys, settings?.clearSignatures)
-    const given = { signing, hasState: 'data' in options }
+    const given = { signing, hasState: 'data' in options, replayMs }
     const { outbox } = attachParts(peer, core, entries, credential, given)
     outboxes.set(peer, outbox)
   } else {
@@ -105,7 +110,8 @@ export async function unsent(peer) {
 
 /**
  * Waits until the room's handlers have got every event that a server holds at the time of the
- * call. It keeps waiting while the device is offline, or no server responds and admits it.
+ * call, or until `events_missed` has told of the rest. It waits for no handler to be added or to
+ * finish, but it keeps waiting while the device is offline, or no server responds and admits it.
  *
  * @param {Room} room the result of `subcluster()`, with its handlers added
  * @returns {Promise<void>} rejects with the code `closed` if the peer closes first, and with
@@ -129,6 +135,14 @@ export function watchMembers(room) {
   const members = new Map()
   room.on('#join', member => members.set(member.peerId, member))
   return members
+}
+
+/** @type {(replay: unknown) => number} */
+function readReplayMs(replay) {
+  if (replay === true) return Infinity
+  if (replay === false || replay === undefined || replay === null) return 0
+  if (typeof replay === 'number' && replay >= 0) return replay
+  throw new TypeError('`replay` must be true, false, or a number of milliseconds')
 }
 
 /**
@@ -254,6 +268,17 @@ function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
 }
 
+/** @type {(core: Core, promise: Promise<unknown>, ms: number) => Promise<boolean>} if in time */
+function waitAtMost(core, promise, ms) {
+  return new Promise(resolve => {
+    const timer = core._setTimeout(() => resolve(false), ms)
+    promise.then(() => {
+      core._clearTimeout(timer)
+      resolve(true)
+    })
+  })
+}
+
 /**
  * Runs the checks until the peer closes. One that returns a promise delays the others.
  * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
@@ -278,11 +303,125 @@ function warnOnce(text, ...details) {
 
 /**
  * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
- * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ * @type {(core: Core, text: string, fields: Record<string, unknown>) => Promise<void>}
  */
 async function reportError(core, text, fields) {
   warnOnce(text)
   core.onError(Object.assign(new Error(text), fields))
+}
+
+// --- base/database.js ---
+// A table in IndexedDB, which may be missing, forbidden, full or unresponsive.
+
+const DATABASE_TIMEOUT_MS = 20_000
+
+/**
+ * Each call resolves, to undefined if it has failed. The calls take effect in their order.
+ *
+ * Each has a connection of its own. WebKit closes those of a suspended application, as after a
+ * visit to the camera, and an open one would keep the program from deleting the database.
+ */
+class Database {
+  #core
+  #names
+
+  /**
+   * @param {Core} core for its timers
+   * @param {string} database
+   * @param {string} table its only one
+   */
+  constructor(core, database, table) {
+    this.#core = core
+    this.#names = { database, table }
+  }
+
+  /** @returns {Promise<string[] | undefined>} */
+  listKeys() {
+    return this.#run('readonly', table => table.getAllKeys())
+  }
+
+  /** @type {(key: string) => Promise<any>} null without such a key */
+  read(key) {
+    return this.#run('readonly', table => table.get(key))
+  }
+
+  /** @type {(key: string, value: unknown) => Promise<string | undefined>} the key */
+  write(key, value) {
+    return this.#run('readwrite', table => table.put(value, key))
+  }
+
+  /** @param {string} key */
+  remove(key) {
+    return this.#run('readwrite', table => table.delete(key))
+  }
+
+  /** @type {(keys: string[]) => Promise<any[] | undefined>} */
+  readAll(keys) {
+    return this.#run('readonly', table => keys.map(key => table.get(key)))
+  }
+
+  /** @type {(writes: {key: string, value: unknown}[], removals: string[]) => Promise<unknown>} */
+  change(writes, removals) {
+    return this.#run('readwrite', table => [
+      ...removals.map(key => table.delete(key)),
+      ...writes.map(({ key, value }) => table.put(value, key))
+    ])
+  }
+
+  /**
+   * @param {IDBTransactionMode} mode
+   * @param {(table: IDBObjectStore) => IDBRequest | IDBRequest[]} ask
+   * @returns {Promise<any>}
+   */
+  async #run(mode, ask) {
+    let timer
+    const timeout = new Promise(
+      (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
+    )
+    try {
+      return await Promise.race([transact(this.#names, mode, ask), timeout])
+    } catch {
+      return undefined
+    } finally {
+      this.#core._clearTimeout(timer)
+    }
+  }
+}
+
+/**
+ * @param {{database: string, table: string}} names
+ * @param {IDBTransactionMode} mode
+ * @param {(table: IDBObjectStore) => IDBRequest | IDBRequest[]} ask
+ * @returns {Promise<any>}
+ */
+async function transact({ database, table }, mode, ask) {
+  const connection = await openDatabase(database, table)
+  try {
+    const transaction = connection.transaction(table, mode, { durability: 'strict' })
+    const asked = ask(transaction.objectStore(table))
+    await awaitCommit(transaction)
+    return Array.isArray(asked) ? asked.map(each => each.result) : (asked.result ?? null)
+  } finally {
+    connection.close()
+  }
+}
+
+/** @type {(database: string, table: string) => Promise<IDBDatabase>} */
+function openDatabase(database, table) {
+  return new Promise((resolve, reject) => {
+    const request = globalThis.indexedDB.open(database)
+    request.onupgradeneeded = () => request.result.createObjectStore(table)
+    request.onsuccess = () => resolve(request.result)
+    request.onerror = () => reject(request.error)
+  })
+}
+
+/** @type {(transaction: IDBTransaction) => Promise<unknown>} */
+function awaitCommit(transaction) {
+  return new Promise((resolve, reject) => {
+    transaction.oncomplete = resolve
+    transaction.onabort = () => reject(transaction.error)
+  })
 }
 
 // --- base/items.js ---
@@ -330,6 +469,11 @@ const SHORT_ID_DIGITS = 12
 /** @type {(packet: Decoded) => string} */
 function shortenId(packet) {
   return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/** @type {(room: {subclusterId: Uint8Array}) => string} */
+function shortenRoom({ subclusterId }) {
+  return Buffer.from(subclusterId).toString('hex').slice(-SHORT_ID_DIGITS)
 }
 
 /**
@@ -1277,16 +1421,19 @@ function readRefusal(pong) {
 //
 // * A message leaves when it is whole, so each one here lacks a packet.
 // * At most UNFINISHED_PACKETS wait. Beyond that, the message that has been idle longest is lost.
+// * Anybody who knows the room's ID can send a packet. So one with a higher `srpTrust` takes the
+//   place of another, and only the ID of one with some trust counts as known.
 // * A message that stays idle for the whole lifetime expires.
 
 const UNFINISHED_PACKETS = 50_000 // six messages of the largest size
 const PAYLOAD_BYTES = 1024 // of a fragment
 
 class Assembly {
-  /** @type {Map<string, Unfinished>} by the ID of the head, the longest idle first */
+  /** @type {Map<string, Unfinished>} by room and head, the longest idle first */
   #messages = new Map()
-  /** @type {Set<string>} the short IDs of all packets */
+  /** @type {Set<string>} the short IDs of the packets with some trust */
   #ids = new Set()
+  #packets = 0
   #lifetimeMs
   #onLoss
 
@@ -1304,9 +1451,14 @@ class Assembly {
     return this.#ids.has(id)
   }
 
-  /** @type {(packet: Decoded) => number | undefined} the fragments of its message, by its head */
-  countFragments(packet) {
-    return this.#messages.get(nameHead(packet))?.parts.get(0)?.message.indexes
+  /** Whether half of the space is taken. */
+  get isCrowded() {
+    return this.#packets > UNFINISHED_PACKETS / 2
+  }
+
+  /** @type {(packet: Decoded, index: number) => Decoded | undefined} one of the same message */
+  findPart(packet, index) {
+    return this.#messages.get(nameMessage(packet))?.parts.get(index)
   }
 
   /** @returns {Unfinished[]} */
@@ -1319,8 +1471,8 @@ class Assembly {
    * @param {Decoded} packet a head or a fragment
    */
   fits(packet) {
-    const isRepeated = this.#messages.get(nameHead(packet))?.parts.has(packet.index)
-    if (isRepeated || this.has(shortenId(packet))) return false
+    const rival = this.findPart(packet, packet.index)
+    if (rival && (rival.srpTrust ?? 0) >= (packet.srpTrust ?? 0)) return false
     return packet.index === 0 ? isValidHead(packet.message) : packet.index < UNFINISHED_PACKETS
   }
 
@@ -1329,21 +1481,23 @@ class Assembly {
    * @returns {Decoded[] | undefined} the head and the fragments in order, if they are now all there
    */
   add(packet) {
-    const headId = nameHead(packet)
-    const message = this.#messages.get(headId) ?? makeUnfinished(headId, packet)
+    const name = nameMessage(packet)
+    const message = this.#messages.get(name) ?? makeUnfinished(name, packet)
+    if (message.parts.has(packet.index)) this.#uncount(message.parts.get(packet.index))
     message.parts.set(packet.index, packet)
     message.grownMs = packet.timestamp
     while (message.parts.has(message.run)) message.run += 1
-    this.#ids.add(shortenId(packet))
-    this.#messages.delete(headId)
-    this.#messages.set(headId, message)
+    this.#packets += 1
+    if (packet.srpTrust) this.#ids.add(shortenId(packet))
+    this.#messages.delete(name)
+    this.#messages.set(name, message)
 
     const length = message.parts.get(0)?.message.indexes + 1
     if (message.run >= length) {
       this.#remove(message)
       return Array.from({ length }, (_, index) => message.parts.get(index))
     }
-    if (this.#ids.size > UNFINISHED_PACKETS) this.#loseIdlest()
+    if (this.#packets > UNFINISHED_PACKETS) this.#loseIdlest()
     return undefined
   }
 
@@ -1362,9 +1516,15 @@ class Assembly {
   }
 
   /** @param {Unfinished} message */
-  #remove({ headId, parts }) {
-    this.#messages.delete(headId)
-    for (const packet of parts.values()) this.#ids.delete(shortenId(packet))
+  #remove({ name, parts }) {
+    this.#messages.delete(name)
+    for (const packet of parts.values()) this.#uncount(packet)
+  }
+
+  /** @param {Decoded} packet */
+  #uncount(packet) {
+    this.#packets -= 1
+    if (packet.srpTrust) this.#ids.delete(shortenId(packet))
   }
 }
 
@@ -1373,9 +1533,14 @@ function nameHead({ index, packetId, previousId }) {
   return (index === 0 ? packetId : previousId).toString('hex')
 }
 
-/** @type {(headId: string, packet: Decoded) => Unfinished} */
-function makeUnfinished(headId, { subclusterId }) {
-  return { headId, subclusterId, parts: new Map(), run: 0 }
+/** @type {(packet: Decoded) => string} */
+function nameMessage(packet) {
+  return `${shortenRoom(packet)} ${nameHead(packet)}`
+}
+
+/** @type {(name: string, packet: Decoded) => Unfinished} */
+function makeUnfinished(name, { subclusterId }) {
+  return { name, subclusterId, parts: new Map(), run: 0 }
 }
 
 /** @type {(content: any) => boolean} anybody who knows the room's ID can send a head */
@@ -1510,24 +1675,6 @@ function unescapeJson(value) {
     return Array.isArray(content) ? content : { ...added, ...content }
   } catch {
     return value // anybody can send such a field
-  }
-}
-
-/**
- * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @type {(core: Core) => Wrapper}
- */
-function composeOwnEvents(core) {
-  let parts
-  return async (onPacket, packet, ...rest) => {
-    if (packet.index < 0) return onPacket(packet, ...rest)
-    // compose() changes the head's `meta`, which mcast() is still encoding.
-    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
-    if (packet.index === 0) parts = new Map()
-    parts.set(packet.packetId.toString('hex'), { ...packet, message })
-    const [head] = parts.values()
-    if (packet.index < head.message.indexes) return
-    onPacket(await core.cache.compose(packet, parts), ...rest)
   }
 }
 
@@ -1676,42 +1823,48 @@ function shiftText(text, shifts, from, to) {
 // direct message when another one begins. So both kinds wait in an Assembly instead.
 //
 // The saved state lists the fragments of unfinished events in `data`, after the cached packets.
+//
+// A stranger can forge a part of an event. A walk therefore skips only a part that it has fetched
+// itself, or whose ID is the hash that follows from its head. If a whole event does not open, a
+// walk fetches it once more, and if the server's copy does not open either, the program gets a
+// notice.
 
 // Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
 // An event that has no more enters the cache when it is whole.
 const GOSSIPED_FRAGMENTS = 64
 const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
 const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
+const FAILED_EVENTS = 1024
+// The values of `srpTrust`. No hash covers the name and the signature, which come from the head.
+const HASHED = 1
+const FETCHED = 2
 
 class LargeEvents {
   #core
   #eviction
+  #notices
   #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
-  /** @type {Set<Promise<void>>} */
-  #deliveries = new Set()
+  /** @type {Map<string, number>} the trust that the parts of a failed event need, by its name */
+  #failed = new Map()
 
   /**
    * @param {Core} core
-   * @param {Eviction} eviction
+   * @param {{eviction: Eviction, notices: Notices, ledger: Ledger}} parts
    */
-  constructor(core, eviction) {
+  constructor(core, { eviction, notices, ledger }) {
     this.#core = core
     this.#eviction = eviction
-    this.#restore()
+    this.#notices = notices
+    this.#restore(ledger)
   }
 
-  /** Takes the unfinished events out of the cache of a saved state. */
-  #restore() {
+  /** @param {Ledger} ledger takes the unfinished events out of the cache of a saved state */
+  #restore(ledger) {
     const { data } = this.#core.cache
-    const isFragment = each => each.index >= 0 && !each.srpUnread
-    const fragments = [...data.values()].filter(each => isFragment(each) && !this.#isPast(each))
+    const isPast = packet => ledger.knows(nameHead(packet).slice(0, SHORT_ID_DIGITS))
+    const fragments = [...data.values()].filter(each => each.index >= 0 && !isPast(each))
     for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
     for (const [id] of this.#listEntries()) data.delete(id)
-  }
-
-  /** @param {Decoded} packet whose event may have been delivered or given up */
-  #isPast(packet) {
-    return this.#eviction.hasDropped(nameHead(packet).slice(0, SHORT_ID_DIGITS))
   }
 
   /** @returns {[string, Decoded][]} as in the cache */
@@ -1731,69 +1884,71 @@ class LargeEvents {
     return this.#assembly.has(id)
   }
 
+  get isCrowded() {
+    return this.#assembly.isCrowded
+  }
+
   /** @type {(room: RoomIds) => Unfinished[]} */
   listUnfinished({ subclusterId }) {
     return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
   }
 
-  /** @returns {Promise<unknown>} resolves when the peer has got the events that are whole by now */
-  awaitDeliveries() {
-    return Promise.allSettled(this.#deliveries)
-  }
+  /** @type {(arrived: Arrived) => Promise<Decoded[] | undefined>} its event, once it is whole */
+  async add({ packet, from, isFetched }) {
+    const rival = this.#assembly.findPart(packet, packet.index)
+    if (isFetched) packet.srpTrust = FETCHED
+    else if (!rival?.srpTrust)
+      await prove(packet, this.#assembly.findPart(packet, packet.index - 1))
+    const isBarred = (packet.srpTrust ?? 0) < this.#failed.get(nameMessage(packet))
+    if (isBarred || !this.#assembly.fits(packet)) return undefined
 
-  /** @type {Wrapper} */
-  takeFragments = async (onPublish, packet, port, address, data) => {
-    const core = this.#core
-    if (!isReadableFragment(core, packet)) return onPublish(packet, port, address, data)
-    const isCached = core.cache.data.has(packet.packetId.toString('hex'))
-    if (isCached || this.has(shortenId(packet))) return
-    // Without its ID, each walk would ask for the packet again.
-    if (this.#isPast(packet) || !this.#assembly.fits(packet)) return this.#eviction.remember(packet)
-
-    liftRateLimit(core, { address, port })
     const packets = this.#assembly.add(packet)
+    if (!rival && !this.#eviction.has(packet)) this.#passOn(packet, from)
     if (packets) this.#retire(packets)
-    this.#passOn(packet, { address, port })
-    if (!packets) return
-    const delivery = this.#deliver(packets, { address, port })
-    this.#deliveries.add(delivery)
-    await delivery.finally(() => this.#deliveries.delete(delivery))
+    return packets
   }
 
   /**
-   * A server gives a large event to each member itself, so further copies would only fill the lines.
+   * A server gives a large event to each member itself, so further copies only fill the lines.
    * @type {(packet: Decoded, from: Endpoint) => void}
    */
   #passOn(packet, from) {
     const core = this.#core
     /** @type {Partner} */
     const sender = findAt(core.peers, from)
-    const fragments = Math.max(this.#assembly.countFragments(packet) ?? 0, packet.index)
+    const head = this.#assembly.findPart(packet, 0)
+    const fragments = Math.max(head?.message.indexes ?? 0, packet.index)
     const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
     if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
   }
 
   /** @param {Decoded[]} packets of a whole event */
   #retire(packets) {
-    if (packets.at(-1).index <= GOSSIPED_FRAGMENTS) {
-      for (const packet of packets) this.#eviction.keep(packet)
-    } else {
-      // The head's ID stands for the whole event, so it must be forgotten last.
-      for (const packet of [...packets].reverse()) this.#eviction.remember(packet)
+    const isGossiped = packets.at(-1).index <= GOSSIPED_FRAGMENTS
+    for (const packet of packets) {
+      if (isGossiped) this.#eviction.keep(packet)
+      else this.#eviction.remember(packet)
     }
   }
 
-  /** @type {(packets: Decoded[], from: Endpoint) => Promise<void>} */
-  async #deliver(packets, { port, address }) {
-    this.#core.onPacket(await composeMessage(this.#core, packets), port, address)
+  /**
+   * Returns whether a walk should fetch the event again.
+   * @param {Decoded[]} packets of a whole event that does not open
+   */
+  noteSpoilt(packets) {
+    const [head] = packets
+    const name = nameMessage(head)
+    const isFinal = packets.every(each => each.srpTrust === FETCHED)
+    setNewest(this.#failed, name, isFinal ? Infinity : FETCHED, FAILED_EVENTS)
+    if (isFinal) this.#notices.report(head, 'a large event is damaged or forged, so it is lost.')
+    return !isFinal
   }
 
   /** @param {Unfinished} event */
-  #giveUp({ headId, parts }) {
-    for (const packet of parts.values()) this.#eviction.remember(packet)
-    this.#eviction.remember({ packetId: Buffer.from(headId, 'hex') })
+  #giveUp(event) {
+    setNewest(this.#failed, event.name, Infinity, FAILED_EVENTS)
     const text = 'too many large events are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
+    this.#notices.report(event, text)
   }
 
   /** Runs once a tick. */
@@ -1802,13 +1957,39 @@ class LargeEvents {
   }
 }
 
+/** @type {(fragment: Decoded, before: Decoded | undefined) => Promise<void>} sets its trust */
+async function prove(fragment, before) {
+  const earlierId = fragment.index === 1 ? fragment.previousId : before?.srpTrust && before.packetId
+  if (!earlierId || !(fragment.message instanceof Uint8Array)) return
+  const hash = bytes => sha256(bytes, { bytes: true })
+  const halves = await Promise.all([hash(earlierId), hash(fragment.message)])
+  if (fragment.packetId.equals(await hash(Buffer.concat(halves)))) fragment.srpTrust = HASHED
+}
+
+/**
+ * Returns whether a walk may skip the IDs of these packets from now on.
+ * @type {(packets: Decoded[], isVerified: boolean) => Promise<boolean>} of an event that has opened
+ */
+async function hasTrueIds(packets, isVerified) {
+  const [head, ...fragments] = packets
+  const isHeadTrue = async () => (await sha256(head.message)) === head.packetId.toString('hex')
+  if (head.srpTrust !== FETCHED && !(isVerified && (await isHeadTrue()))) return false
+  for (const each of fragments) if (!each.srpTrust) await prove(each, packets[each.index - 1])
+  return fragments.every(each => each.srpTrust)
+}
+
 class LargeMessages {
   #core
-  #assembly = new Assembly(MESSAGE_LIFETIME_MS, () => this.#reportLoss())
+  #notices
+  #assembly = new Assembly(MESSAGE_LIFETIME_MS, message => this.#reportLoss(message))
 
-  /** @param {Core} core */
-  constructor(core) {
+  /**
+   * @param {Core} core
+   * @param {Notices} notices
+   */
+  constructor(core, notices) {
     this.#core = core
+    this.#notices = notices
   }
 
   /** @type {Wrapper} */
@@ -1824,9 +2005,10 @@ class LargeMessages {
     if (packets) await onStream(await composeMessage(core, packets), port, address, data)
   }
 
-  #reportLoss() {
+  /** @param {Unfinished} message */
+  #reportLoss(message) {
     const text = 'too many large direct messages are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
+    this.#notices.report(message, text)
   }
 
   /** Runs once a tick. */
@@ -2877,6 +3059,8 @@ class PathFinder {
 // The peer still seals and splits a message. We take its packets away before they are sent, and
 // hand the peer each received message whole.
 
+/** In a received message that has come through a channel, as by `steadyMs()`. */
+const TTL_END = Symbol('end')
 const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
 const LONGEST_TTL_MS = 86_400_000
 const FILL_MESSAGE = Symbol('fill') // among the options of an emit
@@ -2922,8 +3106,8 @@ class DirectMessages {
       },
       paths: this.#ways.bindTo(peerId),
       send: (packet, to) => this.#send(peerId, packet, to),
-      deliver: (packets, from) => {
-        delivery = delivery.then(() => this.#deliver(peerId, packets, from))
+      deliver: (packets, from, ttlEndMs) => {
+        delivery = delivery.then(() => this.#deliver(peerId, packets, from, ttlEndMs))
       },
       isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
@@ -3023,13 +3207,14 @@ class DirectMessages {
     sending.finally(() => this.#sends.delete(sending))
   }
 
-  /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */
-  async #deliver(peerId, packets, { address, port }) {
+  /** @type {(id: string, packets: Decoded[], from: Endpoint, endMs: number) => Promise<void>} */
+  async #deliver(peerId, packets, { address, port }, endMs) {
     const core = this.#core
     const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
     if (!partner) return
     try {
-      await core.onStream(joinParts(packets), partner, port, address)
+      const packet = Object.assign(joinParts(packets), { [TTL_END]: endMs })
+      await core.onStream(packet, partner, port, address)
     } catch (error) {
       warnOnce('a direct message could not be delivered.', error)
     }
@@ -3137,7 +3322,7 @@ const UNFINISHED_PARTS = 10_000 // more than the largest message has
  * @typedef {object} ReceiverHooks
  * @property {Timers} timers
  * @property {(receipt: Stamp, heldBits: Uint8Array, to: Endpoint) => void} sendReceipt
- * @property {(packets: Decoded[], from: Endpoint) => void} deliver
+ * @property {(packets: Decoded[], from: Endpoint, ttlEndMs: number) => void} deliver
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  */
 
@@ -3188,7 +3373,7 @@ class Receiver {
   #release() {
     const { packet, stamp } = this.#held.get(this.#awaitedSeq)
     this.#held.delete(this.#awaitedSeq)
-    if (isPastItsTtl(stamp)) return // the sender withdraws it, or corrects its time
+    if (findTtlEndMs(stamp) < steadyMs()) return // the sender withdraws it, or corrects its time
     const beginsMessage = packet.index <= 0
     if (beginsMessage && !this.#hooks.isOfOpenRoom(packet)) {
       this.#refusedSeq = stamp.seq
@@ -3199,7 +3384,7 @@ class Receiver {
     this.#unfinished.push(packet)
     if (stamp.kind === KIND.part) return
     const packets = this.#unfinished.splice(0)
-    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from)
+    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from, findTtlEndMs(stamp))
   }
 
   #confirm() {
@@ -3213,9 +3398,10 @@ class Receiver {
   }
 }
 
-/** @type {(stamp: Stamp) => boolean} its time has only the low 32 bits of our clock */
-function isPastItsTtl({ kind, timeMs }) {
-  return kind === KIND.lastPartWithTtl && ((timeMs - steadyMs()) | 0) < 0
+/** @type {(stamp: Stamp) => number} its time has only the low 32 bits of our clock */
+function findTtlEndMs({ kind, timeMs }) {
+  const nowMs = steadyMs()
+  return kind === KIND.lastPartWithTtl ? nowMs + ((timeMs - nowMs) | 0) : Infinity
 }
 
 // --- direct/sender.js ---
@@ -5639,102 +5825,6 @@ function takeConfirmations(confirmations) {
   }
 }
 
-// --- sending/database.js ---
-// A table of large values in IndexedDB, which may be missing, forbidden, full or unresponsive.
-
-const DATABASE = 'srpOutbox'
-const TABLE = 'events'
-const DATABASE_TIMEOUT_MS = 20_000
-
-/**
- * Each call resolves, to undefined if it has failed. The calls take effect in their order.
- *
- * Each has a connection of its own. WebKit closes those of a suspended application, as after a
- * visit to the camera, and an open one would keep the program from deleting the database.
- */
-class Database {
-  #core
-
-  /** @param {Core} core for its timers */
-  constructor(core) {
-    this.#core = core
-  }
-
-  /** @returns {Promise<string[] | undefined>} */
-  listKeys() {
-    return this.#run('readonly', table => table.getAllKeys())
-  }
-
-  /** @type {(key: string) => Promise<any>} null without such a key */
-  read(key) {
-    return this.#run('readonly', table => table.get(key))
-  }
-
-  /** @type {(key: string, value: unknown) => Promise<string | undefined>} the key */
-  write(key, value) {
-    return this.#run('readwrite', table => table.put(value, key))
-  }
-
-  /** @param {string} key */
-  remove(key) {
-    return this.#run('readwrite', table => table.delete(key))
-  }
-
-  /**
-   * @param {IDBTransactionMode} mode
-   * @param {(table: IDBObjectStore) => IDBRequest} ask
-   * @returns {Promise<any>}
-   */
-  async #run(mode, ask) {
-    let timer
-    const timeout = new Promise(
-      (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
-    )
-    try {
-      return await Promise.race([transact(mode, ask), timeout])
-    } catch {
-      return undefined
-    } finally {
-      this.#core._clearTimeout(timer)
-    }
-  }
-}
-
-/**
- * @param {IDBTransactionMode} mode
- * @param {(table: IDBObjectStore) => IDBRequest} ask
- * @returns {Promise<any>}
- */
-async function transact(mode, ask) {
-  const connection = await openDatabase()
-  try {
-    const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
-    const request = ask(transaction.objectStore(TABLE))
-    await awaitCommit(transaction)
-    return request.result ?? null
-  } finally {
-    connection.close()
-  }
-}
-
-/** @returns {Promise<IDBDatabase>} */
-function openDatabase() {
-  return new Promise((resolve, reject) => {
-    const request = globalThis.indexedDB.open(DATABASE)
-    request.onupgradeneeded = () => request.result.createObjectStore(TABLE)
-    request.onsuccess = () => resolve(request.result)
-    request.onerror = () => reject(request.error)
-  })
-}
-
-/** @type {(transaction: IDBTransaction) => Promise<unknown>} */
-function awaitCommit(transaction) {
-  return new Promise((resolve, reject) => {
-    transaction.oncomplete = resolve
-    transaction.onabort = () => reject(transaction.error)
-  })
-}
-
 // --- sending/deadlines.js ---
 // Makes an event's ttl a deadline that counts from its emit.
 //
@@ -5742,6 +5832,9 @@ function awaitCommit(transaction) {
 // the whole ttl, however long it has held it. We keep the program's ttl, and send the time that is
 // left. A server takes any ttl between 5.5 and 6 hours for none, so we never send such a value.
 
+// In `usr3` of an event, because a server's copy does not show it (inbox/ttls.js).
+const HAS_NO_TTL = 1
+const HAS_TTL = 2
 const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer does not cut it
 const TTL_AT = 19 // in a datagram
 const SHORT_TTL_MAX_MS = 19_799_999
@@ -5807,13 +5900,14 @@ function admitEvents(core, outbox, uploads) {
     const bytes = fields.message?.length ?? 0
     checkMessageSize(bytes)
     return outbox.admit(estimatePackets(bytes, fields.meta), async admission => {
+      const ttl = readGivenTtl(fields)
       let event
       let made = []
       const keep = async packets => {
         made = packets
+        for (const each of packets) each.usr3 = Buffer.from([ttl ? HAS_TTL : HAS_NO_TTL])
         event = await outbox.add(packets, admission, () => uploads.isCutOff)
       }
-      const ttl = readGivenTtl(fields)
       const result = await publish(sharedKey, { ...fields, ttl, [KEEP_EVENT]: keep })
       if (event.isHeld)
         for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
@@ -5851,9 +5945,9 @@ function skipHeldEvents(outbox) {
 
 /**
  * Each copy of an event passes here. It must be of the current user, and before its deadline.
- * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
+ * @type {(core: Core, outbox: Outbox) => Wrapper}
  */
-function releaseEvents(core, _entries, outbox) {
+function releaseEvents(core, outbox) {
   return (send, data, ...rest) => {
     const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
     if (!packet) return send(data, ...rest)
@@ -5868,13 +5962,13 @@ function releaseEvents(core, _entries, outbox) {
 
 /**
  * An event with one hop comes from its sender, unless a comparison of caches has brought it.
- * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip, eviction: Eviction) => Wrapper}
  */
-function carryFreshEvents(outbox, core, gossip) {
+function carryFreshEvents(outbox, core, gossip, eviction) {
   return (onPublish, packet, port, address, data) => {
     const isFromServer = findAt(core.peers, { address, port })?.indexed
     const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
-    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isNew = !eviction.has(packet)
     const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
     if (isFromServer) outbox.stopCarrying(shortenId(packet))
     else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
@@ -6598,6 +6692,13 @@ const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so thei
 const UNSTORED =
   'neither localStorage nor IndexedDB takes an event, which is lost if the program closes too soon.'
 
+const USER_KEY = 'srpUser '
+
+/** @type {(core: Core) => string | undefined} the user of the device's last token */
+function readLastUser({ clusterId }) {
+  return readItem(USER_KEY + Buffer.from(clusterId ?? '').toString('hex'))
+}
+
 class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
   #cluster
@@ -6613,13 +6714,13 @@ class OutboxStorage {
   /** @param {Core} core */
   constructor(core) {
     this.#cluster = Buffer.from(core.clusterId ?? '').toString('hex')
-    this.#database = new Database(core)
+    this.#database = new Database(core, 'srpOutbox', 'events')
     /** @type {string | undefined} */
-    this.lastUser = readItem(this.#userKey)
+    this.lastUser = readLastUser(core)
   }
 
   get #userKey() {
-    return `srpUser ${this.#cluster}`
+    return USER_KEY + this.#cluster
   }
 
   /** @type {(kind: string, id?: string) => string} */
@@ -7284,706 +7385,637 @@ function isTooLate(event) {
   return ttlMs !== Packet.ttl && measureAgeMs(event, addedMs) > Math.max(ttlMs, OVERDUE_MS)
 }
 
-// --- catchup/catchup.js ---
-// Fetches the events that the program lacks.
+// --- memory/journal.js ---
+// A bounded table that is stored as a log, so that each change costs constant time.
 //
-// An event that a server holds reaches the program, however long that was away. Only the device
-// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
-// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
-// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
-// event begins walks too. This file has what the walks of all rooms share.
+// The log is a row of segments. A start writes only to segments of its own, so it never changes
+// what another user may yet claim (shelf.js). These rules hold:
+//
+// * The newest entry of an ID counts. The mark 0 deletes the ID.
+// * A segment with `isFresh` voids all segments before it.
+// * Beyond a limit, the oldest segment goes.
 
-const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
-const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+const SEGMENT_ENTRIES = 256
+const SEGMENTS_MAX = 4096 // each start with a change begins one
 
-class CatchUp {
-  window = new RequestWindow()
+class Journal {
+  /** @type {Set<Segment>} those that the storage lacks in their present form */
+  unsaved = new Set()
+  /** @type {Segment[]} those that the storage must delete */
+  dropped = []
+  /** @type {Segment[]} oldest first */
+  #segments = []
+  /** @type {Map<string, Segment>} where each ID has its newest entry */
+  #index = new Map()
+  #entries = 0
+  #limit
+  #onForget
+
+  /**
+   * @param {number} limit of entries
+   * @param {(entries: [string, Mark][], atMs: number) => void} [onForget] gets those that the limit
+   *   has pushed out, and a time by which they had been written
+   */
+  constructor(limit, onForget) {
+    this.#limit = limit
+    this.#onForget = onForget
+  }
+
+  /** @type {(id: string) => Mark | undefined} */
+  get(id) {
+    return this.#index.get(id)?.marks.get(id) || undefined
+  }
+
+  /** @param {string} id */
+  isFromEarlierStart(id) {
+    return this.#index.has(id) && !this.#index.get(id).isOurs
+  }
+
+  /** @type {(id: string, mark: Mark) => void} */
+  set(id, mark) {
+    const holder = this.#index.get(id)
+    const segment = holder?.isOurs ? holder : this.#findOpenSegment()
+    if (segment !== holder) this.#entries += 1
+    segment.marks.set(id, mark)
+    segment.atMs = Date.now()
+    this.#index.set(id, segment)
+    this.unsaved.add(segment)
+    this.#trim()
+  }
+
+  /** @param {Segment} segment unless it has gone meanwhile */
+  markUnsaved(segment) {
+    if (!segment.isGone) this.unsaved.add(segment)
+  }
+
+  #findOpenSegment() {
+    const last = this.#segments.at(-1)
+    if (last?.isOurs && last.marks.size < SEGMENT_ENTRIES) return last
+    this.#segments.push({ marks: new Map(), atMs: Date.now(), isOurs: true })
+    return this.#segments.at(-1)
+  }
+
+  #trim() {
+    while (this.#entries > this.#limit || this.#segments.length > SEGMENTS_MAX) {
+      const oldest = this.#segments.shift()
+      const forgotten = this.#listCurrent(oldest)
+      for (const id of oldest.marks.keys()) {
+        if (this.#index.get(id) === oldest) this.#index.delete(id)
+      }
+      this.#entries -= oldest.marks.size
+      oldest.isGone = true
+      this.unsaved.delete(oldest)
+      if (oldest.key) this.dropped.push(oldest)
+      if (forgotten.length > 0) this.#onForget?.(forgotten, oldest.atMs)
+    }
+  }
+
+  /** @type {(segment: Segment) => [string, Mark][]} */
+  #listCurrent(segment) {
+    return [...segment.marks].filter(([id, mark]) => mark && this.#index.get(id) === segment)
+  }
+
+  /** @returns {StoredSegment[]} the entries that count, oldest first */
+  list() {
+    const all = this.#segments.map(each => ({ atMs: each.atMs, entries: this.#listCurrent(each) }))
+    return all.filter(each => each.entries.length > 0)
+  }
+
+  /** @returns {Segment[]} those of this start */
+  listOurs() {
+    return this.#segments.filter(each => each.isOurs)
+  }
+
+  /** @param {Segment[]} segments they replace those of the earlier starts */
+  setEarlier(segments) {
+    this.#segments = [...segments, ...this.listOurs()]
+    this.#entries = this.#segments.reduce((sum, each) => sum + each.marks.size, 0)
+    this.#reindex()
+    this.#trim()
+  }
+
+  /** Voids the entries of the earlier starts, also if they are loaded later. */
+  voidEarlier() {
+    const first = this.listOurs()[0] ?? this.#findOpenSegment()
+    first.isFresh = true
+    this.unsaved.add(first)
+    this.#reindex()
+  }
+
+  #reindex() {
+    this.#index.clear()
+    for (const segment of this.#segments) {
+      if (segment.isFresh) this.#index.clear()
+      for (const id of segment.marks.keys()) this.#index.set(id, segment)
+    }
+  }
+}
+
+/** @type {(stored: StoredSegment) => Segment} a damaged one is empty, so its events come again */
+function readSegment(stored) {
+  const entries = Array.isArray(stored?.entries) ? stored.entries.filter(Array.isArray) : []
+  const marks = new Map(/** @type {[string, Mark][]} */ (entries))
+  return { marks, atMs: Number(stored?.atMs) || 0, isFresh: stored?.isFresh }
+}
+
+// --- memory/ledger.js ---
+// Knows which events the handlers have had, and which ones we still owe them.
+//
+// An event's key is the start of the hash of its sealed payload, which nobody without the room's
+// key can change. So a copy under another packet ID or name has the same key. For a small event,
+// the key is also the short ID of its true packet. Each event is in one of three states:
+//
+//   unknown     A walk fetches it.
+//   owed        It has been here, but no handler has finished with it. Its mark has its name, and a
+//               time from which a walk finds it again. Nobody fetches it until it has a handler.
+//   delivered   Its mark is the rank of the best copy that a handler has got.
+//
+// Four journals keep the marks, so that no kind of traffic pushes out the marks of another:
+//
+//   events      The events without a ttl, all owed ones, and the key for the ID of each head.
+//   commands    The delivered events with a ttl.
+//   brief       The same for a ttl under a second.
+//   packets     The key for each further packet ID that we have reason to believe.
+
+// The ranks of a copy. It never suppresses one with a higher rank.
+const UNVERIFIED = 1
+const CLEARLY_SIGNED = 2 // Socket's own signature does not cover the name
+const VERIFIED = 3
+
+const EVENT_MARKS = 131_072
+const COMMAND_MARKS = 32_768
+const BRIEF_MARKS = 4096
+const PACKET_MARKS = 65_536
+const SUMMED_TOPICS = 1024
+
+class Ledger {
+  /** @type {Record<string, Journal>} */
+  journals
+  /** @type {Map<string, Set<string>>} the keys of the owed events, by topic */
+  #owed = new Map()
+  /** @type {Map<string, number>} the ranks of delivered events whose marks still say `owed` */
+  #recent = new Map()
+
+  /** @param {(atMs: number) => void} onForget we no longer know all packets from before then */
+  constructor(onForget) {
+    const forgetEvents = (entries, atMs) => {
+      onForget(atMs)
+      this.#sumUp(entries)
+    }
+    this.journals = {
+      events: new Journal(EVENT_MARKS, forgetEvents),
+      commands: new Journal(COMMAND_MARKS, (_, atMs) => onForget(atMs)),
+      brief: new Journal(BRIEF_MARKS),
+      packets: new Journal(PACKET_MARKS, (_, atMs) => onForget(atMs))
+    }
+  }
+
+  // --- events ---
+
+  /** @type {(key: string) => number} that of the best delivered copy, or 0 */
+  findRank(key) {
+    const { events, commands, brief } = this.journals
+    const marks = [this.#recent.get(key), events.get(key), commands.get(key)?.rank, brief.get(key)]
+    return Math.max(0, ...marks.filter(Number.isInteger))
+  }
+
+  /** @type {(key: string) => Owed | undefined} */
+  findOwed(key) {
+    const mark = this.journals.events.get(key)
+    return mark?.topic && mark.rank > this.findRank(key) ? mark : undefined
+  }
+
+  /** @type {(topic: string) => string[]} their keys */
+  listOwed(topic) {
+    return [...(this.#owed.get(topic) ?? [])].filter(key => this.findOwed(key))
+  }
+
+  /** Whether any mark says `owed`. */
+  get hasDebts() {
+    return this.#owed.size > 0
+  }
+
+  /** @type {(key: string, mark: Owed | number) => void} 0 makes the event unknown */
+  mark(key, mark) {
+    this.#unlist(key, this.journals.events.get(key))
+    this.#list(key, mark)
+    this.journals.events.set(key, mark)
+  }
+
+  /** @type {(key: string, rank: number) => void} the device's storage does not learn it yet */
+  noteDelivered(key, rank) {
+    this.#recent.set(key, Math.max(rank, this.#recent.get(key) ?? 0))
+  }
+
+  /** @param {string} key of a delivered event, which the program has had the time to store */
+  settle(key) {
+    const rank = this.#recent.get(key)
+    if (rank && !this.findOwed(key)) this.mark(key, rank)
+    this.#recent.delete(key)
+  }
+
+  /** @type {(key: string, rank: number, endMs: number) => void} `endMs` is 0 for a guessed ttl */
+  markCommand(key, rank, endMs) {
+    if (this.findOwed(key)) this.mark(key, 0)
+    this.journals.commands.set(key, { rank, endMs })
+  }
+
+  /** @type {(key: string, mark: Mark) => void} */
+  #list(key, mark) {
+    if (!mark?.topic) return
+    if (!this.#owed.has(mark.topic)) this.#owed.set(mark.topic, new Set())
+    this.#owed.get(mark.topic).add(key)
+  }
+
+  /** @type {(key: string, mark: Mark) => void} */
+  #unlist(key, mark) {
+    const keys = this.#owed.get(mark?.topic)
+    keys?.delete(key)
+    if (keys?.size === 0) this.#owed.delete(mark.topic)
+  }
+
+  /**
+   * One mark stands for all forgotten owed events of a topic. Its key is the topic.
+   * @param {[string, Mark][]} forgotten
+   */
+  #sumUp(forgotten) {
+    const debts = forgotten.filter(([, mark]) => mark.topic)
+    for (const [key, mark] of debts) this.#unlist(key, mark)
+    for (const [key, { topic, sinceS, isQuiet }] of debts) {
+      if (this.#recent.has(key)) continue
+      if (this.#owed.size >= SUMMED_TOPICS && !this.#owed.has(topic)) {
+        warnOnce('events of too many names wait for a handler, so the oldest ones are forgotten.')
+        continue
+      }
+      const sum = this.findOwed(topic) ?? { sinceS, isQuiet }
+      const both = { sinceS: Math.min(sum.sinceS, sinceS), isQuiet: sum.isQuiet && isQuiet }
+      this.mark(topic, { topic, rank: UNVERIFIED, firstId: topic, ...both })
+    }
+  }
+
+  // --- packets ---
+
+  /** @type {(id: string) => string | undefined} the key that we have noted for a short ID */
+  findKey(id) {
+    const ofHead = this.journals.events.get(id)
+    return typeof ofHead === 'string' ? ofHead : this.journals.packets.get(id)
+  }
+
+  /** @type {(key: string, ids: string[]) => void} the short IDs of all its packets */
+  notePackets(key, ids) {
+    const { events, packets } = this.journals
+    for (const [index, id] of ids.entries()) {
+      const journal = index === 0 && ids.length > 1 ? events : packets
+      if (!this.findKey(id) && !journal.get(id)) journal.set(id, key)
+    }
+  }
+
+  /** @type {(id: string) => boolean} whether a packet with this short ID can be no news */
+  isCertain(id) {
+    return this.#findBestRank(this.findKey(id) ?? id) === VERIFIED
+  }
+
+  /** @type {(id: string) => boolean} the same, unless a server has two packets with this ID */
+  knows(id) {
+    const key = this.findKey(id)
+    return key ? this.#findBestRank(key) > 0 : this.#findBestRank(id) === VERIFIED
+  }
+
+  /** @param {string} key */
+  #findBestRank(key) {
+    return this.findOwed(key)?.rank ?? this.findRank(key)
+  }
+
+  // --- earlier starts ---
+
+  /** Call this after a journal has got other segments. */
+  reindex() {
+    this.#owed.clear()
+    for (const { entries } of this.journals.events.list()) {
+      for (const [key, mark] of entries) this.#list(key, mark)
+    }
+  }
+
+  /** @type {(name: string) => StoredSegment[]} for a saved state, which needs no time to store */
+  export(name) {
+    /** @type {(entry: [string, Mark]) => [string, Mark]} */
+    const update = ([key, mark]) => [
+      key,
+      mark.topic && !this.findOwed(key) ? this.findRank(key) : mark
+    ]
+    return this.journals[name].list().map(each => ({ ...each, entries: each.entries.map(update) }))
+  }
+
+  /**
+   * Makes the events of the earlier starts unknown.
+   * @param {boolean} withCommands those whose ttl has not passed
+   */
+  reopenAll(withCommands) {
+    this.journals.events.voidEarlier()
+    this.reindex()
+    for (const { entries } of this.journals.commands.list()) {
+      for (const [key, { endMs }] of entries) if (withCommands || !endMs) this.#reopenCommand(key)
+    }
+  }
+
+  /** @param {string} id a short one, whose event becomes unknown if an earlier start has had it */
+  reopen(id) {
+    const { events } = this.journals
+    const key = this.findKey(id) ?? id
+    if (events.isFromEarlierStart(key) && Number.isInteger(events.get(key))) this.mark(key, 0)
+    this.#reopenCommand(key)
+  }
+
+  /** @param {string} key after the ttl, only a stranger can have sent the event again */
+  #reopenCommand(key) {
+    const { commands } = this.journals
+    const mark = commands.isFromEarlierStart(key) && commands.get(key)
+    if (mark && (!mark.endMs || mark.endMs > Date.now())) commands.set(key, 0)
+  }
+}
+
+// --- memory/memory.js ---
+// Remembers between starts what each user of each window has read.
+//
+// The promise: an event that a handler has had does not come again, and one that no handler has had
+// is not passed over. The ledger has the events, and the visits tell where each walk begins.
+// These rules hold:
+//
+// * The visits are stored only after the marks of all events that they have passed.
+// * An event's mark says `delivered` only after the program has had the time to store the event.
+//   A command's mark is committed before its handler runs instead.
+// * With a saved state, the state has the visits and all marks but those of events with a ttl.
+// * If the storage fails or stalls, nothing waits for long, and events come again.
+// * What this start has delivered counts for each of its users, because they share the handlers.
+//   Until a token function has responded, we take the user for the device's last one.
+
+const STATE_JOURNALS = ['events', 'packets']
+const COMMIT_DELAY_MS = 100 // one transaction for a burst
+const STORAGE_WAIT_MS = 2000 // for a live event
+const LOAD_WAIT_MS = 5000 // for a walk, which would bring hours of events again
+// A handler that returns no promise may still be storing its event, after all earlier ones.
+const STORING_MS = 1000
+const STORING_PER_EVENT_MS = 8
+const BACKLOG_MAX_MS = 60_000
+
+class Memory {
+  ledger = new Ledger(atMs => this.visits.closePast(atMs))
+  visits
+  /** It changes whenever the walks must begin anew. */
+  epoch = 0
+  /** @type {number} for how long ago the program wants delivered events again */
+  replayMs
+  onLoad = () => {}
   #core
-  #eviction
-  #visits
-  #largeEvents
+  #credential
   #outbox
-  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
-  #sources = new WeakMap()
-  /** @type {Map<string, Walk>} by room */
-  #walks = new Map()
-  /** @type {Set<Waiter>} */
-  #waiters = new Set()
-  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
-  #pageless = new WeakSet()
-  #noticedMs = -Infinity
+  #signingKey
+  #shelf
+  /** @type {Writer | undefined} */
+  #writer
+  #isUserGuessed = false
+  #isRetained = false
+  /** @type {{done: Promise<void>, beganMs: number} | undefined} */
+  #load
+  /** @type {Promise<unknown>} */
+  #lastCommit = Promise.resolve()
+  /** @type {Promise<void> | undefined} one that has not begun */
+  #nextCommit
+  #isCommitPlanned = false
+  #isStalled = false
+  /** @type {Set<{key: string, dueMs: number}>} the events that the program may be storing */
+  #storing = new Set()
+  #backlogEndMs = 0
 
   /**
    * @param {Core} core
-   * @param {Eviction} eviction
-   * @param {Visits} visits
-   * @param {LargeEvents} largeEvents
-   * @param {Outbox} outbox
+   * @param {{credential: TokenSupply, outbox: Outbox}} parts
+   * @param {Given} given
    */
-  constructor(core, eviction, visits, largeEvents, outbox) {
+  constructor(core, { credential, outbox }, { signing, hasState, replayMs }) {
     this.#core = core
-    this.#eviction = eviction
-    this.#visits = visits
-    this.#largeEvents = largeEvents
+    this.#credential = credential
     this.#outbox = outbox
+    this.#signingKey = signing.key
+    this.#shelf = new Shelf(core)
+    this.replayMs = replayMs
+    this.visits = new Visits(core, hasState)
+    if (hasState) this.#restoreState()
+    const exportOne = name => [name, this.ledger.export(name)]
+    addToSavedState(core, 'srpDelivered', () => Object.fromEntries(STATE_JOURNALS.map(exportOne)))
+    this.followUser()
   }
 
-  /** @param {RoomIds} join our own */
-  begin({ clusterId, subclusterId }) {
-    this.#followUser()
-    const key = nameRoom({ clusterId, subclusterId })
-    if (!this.#walks.has(key)) {
-      const room = { clusterId, subclusterId }
-      this.#eviction.dropUnread(room)
-      this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
+  // --- loading ---
+
+  #restoreState() {
+    const { config, cache } = this.#core
+    const saved = config.srpDelivered ?? { events: convertOldState(config, cache) }
+    for (const name of STATE_JOURNALS) {
+      const segments = Array.isArray(saved[name]) ? saved[name].map(readSegment) : []
+      const oldestMs = Math.min(segments.at(-1)?.atMs, Date.now()) - 1000 * KEPT_S
+      this.ledger.journals[name].setEarlier(segments.filter(each => each.atMs >= oldestMs))
     }
-    this.#walks.get(key).begin()
+    this.ledger.reindex()
+    delete config.srpEvicted
   }
 
-  /** Each user has times of their own, so a new one begins all walks anew. */
-  #followUser() {
-    if (!this.#visits.followUser()) return
-    const rooms = [...this.#walks.values()].map(each => each.room)
-    this.#walks.clear()
-    for (const room of rooms) this.begin(room)
+  /** @returns {[string, Journal][]} those that the device's storage keeps */
+  #listJournals() {
+    const all = Object.entries(this.ledger.journals)
+    return all.filter(([name]) => !this.visits.hasState || !STATE_JOURNALS.includes(name))
+  }
+
+  /** Turns to the memory of the current user. */
+  followUser() {
+    const core = this.#core
+    const known = this.#credential.user
+    const user = known ?? this.#writer?.user ?? readLastUser(core) ?? ''
+    const wasGuessed = this.#isUserGuessed
+    this.#isUserGuessed = known === undefined && (wasGuessed || !this.#writer)
+    if (user === this.#writer?.user) return
+    if (this.#writer && !wasGuessed) this.#shelf.save(this.#writer, this.#listJournals())
+    for (const [, journal] of this.#listJournals()) {
+      journal.setEarlier([])
+      for (const segment of journal.listOurs()) {
+        if (wasGuessed) this.#shelf.discard(segment)
+        segment.key = undefined
+        journal.markUnsaved(segment)
+      }
+    }
+    this.ledger.reindex()
+    this.#writer = nameWriter(core, this.#signingKey, user)
+    this.visits.load(nameReader(core.peerId, this.#signingKey, user))
+    this.#isRetained = false
+    this.epoch += 1
+    if (this.replayMs === Infinity) this.#reopenAll()
+    this.#load = { done: this.#loadJournals(this.#writer), beganMs: steadyMs() }
+  }
+
+  /** @param {Writer} writer */
+  async #loadJournals(writer) {
+    const ownMarks = writer.user && this.#loadUnsent(writer)
+    const found = (await this.#shelf.load(writer)) ?? []
+    const adopted = (await ownMarks) || []
+    if (writer !== this.#writer) return
+    for (const [name, journal] of this.#listJournals()) {
+      const ourKeys = new Set(journal.listOurs().map(each => each.key))
+      const own = found.filter(
+        each => each.label.journal === name && !ourKeys.has(each.segment.key)
+      )
+      const claimed = own.filter(({ label, segment }) => this.#shelf.claim(label, segment, writer))
+      journal.setEarlier(own.map(each => each.segment))
+      for (const { segment } of claimed) journal.markUnsaved(segment)
+      for (const [of, id, mark] of adopted)
+        if (of === name && !journal.get(id)) journal.set(id, mark)
+    }
+    const isOfOther = ({ label }) =>
+      label.peerId !== writer.peerId || label.signer !== writer.signer
+    if (found.some(isOfOther)) this.visits.noteInherited()
+    this.ledger.reindex()
+    if (this.replayMs === Infinity || this.#isRetained) this.#reopenMarks()
+    this.#load = undefined
+    this.planCommit()
+    this.onLoad()
   }
 
   /**
-   * Waits for the end of a walk whose last page we request from now on.
-   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
+   * The outbox gives the unsent events of a start without a token to the next user. Their marks
+   * follow them.
+   * @type {(writer: Writer) => Promise<[string, string, Mark][]>} the journal, the ID and the mark
    */
-  async awaitEnd(subclusterId) {
-    if (this.#core.closing) return 'closed'
-    const outcome = await new Promise(settle => {
-      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
-      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+  async #loadUnsent(writer) {
+    const ids = new Set(this.#outbox.list().flatMap(event => [...event.packets.keys()]))
+    const found = (await this.#shelf.load({ ...writer, user: '' })) ?? []
+    const entries = found.flatMap(({ label, segment }) =>
+      [...segment.marks].map(([id, mark]) => [label.journal, id, mark])
+    )
+    const isUnsent = id => ids.has(id) || this.#outbox.find(id)
+    const keys = new Set(entries.filter(([, id]) => isUnsent(id)).flatMap(each => each.slice(1)))
+    const isOurs = ([, id, mark]) => keys.has(id) || (typeof mark === 'string' && keys.has(mark))
+    return /** @type {[string, string, Mark][]} */ (entries.filter(isOurs))
+  }
+
+  /** Whether a walk would not know what to fetch. */
+  get isPending() {
+    const awaitsUser = this.#isUserGuessed && this.#credential.isAwaited && !this.visits.hasState
+    return awaitsUser || steadyMs() < this.#load?.beganMs + LOAD_WAIT_MS
+  }
+
+  /** @param {number} patienceMs */
+  async awaitLoad(patienceMs) {
+    this.followUser()
+    const leftMs = this.#load?.beganMs + STORAGE_WAIT_MS - steadyMs()
+    if (leftMs > 0) await waitAtMost(this.#core, this.#load.done, Math.min(leftMs, patienceMs))
+  }
+
+  // --- events that come again on purpose ---
+
+  /** With a `cache_retention`, each start without a saved state gets all retained events. */
+  noteRetention() {
+    if (this.#isRetained) return
+    this.#isRetained = true
+    this.epoch += 1
+    this.#reopenAll()
+  }
+
+  get isRetained() {
+    return this.#isRetained
+  }
+
+  #reopenAll() {
+    this.visits.rewindAll()
+    this.#reopenMarks()
+  }
+
+  #reopenMarks() {
+    this.ledger.reopenAll(this.replayMs === Infinity)
+  }
+
+  // --- storing ---
+
+  /** @type {(key: string, rank: number, mayBeStoring: boolean) => void} */
+  noteDelivered(key, rank, mayBeStoring) {
+    this.ledger.noteDelivered(key, rank)
+    if (!mayBeStoring || this.visits.hasState) return this.#settle(key)
+    const nowMs = steadyMs()
+    const endMs = Math.max(this.#backlogEndMs, nowMs - STORING_PER_EVENT_MS) + STORING_PER_EVENT_MS
+    this.#backlogEndMs = Math.min(endMs, nowMs + BACKLOG_MAX_MS)
+    this.#storing.add({ key, dueMs: this.#backlogEndMs + STORING_MS })
+    if (this.#storing.size === 1) this.#settleDue()
+  }
+
+  #settleDue() {
+    for (const each of this.#storing) {
+      const leftMs = each.dueMs - steadyMs()
+      if (leftMs > 0) return void this.#core._setTimeout(() => this.#settleDue(), leftMs)
+      this.#storing.delete(each)
+      this.#settle(each.key)
+    }
+  }
+
+  /** @param {string} key */
+  #settle(key) {
+    this.ledger.settle(key)
+    this.planCommit()
+  }
+
+  planCommit() {
+    if (this.#isCommitPlanned) return
+    this.#isCommitPlanned = true
+    this.#core._setTimeout(() => {
+      this.#isCommitPlanned = false
+      this.#commit()
+    }, COMMIT_DELAY_MS)
+  }
+
+  /** @param {number} patienceMs resolves when all marks are stored, or after this time */
+  async awaitCommit(patienceMs) {
+    const commit = this.#commit()
+    if (this.#isStalled) return
+    const waitMs = Math.min(patienceMs, STORAGE_WAIT_MS)
+    const hasEnded = await waitAtMost(this.#core, commit, waitMs)
+    this.#isStalled = !hasEnded && waitMs === STORAGE_WAIT_MS
+  }
+
+  #commit() {
+    this.#nextCommit ??= this.#lastCommit.then(() => {
+      this.#nextCommit = undefined
+      return this.#save()
     })
-    if (outcome !== 'complete') return outcome
-    await this.#largeEvents.awaitDeliveries()
-    // The peer opens each event in a promise of its own.
-    if (!this.#core.closing) await new Promise(resolve => this.#core._setTimeout(resolve, 0))
-    return outcome
+    this.#lastCommit = this.#nextCommit
+    return this.#nextCommit
   }
 
-  /** @type {(room: RoomIds) => Waiter[]} */
-  #listWaiters({ subclusterId }) {
-    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
-  }
-
-  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
-  noteEnd(room, askedMs) {
-    // The room's events carry the peer's cluster, also if the program has joined it in another one.
-    if (!Buffer.from(room.clusterId).equals(Buffer.from(this.#core.clusterId ?? ''))) return
-    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
-    this.#release(served, 'complete')
-  }
-
-  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
-  #release(waiters, outcome) {
-    for (const waiter of waiters) {
-      this.#waiters.delete(waiter)
-      waiter.settle(outcome)
-    }
-  }
-
-  /** @type {Wrapper} */
-  endWaits = close => {
-    this.#release([...this.#waiters], 'closed')
-    return close()
-  }
-
-  /** Runs once a tick. */
-  check() {
-    const isGrowing = ({ grownMs }) =>
-      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
-    const isAwaited = room => this.#listWaiters(room).length > 0
-    this.#resumeWalks(({ room }) => isAwaited(room) || this.listUnfinished(room).some(isGrowing))
-
-    const servers = this.#core.peers.filter(each => each.indexed)
-    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
-    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
-  }
-
-  /** @param {(walk: Walk) => boolean} isDue */
-  #resumeWalks(isDue) {
-    if (!this.#core.natType) return // the peer would drop the responses
-    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
-  }
-
-  /** @type {(pong: Decoded, from: Endpoint) => void} */
-  readPong(pong, from) {
-    /** @type {Partner} */
-    const server = findAt(this.#core.peers, from)
-    // A relay sends connection pongs in the names of our partners.
-    if (!server?.indexed || pong.message.isConnection) return
-    if (!servesPages(pong)) {
-      this.#sources.delete(server)
-      this.#pageless.add(server)
-      return
-    }
-    this.#pageless.delete(server)
-    if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    const news = { cookie: pong.clock, skewS: readSkewS(pong), canOmitBulk: canOmitBulk(pong) }
-    Object.assign(this.#sources.get(server), news)
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} */
-  readListing(listing, from) {
-    if (this.#visits.awaitsUser) return
-    this.#followUser()
-    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
-    if (!walk) return
-    liftRateLimit(this.#core, from) // we have asked for these packets
-    this.#receiveOwnCopies(listing, from)
-    walk.readListing(listing)
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} as if that server had sent them */
-  #receiveOwnCopies({ ids }, { port, address }) {
-    for (const data of this.#outbox.restoredCopies.take(ids)) {
-      const packet = Object.assign(Packet.decode(data), { hops: this.#core.maxHops })
-      this.#core._onPublish(packet, port, address, data)
-    }
-  }
-
-  /** @returns {Source[]} those that respond, and admit us */
-  listSources() {
-    const live = this.#core.peers.filter(each => this.#sources.has(each))
-    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
-  }
-
-  countWalks() {
-    return [...this.#walks.values()].filter(each => each.isUnderWay).length
-  }
-
-  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
-  listUnknown(ids) {
-    const isElsewhere = id => this.#eviction.hasDropped(id) || this.#largeEvents.has(id)
-    const unknown = new Set(ids.filter(id => !isElsewhere(id)))
-    for (const id of this.#core.cache.data.keys()) {
-      if (unknown.size === 0) break
-      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
-    }
-    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
-  }
-
-  /** @param {RoomIds} room */
-  listUnfinished(room) {
-    return this.#largeEvents.listUnfinished(room)
-  }
-
-  reportGap() {
-    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
-    this.#noticedMs = steadyMs()
-    const text = 'the server does not reach back far enough, so events may be missing.'
-    reportError(this.#core, text, { code: 'events_missed' })
-  }
-}
-
-/** @type {(room: RoomIds) => string} */
-function nameRoom({ clusterId, subclusterId }) {
-  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
-  return `${shorten(clusterId)} ${shorten(subclusterId)}`
-}
-
-/** @type {(catchUp: CatchUp) => Wrapper} */
-function takeListings(catchUp) {
-  return async (onSync, packet, port, address) => {
-    if (!isListing(packet)) return onSync(packet, port, address)
-    const listing = decodeListing(packet)
-    if (listing) catchUp.readListing(listing, { address, port })
-  }
-}
-
-// --- catchup/comparisons.js ---
-// Limits a comparison of caches with a member to the rooms that the two have in common.
-//
-// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
-
-const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
-
-/**
- * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
- * command whose ttl has passed.
- * @type {(core: Core) => Wrapper}
- */
-function withholdRetained(core) {
-  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
-  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
-  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
-  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
-  return (isCurrent, packet) => restrict(isCurrent)(packet)
-}
-
-/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
-function offerCommonRooms(core, entries, gossip) {
-  return async (sync, to, sinceMs) => {
-    const other = typeof to === 'string' ? core.getPeer(to) : to
-    gossip.noteComparison(other)
-    const isRequested = sinceMs === undefined // by the program, or by us
-    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
-    // For a relayed partner, the peer would compare its cache with the server, again and again.
-    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
-    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
-  }
-}
-
-/** @type {(core: Core, gossip: Gossip) => Wrapper} */
-function compareCommonRooms(core, gossip) {
-  return async (onSync, packet, port, address) => {
-    const other = findAt(core.peers, { address, port })
-    gossip.noteComparison({ address, port })
-    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
-    if (gossip.isStranger(other)) return
-    const restricted = restrictTo(other, core, gossip)
-    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
-  }
-}
-
-/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
-function isLimitedFor(other, gossip) {
-  return Boolean(other) && !other.indexed && gossip.isLimited
-}
-
-/**
- * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
- * Several comparisons may run at once, so the core keeps its own.
- * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
- */
-function restrictTo(other, core, gossip) {
-  // The partner gets our large events from a server, at its own pace.
-  const isShared = packet => gossip.isMember(other, packet) && packet.index <= GOSSIPED_FRAGMENTS
-  const restrict = isCurrent => packet => isCurrent(packet) && isShared(packet)
-  const predicate = core.dgram
-    ? ms => restrict(core.cachePredicate(ms))
-    : restrict(core.cachePredicate)
-  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
-}
-
-// --- catchup/eviction.js ---
-// Keeps a full cache quiet.
-//
-// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
-// same, for ever. We drop the oldest packets instead, and send nothing.
-//
-// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
-// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
-// IDs, we no longer ask the servers for packets of that time (visits.js).
-//
-// The peer also caches the events of rooms that the program has not opened, above all in an outage.
-// No handler has got these, so they have the mark `srpUnread`, and never count as known.
-
-const EVICTED_SHARE = 1 / 8
-const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
-
-class Eviction {
-  #core
-  #cache
-  #ids
-  #visits
-
-  /**
-   * @param {Core} core
-   * @param {Visits} visits
-   * @param {boolean} hasState
-   */
-  constructor(core, visits, hasState) {
-    this.#visits = visits
-    this.#core = core
-    this.#cache = core.cache
-    // A program that has kept only the `config` of its state expects all events again.
-    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
-    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
-  }
-
-  /** @param {string} id a short one */
-  hasDropped(id) {
-    return this.#ids.has(id)
-  }
-
-  /** Leaves room for one more packet. */
-  makeRoom() {
-    const { data, maxSize } = this.#cache
-    const excess = data.size - maxSize
-    if (excess < 0) return
-    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
-      data.delete(id)
-      this.remember(packet)
-    }
-  }
-
-  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
-  keep(packet) {
-    this.makeRoom()
-    this.#cache.data.set(packet.packetId.toString('hex'), packet)
-    this.noteCached(packet)
-  }
-
-  /** @param {Decoded} packet one that has just entered the cache */
-  noteCached(packet) {
-    startAge(packet)
-    if (!findRoomKey(this.#core, packet)) packet.srpUnread = true
-  }
-
-  /** @param {RoomIds} room one that the program has just opened; a walk then fetches its events */
-  dropUnread({ subclusterId }) {
-    for (const packet of this.#cache.data.values()) {
-      const isDue = packet.srpUnread && !Buffer.compare(packet.subclusterId, subclusterId)
-      if (isDue) this.#forget(packet)
-    }
-  }
-
-  /** @param {Decoded} packet one that the peer must take for new if it comes again */
-  #forget({ packetId }) {
-    this.#cache.data.delete(packetId.toString('hex'))
-    this.#core.gate.delete(packetId.toString('hex'))
-  }
-
-  /** @param {Decoded} packet one that leaves the cache, or never enters it */
-  remember(packet) {
-    if (packet.srpUnread) return this.#forget(packet)
-    this.#ids.add(shortenId(packet))
-    if (this.#ids.size <= REMEMBERED_IDS) return
-    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
-    this.#visits.closePast()
-  }
-}
-
-/** @type {(eviction: Eviction) => Wrapper} */
-function evictFirst(eviction) {
-  return (insert, id, packet) => {
-    eviction.makeRoom()
-    const isNew = insert(id, packet)
-    if (isNew) eviction.noteCached(packet)
-    return isNew
-  }
-}
-
-/** @type {(eviction: Eviction) => Wrapper} */
-function skipEvicted(eviction) {
-  return async (onPublish, packet, ...rest) => {
-    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
+  async #save() {
+    const visits = !this.#isUserGuessed && !this.#load && this.visits.takeChanges()
+    const { hasDebts } = this.ledger
+    const isSaved = await this.#shelf.save(this.#writer, this.#listJournals())
+    if (isSaved) this.#isStalled = false
+    if (visits && (isSaved || !hasDebts)) visits.store()
   }
 }
 
 /**
- * After a NAT discovery, rc.8 deletes the packets whose ttl has passed, or that it has had for six
- * to twelve hours. It sends each one a last time, with the whole ttl.
- * @type {Wrapper}
+ * Up to 0.20.0, a state had the packets of its events, or their IDs. It lists the fragments of
+ * unfinished events too, and only their count tells them from the others.
+ * @type {(config: Core['config'], cache: Core['cache']) => StoredSegment[]}
  */
-async function skipExpired(mcast, packet, ...rest) {
-  const endMs = packet.timestamp + Math.min(packet.ttl, Packet.ttl)
-  const hasExpired = packet.type === PUBLISH && endMs <= Date.now()
-  return hasExpired ? undefined : mcast(packet, ...rest)
+function convertOldState({ srpEvicted = [] }, { data }) {
+  const read = [...data.values()].filter(each => !each.srpUnread)
+  const counts = new Map()
+  for (const each of read.filter(each => each.index >= 0))
+    counts.set(nameHead(each), (counts.get(nameHead(each)) ?? 0) + 1)
+  const dropped = new Set(srpEvicted)
+  const isWhole = each =>
+    !(each.index >= 0) ||
+    counts.get(nameHead(each)) > data.get(nameHead(each))?.message.indexes ||
+    dropped.has(nameHead(each).slice(0, SHORT_ID_DIGITS))
+  const ids = [...dropped, ...read.filter(isWhole).map(shortenId)]
+  return [{ atMs: Date.now(), entries: ids.map(id => [id, VERIFIED]) }]
 }
 
-/** @type {(eviction: Eviction) => Wrapper} */
-function rememberExpired(eviction) {
-  return (onDelete, packet) => {
-    eviction.remember(packet)
-    onDelete?.(packet) // from the program's options
-  }
-}
-
-// --- catchup/pages.js ---
-// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
-
-const FIRST_CURSOR = '00'.repeat(8)
-const TOKEN_BYTES = 8
-const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
-const SERVES_PAGES = 0x80 // among the traits in a pong
-const REQUEST_LABEL = 8 // in `usr1`
-const LISTING_LABEL = 2
-const HAS_STATE = 1 // the flags of a request
-const FIRST_VISIT = 2
-const OMITS_BULK = 4
-const OMITS_IDS = 8
-const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
-const LISTING =
-  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
-
-/** @type {(pong: Decoded) => boolean} */
-function servesPages(pong) {
-  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
-}
-
-/** @type {(pong: Decoded) => boolean} a server of 0.19.0 knows neither lists nor OMITS_BULK */
-function canOmitBulk(pong) {
-  return Boolean(readFeatures(pong) & TAKES_LISTS)
-}
-
-/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
-function readSkewS({ packetId }) {
-  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
-}
-
-/** @type {(packet: Decoded) => boolean} of a sync packet */
-function isListing({ usr1 }) {
-  return usr1.length === 1 && usr1[0] === LISTING_LABEL
-}
-
-/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
-function encodeRequest(room, request, omitsIds) {
-  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
-  const flags =
-    (hasState ? HAS_STATE : 0) |
-    (isFirstVisit ? FIRST_VISIT : 0) |
-    (omitsBulk ? OMITS_BULK : 0) |
-    (omitsIds ? OMITS_IDS : 0)
-  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
-  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
-  const message = Buffer.from(text + toHex(flags, 1), 'hex')
-  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
-}
-
-/** @type {(value: number | bigint, bytes: number) => string} */
-function toHex(value, bytes) {
-  return value.toString(16).padStart(2 * bytes, '0')
-}
-
-/** @type {(packet: Decoded) => Listing | undefined} */
-function decodeListing({ message }) {
-  const fields = LISTING.exec(message?.toString('hex'))?.groups
-  if (!fields) return undefined
-  const { token, cursor, more, sent, listed, times } = fields
-  const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
-  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
-  const hasMore = more !== '00'
-  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
-}
-
-// --- catchup/preview.js ---
-// Lets small events pass the large ones of a long walk.
-//
-// A page follows the order of arrival, so a line would wait for all photos before it. While a walk
-// fetches a large event, it therefore leaves its place once a second, and reads on to the end of
-// the room in pages that omit the bulk of such events. These pages move neither the place nor the
-// times of the visit: the walk lists their packets again when it gets there.
-
-const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
-const PREVIEWED_PACKETS = 2048
-
-class Preview {
-  /** @type {Set<string>} those ahead of the walk; the cache may forget them before it gets there */
-  #ids = new Set()
-  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} during a large event */
-  #place
-  #isRunning = false
-
-  /** @param {Source} source */
-  isRunningAt(source) {
-    return this.#isRunning && source === this.#place.source
-  }
-
-  /** @type {(source: Source) => Partial<PageRequest>} what changes in the next request */
-  redirect(source) {
-    return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
-  }
-
-  /** @param {string} id a short one */
-  has(id) {
-    return this.#ids.has(id)
-  }
-
-  /** @param {Listing} listing of the preview, whose packets have all come */
-  finishPage({ cursor, hasMore, ids }) {
-    for (const id of ids) this.#ids.add(id)
-    Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
-    this.#isRunning = hasMore && this.#ids.size < PREVIEWED_PACKETS
-  }
-
-  /**
-   * The walk has finished a page of its own. A preview begins if it is due.
-   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => void}
-   */
-  followWalk(source, { cursor, hasMore, ids }, unfinished) {
-    for (const id of ids) this.#ids.delete(id)
-    if (!hasMore) this.#ids.clear()
-    const isAmidBulk = hasMore && unfinished.some(({ parts }) => parts.size > GOSSIPED_FRAGMENTS)
-    if (!isAmidBulk || !source.canOmitBulk) this.#place = undefined
-    else if (source !== this.#place?.source) {
-      this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
-    }
-    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#ids.size < PREVIEWED_PACKETS
-    if (this.#isRunning) this.#place.cursor ??= cursor
-  }
-}
-
-// --- catchup/progress.js ---
-// Knows how far we have read one room, and so where each walk resumes.
-//
-// Within a start we have a place at each source: a cursor, before which we have had every packet,
-// and a time for a server that does not know the cursor. Between starts we keep only the room's
-// times (visits.js), because beginning at a time costs no more than some listings.
-//
-// A finished page moves the place and the times on, with four exceptions:
-//
-// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
-//   the cursor, and the next walk reads it all again.
-// * A server may say that each start reads everything, because the application has just got a
-//   `cache_retention`. If we have begun later, we begin again.
-// * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
-// * A start without a saved state has lost the fragments of an unfinished event. So the next start
-//   begins no later than it would have when we first saw that event.
-
-const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
-const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
-const ABSENCE_MS = 180_000 // without a listing
-const IDLE_EVENT_MS = 60_000 // an event without a new fragment
-const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
-
-class Progress {
-  #visits
-  #times
-  /** @type {Partial<Times>} where a new place begins */
-  #start
-  #skewS = 0 // of the source that we are reading
-  /** @type {Map<Source, Place>} */
-  #places = new Map()
-  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
-  #timesBefore = new WeakMap()
-  /** @type {WeakSet<Unfinished>} */
-  #judged = new WeakSet()
-  /** @type {WeakMap<Source, number>} how far we had read, if the source still reached that far */
-  #readS = new WeakMap()
-  #hasSkipped = false
-  #listedMs = -Infinity
-
-  /**
-   * @param {Visits} visits
-   * @param {string} key of the room
-   */
-  constructor(visits, key) {
-    this.#visits = visits
-    this.#times = visits.open(key)
-    this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
-  }
-
-  /** @param {Source} source */
-  hasBegun(source) {
-    return this.#places.has(source)
-  }
-
-  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} for the next request */
-  resumeAt(source) {
-    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
-    const place = this.#places.get(source) ?? first
-    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
-    this.#places.set(source, place)
-    this.#skewS = source.skewS
-    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
-    return {
-      cursor: place.cursor,
-      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
-      hasState: this.#visits.hasState,
-      isFirstVisit: this.#times.completeS === 0
-    }
-  }
-
-  /**
-   * Returns whether the server has lost packets that we lack.
-   * @type {(listing: Listing, unfinished: Unfinished[]) => boolean}
-   */
-  noticeGap({ completeS, reachS, hasMore }, unfinished) {
-    for (const event of unfinished) {
-      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
-    }
-    if (completeS === 0) return false
-    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS || this.#wasHeldBack(completeS)
-    this.#listedMs = steadyMs()
-    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
-    return broken.length > 0 || (wasAway && this.#isOutOfReach(this.#times, reachS))
-  }
-
-  /**
-   * While a server's link is cut, our time stands still, and the other side's events pass us by.
-   * @type {(completeS: number) => boolean}
-   */
-  #wasHeldBack(completeS) {
-    const { completeS: lastS, skewS = this.#skewS } = this.#times
-    return lastS !== 0 && completeS - this.#skewS - (lastS - skewS) > ABSENCE_MS / 1000
-  }
-
-  /**
-   * Returns true once for an event whose fragments the server may have evicted.
-   * @type {(event: Unfinished, reachS: number) => boolean}
-   */
-  #judgeLost(event, reachS) {
-    if (this.#judged.has(event) || Date.now() - event.grownMs < IDLE_EVENT_MS) return false
-    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
-    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
-    if (isLost || !hasHead(event)) this.#judged.add(event)
-    return isLost
-  }
-
-  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
-  #isOutOfReach(times, reachS) {
-    if (times.completeS === 0) return reachS === INCOMPLETE_S
-    return readTimeS(times, 'completeS', this.#skewS) < reachS
-  }
-
-  /**
-   * A server of 0.19.0 numbers its packets from zero at each start. After a lost cache, our cursor
-   * may match an uploaded one by chance, and would hide those before it. Such a server no longer
-   * reaches our last page.
-   * @type {(source: Source, listing: Listing) => void}
-   */
-  #dropStaleCursor(source, { completeS, reachS }) {
-    if (this.#readS.get(source) < reachS) this.#places.get(source).cursor = FIRST_CURSOR
-    this.#readS.set(source, completeS >= reachS ? completeS : Infinity)
-  }
-
-  noteSkipped() {
-    this.#hasSkipped = true
-  }
-
-  /**
-   * Returns whether the page was the last one, and the source can have no older packet for us.
-   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
-   */
-  finishPage(source, listing, unfinished) {
-    const place = this.#places.get(source)
-    const { cursor, hasMore, completeS, sinceS } = listing
-    Object.assign(place, { cursor, movedMs: steadyMs() })
-    this.#dropStaleCursor(source, listing)
-    place.isProvisional ||= completeS === 0
-    if (place.isProvisional) {
-      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
-      return false
-    }
-    if (sinceS === 0 && place.sinceS !== 0) {
-      this.#start = { sinceS }
-      Object.assign(place, { cursor: FIRST_CURSOR, sinceS })
-      return false
-    }
-    if (this.#hasSkipped) return !hasMore
-    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
-    const heldS = unfinished
-      .filter(each => !isTail(each))
-      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
-    const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
-    this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
-    return !hasMore
-  }
-}
-
-/** @type {(event: Unfinished) => boolean} */
-function hasHead({ parts }) {
-  return parts.has(0)
-}
-
-/**
- * Whether we have only the end of an event, because this start has begun amid one that an earlier
- * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
- * @type {(event: Unfinished) => boolean}
- */
-function isTail({ parts }) {
-  const packets = [...parts.values()]
-  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
-  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
-}
-
-// --- catchup/readers.js ---
+// --- memory/readers.js ---
 // Keeps the visits of a program without a saved state in localStorage.
 //
 // All windows and users share that storage, but each must get the whole week. So each reader has a
@@ -7994,11 +8026,13 @@ function isTail({ parts }) {
 //   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
 //   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
 //
-// The value is {rooms, lastS, owner, signer}: the times of visits.js, the newest of them, the
-// second of these keys, and the public signing key.
+// The value is {rooms, lastS, owner, signer, isInherited}: the times of visits.js, the newest of
+// them, the second of these keys, the public signing key, and whether the times continue those of a
+// start with another ID or key.
 //
 // Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
-// ID or key comes back, the program stores it, and the copy must not serve another user.
+// ID or key comes back, the program stores it. The copy must then serve no other user, and
+// inherited times were those of another user, so the reader begins with a first visit.
 
 const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READER_KEY = 'srpVisits '
@@ -8028,21 +8062,38 @@ function nameSigner(publicKey) {
   return Buffer.from(publicKey).toString('hex')
 }
 
+/** @type {(peerId: string) => number | undefined} its index, if the peer ID tells nothing */
+function findWindow(peerId) {
+  const index = globalThis.__args?.index
+  return drawnIds.has(peerId) && index >= 0 ? index : undefined
+}
+
+/** @type {(core: Core, signingKey: Uint8Array, user: string) => Writer} for shelf.js */
+function nameWriter({ clusterId, peerId }, signingKey, user) {
+  const cluster = Buffer.from(clusterId ?? '').toString('hex')
+  const signer = nameSigner(signingKey)
+  const isSignerDrawn = drawnIds.has(signer)
+  return { cluster, user, window: findWindow(peerId), peerId, signer, isSignerDrawn }
+}
+
 /**
  * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
- * place of the last one in the start that drew the signing keys.
- * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
+ * place of the last one in the start that drew the signing keys, and that start has also written
+ * `laterKey`, in case another user draws keys before these come back.
+ * @type {(peerId: string, signingKey: Uint8Array, user: string) => Reader}
  */
-function nameReader(peerId, signingKey, user = '') {
-  const index = globalThis.__args?.index
+function nameReader(peerId, signingKey, user) {
+  const index = findWindow(peerId)
   const signer = nameSigner(signingKey)
   const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
   const owner = makeKey(peerId)
-  const needsCopy = drawnIds.has(peerId) && index >= 0
+  const needsCopy = index !== undefined
   const lasting = needsCopy ? `window ${index}` : peerId
   const keys = needsCopy ? [owner] : []
-  if (drawnIds.has(signer)) return { signer, owner, keys: [...keys, makeKey(lasting)] }
   const ofSigner = makeKey(`${lasting} ${signer}`)
+  if (drawnIds.has(signer)) {
+    return { signer, owner, keys: [...keys, makeKey(lasting)], laterKey: ofSigner }
+  }
   return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
 }
 
@@ -8060,7 +8111,11 @@ function loadReader(reader) {
     const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
     if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
   }
-  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+  const found = keys.map(key => readers.find(each => each.key === key)).find(Boolean)
+  const isOfOther =
+    found?.owner !== reader.owner || (found.signer ?? reader.signer) !== reader.signer
+  reader.isInherited = Boolean(found?.rooms) && isOfOther
+  return found?.rooms
 }
 
 /**
@@ -8069,37 +8124,155 @@ function loadReader(reader) {
  */
 function claimFirstVisits({ keys, signer, firstKey }) {
   const text = firstKey && readItem(firstKey)
-  if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
+  const first = text && parseReader(firstKey)
+  if (!first || (first.signer ?? signer) !== signer) return
   removeItem(firstKey)
-  if (!readItem(keys.at(-1))) writeItem(keys.at(-1), text)
+  if (!first.isInherited && !readItem(keys.at(-1))) writeItem(keys.at(-1), text)
 }
 
 /** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
 function parseReader(key) {
   try {
-    const { lastS, owner, signer, rooms } = JSON.parse(readItem(key))
-    return { key, lastS: Number(lastS) || 0, owner, signer, rooms }
+    const { lastS, owner, signer, isInherited, rooms } = JSON.parse(readItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, signer, isInherited, rooms }
   } catch {
     return { key, lastS: 0 } // a damaged value makes a first visit
   }
 }
 
 /** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-function storeReader({ keys, owner, signer }, visits) {
-  const text = JSON.stringify({ ...visits, owner, signer })
+function storeReader({ keys, laterKey, owner, signer, isInherited }, visits) {
+  const text = JSON.stringify({ ...visits, owner, signer, isInherited })
+  const written = isInherited ? keys.slice(-1) : [...keys, laterKey].filter(Boolean)
   // If the storage is full, the next start gets more events again.
-  for (const key of keys) writeItem(key, text)
+  for (const key of written) writeItem(key, text)
 }
 
-// --- catchup/visits.js ---
+// --- memory/shelf.js ---
+// Keeps the segments of the journals in IndexedDB, which all windows and users share.
+//
+// A segment's key names the start that has written it. A later start is the same reader if it has
+// the same cluster and user, and
+//
+// * the same peer ID, or has drawn its ID in the same window, as that start did;
+// * the same signing key, or has drawn its key, as that start did.
+//
+// If a drawn ID or key comes back, the program stores it. Its start then claims the segments that
+// have it, so that they no longer serve the next user who draws one.
+
+class Shelf {
+  #database
+  #order = 0 // of the newest segment; it follows the clock, in case the keys cannot be read
+  /** @type {string[]} */
+  #obsolete = []
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#database = new Database(core, 'srpDelivered', 'segments')
+  }
+
+  /**
+   * Returns the segments of a reader, oldest first, or nothing if the storage fails.
+   * @type {(reader: Writer) => Promise<{label: Label, segment: Segment}[] | undefined>}
+   */
+  async load(reader) {
+    const keys = await this.#database.listKeys()
+    if (!keys) return undefined
+    const all = keys.map(key => ({ key, label: readLabel(key) }))
+    all.sort((one, other) => one.label.order - other.label.order)
+    this.#order = Math.max(this.#order, all.at(-1)?.label.order ?? 0)
+    const stale = findStale(all.map(each => each.label))
+    this.#obsolete.push(...all.filter(each => stale.has(each.label)).map(each => each.key))
+
+    const own = all.filter(({ label }) => !stale.has(label) && isSameReader(label, reader))
+    const values = own.length > 0 ? await this.#database.readAll(own.map(each => each.key)) : []
+    return values?.map((value, at) => {
+      const { key, label } = own[at]
+      return { label, segment: { ...readSegment(value), key } }
+    })
+  }
+
+  /** @type {(label: Label, segment: Segment, reader: Writer) => boolean} whether its key changes */
+  claim(label, segment, { window, isSignerDrawn }) {
+    if (label.window === window && label.isSignerDrawn === isSignerDrawn) return false
+    this.discard(segment)
+    segment.key = JSON.stringify({ ...label, window, isSignerDrawn })
+    return true
+  }
+
+  /** @param {Segment} segment the next `save()` deletes its stored copy */
+  discard({ key }) {
+    if (key) this.#obsolete.push(key)
+  }
+
+  /**
+   * Stores all changes in one transaction. Returns whether that has worked.
+   * @type {(writer: Writer, journals: [string, Journal][]) => Promise<boolean>}
+   */
+  async save(writer, journals) {
+    const changes = journals.flatMap(([name, journal]) => {
+      for (const each of journal.dropped.splice(0)) this.discard(each)
+      return [...journal.unsaved].map(segment => ({ name, journal, segment }))
+    })
+    const removals = this.#obsolete.splice(0)
+    if (changes.length + removals.length === 0) return true
+    const writes = changes.map(({ name, journal, segment }) => {
+      journal.unsaved.delete(segment)
+      segment.key ??= this.#makeKey(writer, name)
+      const { key, atMs, isFresh, marks } = segment
+      return { key, value: { atMs, isFresh, entries: [...marks] } }
+    })
+    if (await this.#database.change(writes, removals)) return true
+    this.#obsolete.push(...removals)
+    for (const { journal, segment } of changes) journal.markUnsaved(segment)
+    return false
+  }
+
+  /** @type {(writer: Writer, journal: string) => string} */
+  #makeKey(writer, journal) {
+    this.#order = Math.max(this.#order + 1, Date.now())
+    return JSON.stringify({ ...writer, journal, order: this.#order })
+  }
+}
+
+/** @type {(key: string) => Label} a damaged one is the oldest */
+function readLabel(key) {
+  try {
+    const label = JSON.parse(key)
+    return { ...label, order: Number(label.order) || 0 }
+  } catch {
+    return /** @type {Label} */ ({ order: 0 })
+  }
+}
+
+/** @type {(label: Label, reader: Writer) => boolean} */
+function isSameReader(label, { cluster, user, window, peerId, signer, isSignerDrawn }) {
+  const hasId = window === undefined ? label.peerId === peerId : label.window === window
+  const hasKey = isSignerDrawn ? label.isSignerDrawn : label.signer === signer
+  return label.cluster === cluster && label.user === user && hasId && hasKey
+}
+
+/** @type {(labels: Label[]) => Set<Label>} those that are too old, or of too many readers */
+function findStale(labels) {
+  /** @param {Label} label */
+  const name = ({ cluster, user, window, peerId, signer, isSignerDrawn }) =>
+    [cluster, user, window ?? peerId, isSignerDrawn || signer].join()
+  const readers = [...new Set(labels.map(name).reverse())]
+  const kept = new Set(readers.slice(0, READERS_MAX))
+  const oldestMs = Math.min(labels.at(-1)?.order, Date.now()) - 1000 * KEPT_S
+  return new Set(labels.filter(each => each.order < oldestMs || !kept.has(name(each))))
+}
+
+// --- memory/visits.js ---
 // Remembers how far the program has read each room, so that its next start continues there.
 //
-// All times are seconds of the servers' wall clock. Each room has three:
+// All times are seconds of the servers' wall clock. Each room has these:
 //
 //   completeS  We have had all packets that arrived before it.
-//   sinceS     The next start begins there: at the first unread packet, but at least six hours
-//              back. 0 gets all that the server has.
-//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
+//   sinceS     The next start lists the packets from there on. The server puts it some hours before
+//              the first unread one, for what other servers had sooner. 0 lists all.
+//   floorS     The ledger may have forgotten earlier packets, so no walk lists them again.
+//   againS     During a replay, we have read the room again up to this time.
 //
 // A server's clock may have been ahead, or another server's may be behind. The next request would
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
@@ -8109,57 +8282,44 @@ function storeReader({ keys, owner, signer }, visits) {
 
 const ROOMS_MAX = 256
 const TIME_MAX = 2 ** 32 - 1
-const SKEW_SLACK_S = 60 // a smaller change may be a delay, and the six hours cover it
+const SKEW_SLACK_S = 60 // a smaller change may be a delay, and `sinceS` covers it
 
 class Visits {
-  #core
-  #credential
-  #hasState
-  #signingKey
+  hasState
+  #cluster
   /** @type {Reader | undefined} */
   #reader
   /** @type {Record<string, Times>} */
   #rooms = {}
-  #isStoreDue = false
+  #hasChanged = false
 
   /**
    * @param {Core} core
-   * @param {TokenSupply} credential
    * @param {boolean} hasState
-   * @param {Uint8Array} signingKey our public one
    */
-  constructor(core, credential, hasState, signingKey) {
-    this.#signingKey = signingKey
-    this.#core = core
-    this.#credential = credential
-    this.#hasState = hasState
+  constructor(core, hasState) {
+    this.hasState = hasState
+    this.#cluster = shortenRoom({ subclusterId: Buffer.from(core.clusterId ?? '') })
     if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
     addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
   }
 
-  get hasState() {
-    return this.#hasState
-  }
-
-  /** Until a token function has responded, we do not know whose times apply. */
-  get awaitsUser() {
-    return !this.#hasState && this.#credential.user === undefined && this.#credential.isAwaited
-  }
-
-  /** Loads the times of the current user. Returns whether that is another one than before. */
-  followUser() {
-    const reader = nameReader(this.#core.peerId, this.#signingKey, this.#credential.token?.user)
-    if (this.#hasState || reader.keys[0] === this.#reader?.keys[0]) return false
+  /** @param {Reader} reader whose times apply from now on, unless a saved state has brought them */
+  load(reader) {
+    if (this.hasState) return
     this.#reader = reader
     this.#rooms = selectRecent(loadReader(reader))
-    // This start has forgotten no IDs.
-    for (const times of Object.values(this.#rooms)) times.floorS = 0
-    return true
   }
 
-  /** @type {(room: string) => Times} it follows the later changes */
+  /** We have skipped events that a start with another peer ID or signing key has had. */
+  noteInherited() {
+    if (this.#reader) this.#reader.isInherited = true
+  }
+
+  /** @type {(room: {subclusterId: Uint8Array}) => Times} it follows the later changes */
   open(room) {
-    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
+    const key = `${this.#cluster} ${shortenRoom(room)}`
+    return (this.#rooms[key] ??= { sinceS: 0, completeS: 0, floorS: 0 })
   }
 
   /**
@@ -8167,24 +8327,45 @@ class Visits {
    * @type {(times: Times, listing: Listing, skewS: number) => void} for a finished page
    */
   advance(times, { hasMore, completeS, sinceS }, skewS) {
-    if (hasMore && completeS < readTimeS(times, 'completeS', skewS)) return
+    this.#hasChanged = true
+    if (hasMore && completeS < readTimeS(times, 'completeS', skewS)) {
+      if (completeS > times.againS) Object.assign(times, { againS: completeS, sinceS })
+      return
+    }
+    delete times.againS
     const floorS = Math.min(readTimeS(times, 'floorS', skewS), completeS)
     Object.assign(times, { completeS, sinceS, floorS, skewS })
-    if (this.#hasState || this.#isStoreDue) return
-    this.#isStoreDue = true
-    this.#core._setTimeout(() => this.#store(), TICK_MS) // once for all rooms of a heartbeat
   }
 
-  #store() {
-    this.#isStoreDue = false
-    const rooms = selectRecent(this.#rooms)
+  /** The next walk of each room lists all its packets. */
+  rewindAll() {
+    for (const times of Object.values(this.#rooms)) rewindTimes(times, 0)
+    this.#hasChanged = true
+  }
+
+  /** @param {number} atMs we would take a packet that we have got before then for new */
+  closePast(atMs) {
+    for (const times of Object.values(this.#rooms)) {
+      const untilS = Math.ceil(atMs / 1000) + (times.skewS ?? 0)
+      times.floorS = Math.max(times.floorS, Math.min(times.againS ?? times.completeS, untilS))
+    }
+    this.#hasChanged = true
+  }
+
+  /** @returns {{store(): void} | undefined} it stores the times as they are now */
+  takeChanges() {
+    const reader = this.#reader
+    const rooms = this.#hasChanged && reader ? selectRecent(this.#rooms) : {}
     const [newest] = Object.values(rooms)
-    if (newest) storeReader(this.#reader, { lastS: newest.completeS, rooms })
+    this.#hasChanged = false
+    return newest && { store: () => storeReader(reader, { lastS: newest.completeS, rooms }) }
   }
+}
 
-  /** We have forgotten IDs, so we would take earlier packets for new. */
-  closePast() {
-    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
+/** @type {(times: Times, sinceS: number) => void} for a replay */
+function rewindTimes(times, sinceS) {
+  for (const name of ['sinceS', 'floorS', 'againS']) {
+    times[name] = Math.min(times[name] ?? times.completeS, sinceS)
   }
 }
 
@@ -8211,52 +8392,1650 @@ function selectRecent(rooms) {
   return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
 }
 
+// --- inbox/handlers.js ---
+// Opens messages and calls their handlers. Socket's own listener tells nobody the result.
+
+/** @type {(peer: Bus, event: string, listener: (...values: any[]) => void) => void} */
+function replaceSocketsListener(peer, event, listener) {
+  peer.removeAllListeners(event)
+  peer._on(event, listener)
+}
+
+/**
+ * Returns nothing for a message that no member has sealed. A signature that signatures.js has left
+ * in the packet is Socket's own.
+ * @type {(peer: Bus, core: Core, packet: Decoded, peerId?: string) => Opened | undefined}
+ */
+function openMessage(peer, core, packet, peerId) {
+  const roomId = packet.subclusterId.toString('base64')
+  const room = peer.subclusters.get(roomId)
+  const value = room && attempt(() => Buffer.from(core.encryption.open(packet.message, roomId)))
+  if (!value) return undefined
+  const { sig, usr1, usr2 } = packet
+  if (sig.length > 1 && attempt(() => Encryption.verify(value, sig, usr2))) packet.verified = true
+  const member = room.peers.get(packet.streamFrom || peerId)
+  return { room, member, name: usr1.toString('hex'), value, packet }
+}
+
+/** @type {<T>(action: () => T) => T | undefined} libsodium throws for a stranger's bytes */
+function attempt(action) {
+  try {
+    return action()
+  } catch {
+    return undefined
+  }
+}
+
+/** @param {Opened} message */
+function hasHandler({ room, member, name }) {
+  return room.listenerCount(name) > 0 || member?.listenerCount(name) > 0
+}
+
+/**
+ * An error of a handler becomes an unhandled rejection, as it does without the module.
+ * @type {(message: Opened) => {promises: Promise<unknown>[], mayBeStoring: boolean}}
+ */
+function callHandlers({ room, member, name, value, packet }) {
+  const promises = []
+  let mayBeStoring = false
+  for (const emitter of member ? [room, member] : [room]) {
+    for (const handler of emitter.rawListeners(name)) {
+      try {
+        const result = handler.call(emitter, value, packet)
+        if (typeof result?.then !== 'function') mayBeStoring = true
+        else promises.push(new Promise(end => Promise.resolve(result).finally(() => end(true))))
+      } catch (error) {
+        Promise.reject(error)
+      }
+    }
+  }
+  return { promises, mayBeStoring }
+}
+
+/**
+ * Tells of each further handler of a room or a member, with the hash of its name.
+ * @type {(emitter: Bus, watched: WeakSet<Bus>, onHandler: (name: string) => void) => void}
+ */
+function watchHandlers(emitter, watched, onHandler) {
+  if (watched.has(emitter)) return
+  watched.add(emitter)
+  wrap(emitter, '_on', (on, name, handler) => {
+    const result = on(name, handler)
+    if (name[0] !== '#') onHandler(name)
+    return result
+  })
+}
+
+// --- inbox/inbox.js ---
+// Hands each event to its handlers once, however late the program adds them.
+//
+// An event is delivered when its handlers have returned or thrown, and their promises have settled.
+// From its arrival until then, the ledger has it as owed. These rules hold:
+//
+// * An event without a handler waits here, if there is space. Otherwise, and in a later start, only
+//   its mark is left, and a walk recalls the event as soon as it has a handler (errands.js).
+// * Events of one name come oldest first, so recalled ones precede those that wait.
+// * No event waits for the promise of an earlier one.
+// * An event with a ttl is marked as delivered before its handlers run. Its copy waits no longer
+//   than its ttl, and only a server can tell whether the event lasts longer than that copy.
+// * An event with a ttl under a second waits for no handler and for no commit.
+// * A copy is dropped if we have had one of the same rank or a higher one.
+
+const WAITING_BYTES = 32_000_000
+const EVENT_OVERHEAD_BYTES = 2000
+const RUNNING_EVENTS = 131_072 // whose promises have not settled
+const RECALL_WAIT_MS = 5000 // without a recalled event
+const OVERSLEPT_MS = 1000
+
+class Inbox {
+  queue = new Queue()
+  /** @type {(room: Bus) => void} the room has owed events that a walk should recall */
+  onDue = () => {}
+  #core
+  #memory
+  /** @type {Map<string, Tray>} by room */
+  #trays = new Map()
+  /** @type {Map<string, InboxEvent>} by key, oldest first */
+  #waiting = new Map()
+  #waitingBytes = 0
+  /** @type {Map<string, number>} the ranks, by key */
+  #running = new Map()
+  #watched = new WeakSet()
+
+  /**
+   * @param {Core} core
+   * @param {Memory} memory
+   */
+  constructor(core, memory) {
+    this.#core = core
+    this.#memory = memory
+    memory.onLoad = () => {
+      for (const tray of this.#trays.values()) this.#noteHandlers(tray, tray.room.eventNames())
+    }
+  }
+
+  /** @type {Wrapper} for `subcluster` */
+  watchRoom = async (subcluster, options) => {
+    const room = await subcluster(options)
+    const tray = this.#findTray(room)
+    watchHandlers(room, this.#watched, name => this.#noteHandlers(tray, [name]))
+    return room
+  }
+
+  /** @type {(room: Bus) => Tray} */
+  #findTray(room) {
+    const id = shortenRoom(room)
+    if (!this.#trays.has(id)) {
+      const names = { dueNames: new Set(), waitingNames: new Set() }
+      this.#trays.set(id, { id, room, ...names, holdsUntilMs: 0 })
+    }
+    return this.#trays.get(id)
+  }
+
+  // --- new events ---
+
+  /** @type {(key: string, rank: number) => boolean} whether a handler has got such a copy */
+  #hasHad(key, rank) {
+    return Math.max(this.#memory.ledger.findRank(key), this.#running.get(key) ?? 0) >= rank
+  }
+
+  /** @type {(key: string) => boolean} whether no copy of this event is worth opening */
+  isRedundant(key) {
+    return this.#hasHad(key, VERIFIED) || this.#waiting.get(key)?.rank === VERIFIED
+  }
+
+  /** @param {InboxEvent} event only a task of the queue may call this */
+  async offer(event) {
+    const { key, rank, ttl } = event
+    const tray = this.#findTray(event.room)
+    const topic = nameTopic(tray, event.name)
+    const owed = this.#memory.ledger.findOwed(key)
+    if (this.#hasHad(key, rank) || owed?.rank > rank) return
+    const isHeard = hasHandler(event)
+    const isSame = owed?.rank === rank && owed.topic === topic
+    if (owed?.rank === rank && (isSame ? this.#waiting.has(key) : !isHeard)) return
+    if (ttl?.isBrief && (!isHeard || isOverdue(event))) return
+
+    this.#stopWaiting(key)
+    const mustQueue = !ttl && !isSame && tray.holdsUntilMs > 0 && tray.waitingNames.has(event.name)
+    if (isSame && tray.isRecalling) tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    const runsNow = isHeard && !mustQueue && !isOverdue(event)
+    if (!isSame && !(runsNow && ttl)) this.#owe(event, topic)
+    if (runsNow) await this.#deliver(event)
+    else if (!isOverdue(event)) this.#keep(event, tray)
+    else if (isHeard) this.#noteHandlers(tray, [event.name])
+  }
+
+  /** @type {(event: InboxEvent, topic: string) => void} */
+  #owe({ key, rank, ttl, room, firstId, isOwn }, topic) {
+    const { sinceS } = this.#memory.visits.open(room)
+    this.#memory.ledger.mark(key, { topic, rank, sinceS, firstId, isQuiet: Boolean(ttl || isOwn) })
+    this.#memory.planCommit()
+  }
+
+  /** @param {InboxEvent} event */
+  async #deliver(event) {
+    const { key, rank, ttl } = event
+    const memory = this.#memory
+    if (ttl?.isBrief) memory.ledger.journals.brief.set(key, rank)
+    else if (ttl) {
+      memory.ledger.markCommand(key, rank, ttl.latestEndMs)
+      await memory.awaitCommit((ttl.endMs - steadyMs()) / 2)
+      if (ttl.latestEndMs && steadyMs() > ttl.endMs + OVERSLEPT_MS) return
+    }
+    const { promises, mayBeStoring } = callHandlers(event)
+    if (ttl) return
+    if (promises.length === 0) return memory.noteDelivered(key, rank, mayBeStoring)
+    setNewest(this.#running, key, rank, RUNNING_EVENTS)
+    Promise.all(promises).then(() => {
+      if (this.#running.get(key) === rank) this.#running.delete(key)
+      memory.noteDelivered(key, rank, mayBeStoring)
+    })
+  }
+
+  // --- events that wait ---
+
+  /** @type {(event: InboxEvent, tray: Tray) => void} */
+  #keep(event, tray) {
+    this.#waiting.set(event.key, event)
+    this.#waitingBytes += measureEvent(event)
+    tray.waitingNames.add(event.name)
+    if (event.member) watchHandlers(event.member, this.#watched, () => this.#noteHandlers(tray, []))
+    if (this.#waitingBytes <= WAITING_BYTES) return
+    for (const oldest of this.#waiting.values()) {
+      if (this.#waitingBytes <= (WAITING_BYTES * 7) / 8) break
+      this.#drop(oldest)
+    }
+  }
+
+  /** @param {string} key */
+  #stopWaiting(key) {
+    if (this.#waiting.has(key)) this.#waitingBytes -= measureEvent(this.#waiting.get(key))
+    this.#waiting.delete(key)
+  }
+
+  /** @param {InboxEvent} event its mark stays */
+  #drop(event) {
+    this.#stopWaiting(event.key)
+    if (hasHandler(event)) this.#noteHandlers(this.#findTray(event.room), [event.name])
+  }
+
+  /**
+   * The program may be about to add further handlers, so the events come after a timer.
+   * @type {(tray: Tray, names: string[]) => void}
+   */
+  #noteHandlers(tray, names) {
+    for (const name of names) tray.dueNames.add(name)
+    tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    if (tray.isReviewDue) return
+    tray.isReviewDue = true
+    this.#core._setTimeout(() => this.queue.add(() => this.#review(tray)), 0)
+  }
+
+  /** @param {Tray} tray */
+  async #review(tray) {
+    tray.isReviewDue = false
+    const lacksEvents = this.#listLacking(tray).length > 0
+    if (lacksEvents) this.onDue(tray.room)
+    await this.#release(tray, (lacksEvents || tray.isRecalling) && isOnline())
+  }
+
+  /** @type {(tray: Tray, awaitsOlder: boolean) => Promise<void>} */
+  async #release(tray, awaitsOlder) {
+    if (!awaitsOlder) tray.holdsUntilMs = 0
+    const ours = [...this.#waiting.values()].filter(each => each.room === tray.room)
+    for (const event of ours) {
+      if (isOverdue(event)) this.#drop(event)
+      else if (hasHandler(event) && (event.ttl || !awaitsOlder)) {
+        this.#stopWaiting(event.key)
+        if (!this.#hasHad(event.key, event.rank)) await this.#deliver(event)
+      }
+    }
+    const left = ours.filter(each => this.#waiting.has(each.key))
+    tray.waitingNames = new Set(left.map(each => each.name))
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const event of this.#waiting.values()) if (isOverdue(event)) this.#drop(event)
+    for (const tray of this.#trays.values()) {
+      if (!tray.holdsUntilMs || steadyMs() < tray.holdsUntilMs) continue
+      this.queue.add(() => this.#release(tray, false))
+    }
+  }
+
+  // --- events of which only the mark is left ---
+
+  /** @type {(key: string) => boolean} whether an event is owed, and is not here */
+  lacks(key) {
+    const isHere = this.#waiting.has(key) || this.#running.has(key)
+    return !isHere && Boolean(this.#memory.ledger.findOwed(key))
+  }
+
+  /** @type {(tray: Tray) => string[]} their keys */
+  #listLacking(tray) {
+    const heard = [...tray.dueNames].filter(name => tray.room.listenerCount(name) > 0)
+    const owed = heard.flatMap(name => this.#memory.ledger.listOwed(nameTopic(tray, name)))
+    return owed.filter(key => this.lacks(key))
+  }
+
+  /** @type {(room: RoomIds) => string[]} the keys of the events that a walk must now recall */
+  beginRecall(room) {
+    const tray = this.#trays.get(shortenRoom(room))
+    const keys = tray ? this.#listLacking(tray) : []
+    tray?.dueNames.clear()
+    if (keys.length > 0) tray.isRecalling = true
+    return keys
+  }
+
+  /** @param {RoomIds} room another walk must begin its recall again */
+  abortRecall(room) {
+    const tray = this.#findTray(room)
+    tray.isRecalling = false
+    this.#noteHandlers(tray, tray.room.eventNames())
+  }
+
+  /** @param {RoomIds} room */
+  endRecall(room) {
+    const tray = this.#trays.get(shortenRoom(room))
+    tray.isRecalling = false
+    this.queue.add(() => this.#review(tray))
+  }
+}
+
+/** @type {(tray: {id: string}, name: string) => string} for the hash of an event's name */
+function nameTopic({ id }, name) {
+  return `${id} ${name.slice(0, SHORT_ID_DIGITS)}`
+}
+
+/** @param {InboxEvent} event */
+function isOverdue({ ttl }) {
+  return steadyMs() > ttl?.endMs
+}
+
+/** @param {InboxEvent} event it has its payload sealed and open */
+function measureEvent({ value }) {
+  return 2 * value.length + EVENT_OVERHEAD_BYTES
+}
+
+// --- inbox/intake.js ---
+// Turns the packets of the open rooms into events for the inbox, one at a time and in their order.
+//
+// The peer takes a packet's ID on trust, so its cache cannot tell which events are new: a stranger
+// could hide one behind a packet with the same ID. Each packet therefore comes here, whatever the
+// cache has, and the peer's own call of `onPacket` ends here too.
+
+const QUEUED_PACKETS = 16_384 // a walk fetches the further ones
+
+class Intake {
+  /** @type {(arrived: Arrived, data?: Uint8Array) => boolean} whether a walk takes the packet */
+  offerToWalk = () => false
+  /** @type {(room: RoomIds) => void} a walk must list the room's packets again */
+  onSpoilt = () => {}
+  /** @type {(first: Decoded) => void} */
+  onOwnEvent = () => {}
+  #peer
+  #core
+  #memory
+  #inbox
+  #largeEvents
+  #clusterId
+  #admitted = new WeakSet()
+  /** @type {Decoded | undefined} what the peer's wrappers have made of the admitted packet */
+  #decoded
+
+  /**
+   * @param {Bus} peer
+   * @param {{core: Core, memory: Memory, inbox: Inbox, largeEvents: LargeEvents}} parts
+   */
+  constructor(peer, { core, memory, inbox, largeEvents }) {
+    this.#peer = peer
+    this.#core = core
+    this.#memory = memory
+    this.#inbox = inbox
+    this.#largeEvents = largeEvents
+    this.#clusterId = Buffer.from(core.clusterId ?? '')
+  }
+
+  /** @param {RoomIds} room whether handlers can get its events */
+  isOpen({ clusterId, subclusterId }) {
+    const isOurs = this.#clusterId.equals(Buffer.from(clusterId))
+    return isOurs && this.#peer.subclusters.has(Buffer.from(subclusterId).toString('base64'))
+  }
+
+  /** @type {Wrapper} for `_onPublish`; the peer still caches a small event, and passes it on */
+  takePackets = async (onPublish, packet, port, address, data) => {
+    if (!this.isOpen(packet)) return onPublish(packet, port, address, data)
+    const arrived = describeArrival(packet, { address, port })
+    const hasRoom = this.#inbox.queue.length < QUEUED_PACKETS
+    if (!this.offerToWalk(arrived, data) && hasRoom) this.add(arrived)
+    if (packet.index < 0) await onPublish(packet, port, address, data)
+    else liftRateLimit(this.#core, arrived.from)
+  }
+
+  /** @type {Wrapper} for `_message2packets` */
+  takeOwnEvents = async (split, ...message) => {
+    const made = await split(...message)
+    if (made[0]?.type !== PUBLISH || !this.isOpen(made[0])) return made
+    const packets = made.map(each => Packet.from({ ...each }))
+    // compose() changes the head's `meta`.
+    if (packets.length > 1) packets[0].message = JSON.parse(JSON.stringify(packets[0].message))
+    const arrived = { ...describeArrival(packets[0], this.#core), isOwn: true }
+    this.#inbox.queue.add(() => this.#read(arrived, packets))
+    this.onOwnEvent(packets[0])
+    return made
+  }
+
+  /** @type {Wrapper} for `onPacket` */
+  admitOnlyOurs = (decode, packet, ...rest) => this.#admitted.has(packet) && decode(packet, ...rest)
+
+  /** @param {Decoded} packet the listener of `#packet` */
+  noteDecoded = packet => {
+    this.#decoded = packet
+  }
+
+  /** @param {Arrived} arrived */
+  add(arrived) {
+    this.#inbox.queue.add(() => this.#read(arrived))
+  }
+
+  /** @type {(arrived: Arrived, own?: Decoded[]) => Promise<void>} */
+  async #read(arrived, own) {
+    const { packet, isFetched } = arrived
+    const { ledger } = this.#memory
+    await this.#memory.awaitLoad((arrived.atMs + arrived.ttl - steadyMs()) / 2)
+    if (own || packet.index < 0) return this.#readEvent(own ?? [packet], arrived)
+    const id = shortenId(packet)
+    const isRecalled = isFetched && ledger.findOwed(ledger.findKey(id))
+    const packets = (isRecalled || !ledger.knows(id)) && (await this.#largeEvents.add(arrived))
+    if (packets) await this.#readEvent(packets, arrived)
+  }
+
+  /** @type {(packets: Decoded[], arrived: Arrived) => Promise<void>} */
+  async #readEvent(packets, arrived) {
+    const { ledger } = this.#memory
+    const [head] = packets
+    const isLarge = packets.length > 1
+    if (!isLarge && this.#inbox.isRedundant(shortenId(head))) return
+    const whole = isLarge ? await composeMessage(this.#core, packets) : head.copy()
+    const decoded = whole?.message instanceof Uint8Array && (await this.#decode(whole, arrived))
+    const isVerified = Boolean(decoded?.verified)
+    const message = decoded && openMessage(this.#peer, this.#core, decoded)
+    if (!message) {
+      if (isLarge && this.#largeEvents.noteSpoilt(packets)) this.onSpoilt(head)
+      return
+    }
+    const key = (await sha256(whole.message)).slice(0, SHORT_ID_DIGITS)
+    const ids = packets.map(shortenId)
+    const isFetchedAsIs = arrived.isFetched && !isVerified && ids[0] === key
+    const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
+    if (isLarge ? areTrue : isFetchedAsIs || (arrived.isOwn && !isVerified))
+      ledger.notePackets(key, ids)
+    const rank = isVerified ? VERIFIED : decoded.verified ? CLEARLY_SIGNED : UNVERIFIED
+    const ttl = readTtl(head, arrived)
+    await this.#inbox.offer({ ...message, key, rank, ttl, firstId: ids[1], isOwn: arrived.isOwn })
+  }
+
+  /** @type {(packet: Decoded, arrived: Arrived) => Promise<Decoded | undefined>} */
+  async #decode(packet, { from, isOwn }) {
+    this.#decoded = undefined
+    this.#admitted.add(packet)
+    try {
+      await this.#core.onPacket(packet, from.port, from.address, isOwn)
+    } catch (error) {
+      Promise.reject(error) // of the program's own listener of `#packet`
+    }
+    return this.#decoded
+  }
+}
+
+/** @type {(packet: Decoded, from: Endpoint) => Arrived} the peer changes hops and timestamp */
+function describeArrival(packet, { address, port }) {
+  return { packet, from: { address, port }, ttl: packet.ttl, hops: packet.hops, atMs: steadyMs() }
+}
+
+// --- inbox/letters.js ---
+// Lets a direct message wait a minute for its handler, in memory.
+//
+// It holds up no message with another name, and never waits beyond its ttl. A message that has gone
+// out only once, past the channel, does not wait at all.
+
+const LETTER_WAIT_MS = 60_000
+const LETTERS_BYTES = 32_000_000
+const LETTER_OVERHEAD_BYTES = 1000
+
+class Letters {
+  #peer
+  #core
+  /** @type {Set<Opened & {endMs: number, bytes: number}>} oldest first */
+  #waiting = new Set()
+  #bytes = 0
+  #watched = new WeakSet()
+  #isReleaseDue = false
+
+  /**
+   * @param {Bus} peer
+   * @param {Core} core
+   */
+  constructor(peer, core) {
+    this.#peer = peer
+    this.#core = core
+  }
+
+  /** @type {(packet: Decoded, partner: Partner) => void} the listener of `#stream` */
+  take = (packet, partner) => {
+    const message = openMessage(this.#peer, this.#core, packet, partner?.peerId)
+    if (!message) return
+    if (this.#isReleaseDue) this.#release()
+    if (hasHandler(message)) callHandlers(message)
+    else if (packet[TTL_END]) this.#keep(message)
+  }
+
+  /** @param {Opened} message */
+  #keep(message) {
+    const endMs = Math.min(message.packet[TTL_END], steadyMs() + LETTER_WAIT_MS)
+    const bytes = 2 * message.value.length + LETTER_OVERHEAD_BYTES // sealed and open
+    this.#waiting.add({ ...message, endMs, bytes })
+    this.#bytes += bytes
+    for (const oldest of this.#waiting) {
+      if (this.#bytes <= LETTERS_BYTES) break
+      warnOnce('too many direct messages wait for a handler, so the oldest ones are lost.')
+      this.#remove(oldest)
+    }
+    for (const emitter of [message.room, message.member].filter(Boolean)) {
+      watchHandlers(emitter, this.#watched, () => this.#planRelease())
+    }
+  }
+
+  /** The program may be about to add further handlers. */
+  #planRelease() {
+    if (!this.#isReleaseDue) this.#core._setTimeout(() => this.#release(), 0)
+    this.#isReleaseDue = true
+  }
+
+  #release() {
+    this.#isReleaseDue = false
+    this.check()
+    for (const each of [...this.#waiting].filter(hasHandler)) {
+      this.#remove(each)
+      callHandlers(each)
+    }
+  }
+
+  /** @param {Opened & {endMs: number, bytes: number}} letter */
+  #remove(letter) {
+    this.#waiting.delete(letter)
+    this.#bytes -= letter.bytes
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const each of this.#waiting) if (steadyMs() > each.endMs) this.#remove(each)
+  }
+}
+
+// --- inbox/notices.js ---
+// Fires `events_missed` for a room. A notice waits until the program listens to `#error`.
+
+class Notices {
+  #peer
+  #core
+  /** @type {Map<Bus, string>} the text for each room */
+  #untold = new Map()
+
+  /**
+   * @param {Bus} peer
+   * @param {Core} core
+   */
+  constructor(peer, core) {
+    this.#peer = peer
+    this.#core = core
+  }
+
+  /** @type {(where: {subclusterId: Uint8Array}, text: string) => void} */
+  report({ subclusterId }, text) {
+    this.#untold.set(this.#peer.subclusters.get(Buffer.from(subclusterId).toString('base64')), text)
+    warnOnce(text)
+    this.check()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    if (this.#peer.listenerCount('#error') === 0) return
+    const untold = [...this.#untold]
+    this.#untold.clear()
+    for (const [room, text] of untold)
+      reportError(this.#core, text, { code: 'events_missed', room })
+  }
+}
+
+// --- inbox/queue.js ---
+// Runs asynchronous tasks one after the other.
+
+class Queue {
+  length = 0
+  /** @type {Promise<unknown>} */
+  #last = Promise.resolve()
+
+  /** @param {() => unknown} task */
+  add(task) {
+    this.length += 1
+    this.#last = this.#last.then(async () => {
+      try {
+        await task()
+      } catch (error) {
+        warnOnce('an event could not be delivered.', error)
+      }
+      this.length -= 1
+    })
+  }
+
+  /** @returns {Promise<unknown>} resolves when the tasks so far have ended */
+  drain() {
+    return this.#last
+  }
+}
+
+// --- inbox/ttls.js ---
+// Tells whether an event has a ttl, and when that ends.
+//
+// A server's copy has the time that is left: of the ttl, or else of the first six hours. After
+// those it has a minute. So only the sender knows, and it says so in `usr3` (sending/deadlines.js).
+// Nothing signs that mark, so it decides only how an event is delivered, and never whether it is
+// new.
+
+const PAGE_HOPS = 16 // of a copy from a server's page
+const RETAINED_TTL_MS = 60_000
+const BRIEF_TTL_MS = 1000
+const GUESSED_TTL_MS = 600_000 // few other events are fetched with so little time left
+const RETAINED_MS = 7 * 86_400_000
+
+/** @type {(packet: Decoded) => boolean} whether a server has had it for over six hours */
+function isRetained({ ttl, hops }) {
+  return ttl === RETAINED_TTL_MS && hops >= PAGE_HOPS
+}
+
+/**
+ * `head` is the event's first packet, and `arrived` has the one that has made it whole.
+ * @type {(head: Decoded, arrived: Arrived) => Ttl | undefined}
+ */
+function readTtl({ usr3 }, { ttl, hops, atMs }) {
+  const mark = usr3.length === 1 && usr3[0]
+  const looksDefault = ttl === 0 || (ttl > SHORT_TTL_MAX_MS && ttl <= Packet.ttl)
+  if (mark === HAS_NO_TTL || (mark !== HAS_TTL && looksDefault)) return undefined
+  const isCopy = hops >= PAGE_HOPS
+  const isGuessed = mark !== HAS_TTL && isCopy && ttl <= Packet.ttl
+  const isOld = isRetained({ ttl, hops })
+  if (isGuessed && (isOld || ttl > GUESSED_TTL_MS)) return undefined
+  return {
+    endMs: atMs + ttl,
+    latestEndMs: isGuessed ? 0 : Date.now() + (isOld ? RETAINED_MS : ttl),
+    isBrief: ttl < BRIEF_TTL_MS && !isCopy
+  }
+}
+
+// --- catchup/catchup.js ---
+// Fetches the events that the program lacks.
+//
+// An event that a server holds reaches the program, however long that was away. Only the device
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
+// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
+// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
+// event begins walks too. This file has what the walks of all rooms share.
+//
+// Only a listing proves that we lack nothing. So a walk also follows an own event, after which the
+// user often closes the program, and a run of live packets, which a small cache may soon evict.
+
+const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+const LIVE_PACKETS = 16 // each identity of a server sends its own copy
+const LISTED_AFTER_MS = 1500 // a server counts whole seconds
+const SILENCE_MS = 35_000 // longer than a heartbeat
+
+class CatchUp {
+  window = new RequestWindow()
+  /** When the last silence of all servers began, as by `Date.now()`. */
+  silentMs = 0
+  #core
+  #parts
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {Map<string, Walk>} by room */
+  #walks = new Map()
+  #epoch = 0 // of the memory, for which the walks were made
+  /** @type {Set<Waiter>} */
+  #waiters = new Set()
+  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
+  #pageless = new WeakSet()
+  /** @type {Map<string, unknown>} the timer of the walk after an own event, by room */
+  #planned = new Map()
+
+  /** @param {WalkParts} parts */
+  constructor(parts) {
+    const { core, inbox, intake } = parts
+    this.#core = core
+    this.#parts = parts
+    inbox.onDue = room => this.#resumeWalks(walk => walk === this.#findWalk(room))
+    intake.offerToWalk = (arrived, data) => this.#offer(arrived, data)
+    intake.onSpoilt = room => this.#findWalk(room)?.rewind()
+    intake.onOwnEvent = packet => this.#followOwnEvent(packet)
+  }
+
+  /** @type {(room: {subclusterId: Uint8Array}) => Walk | undefined} */
+  #findWalk(room) {
+    return this.#walks.get(shortenRoom(room))
+  }
+
+  /** @param {RoomIds} join our own; a room's events carry the peer's cluster, whichever it names */
+  begin({ clusterId, subclusterId }) {
+    const room = { clusterId, subclusterId }
+    this.#followMemory()
+    if (!this.#parts.intake.isOpen(room)) return
+    if (!this.#findWalk(room)) this.#walks.set(shortenRoom(room), new Walk(this.#parts, this, room))
+    this.#findWalk(room).begin()
+  }
+
+  /** Each user has times of their own, so a new one begins all walks anew. */
+  #followMemory() {
+    const { memory } = this.#parts
+    memory.followUser()
+    if (memory.epoch === this.#epoch) return
+    this.#epoch = memory.epoch
+    const walks = [...this.#walks.values()]
+    this.#walks.clear()
+    for (const walk of walks) walk.end()
+    for (const walk of walks) this.begin(walk.room)
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether a walk has requested it */
+  #offer(arrived, data) {
+    const walk = this.#findWalk(arrived.packet)
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, arrived.from)
+    const isOfPage = arrived.hops >= PAGE_HOPS && sender?.indexed
+    if (walk && !isOfPage && !(arrived.ttl < TICK_MS)) walk.livePackets += 1
+    return Boolean(isOfPage && walk?.take(arrived, data))
+  }
+
+  /** @type {Wrapper} for the program's `firewall`; a packet that it refuses is no loss */
+  noteRefusals = (admit, packet, port, address, data) => {
+    const isAdmitted = admit(packet, port, address, data)
+    if (isAdmitted || packet.type !== PUBLISH) return isAdmitted
+    this.#offer({ ...describeArrival(packet, { address, port }), isRefused: true }, data)
+    return isAdmitted
+  }
+
+  /** @param {Decoded} packet the first one of the event */
+  async #followOwnEvent(packet) {
+    const event = this.#parts.outbox.find(shortenId(packet))?.event
+    if (event?.ttlMs < TICK_MS || (await event?.outcome) !== 'confirmed') return
+    const id = shortenRoom(packet)
+    const waitMs = event.ageMs < LISTED_AFTER_MS ? LISTED_AFTER_MS - event.ageMs : LISTED_AFTER_MS
+    if (this.#planned.has(id)) this.#core._clearTimeout(this.#planned.get(id))
+    const walkNow = () => {
+      this.#planned.delete(id)
+      this.#resumeWalks(walk => walk === this.#walks.get(id))
+    }
+    this.#planned.set(id, this.#core._setTimeout(walkNow, waitMs))
+  }
+
+  /**
+   * Waits for the end of a walk whose last page we request from now on.
+   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
+   */
+  async awaitEnd(subclusterId) {
+    if (this.#core.closing) return 'closed'
+    const outcome = await new Promise(settle => {
+      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
+      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+    })
+    if (outcome === 'complete') await this.#parts.inbox.queue.drain()
+    return outcome
+  }
+
+  /** @type {(room: RoomIds) => Waiter[]} */
+  #listWaiters({ subclusterId }) {
+    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
+  noteEnd(room, askedMs) {
+    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
+    this.#release(served, 'complete')
+  }
+
+  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
+  #release(waiters, outcome) {
+    for (const waiter of waiters) {
+      this.#waiters.delete(waiter)
+      waiter.settle(outcome)
+    }
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    this.#release([...this.#waiters], 'closed')
+    return close()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const isGrowing = ({ grownMs }) =>
+      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
+    const isAwaited = room => this.#listWaiters(room).length > 0
+    const isUnfinished = room => this.#parts.largeEvents.listUnfinished(room).some(isGrowing)
+    this.#followMemory()
+    this.#resumeWalks(
+      ({ room, livePackets }) =>
+        livePackets >= LIVE_PACKETS || isAwaited(room) || isUnfinished(room)
+    )
+
+    const servers = this.#core.peers.filter(each => each.indexed)
+    const heardMs = Math.max(...servers.map(each => each.lastUpdate))
+    if (!isOnline() || Date.now() - heardMs > SILENCE_MS) this.silentMs = heardMs
+    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
+    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
+  }
+
+  /** @param {(walk: Walk) => boolean} isDue */
+  #resumeWalks(isDue) {
+    if (!this.#core.natType) return // the peer would drop the responses
+    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
+  }
+
+  /** @type {(pong: Decoded, from: Endpoint) => void} */
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) {
+      this.#sources.delete(server)
+      this.#pageless.add(server)
+      return
+    }
+    this.#pageless.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, { server })
+    const news = { cookie: pong.clock, skewS: readSkewS(pong) }
+    Object.assign(this.#sources.get(server), news)
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    this.#followMemory()
+    if (this.#parts.memory.isPending) return
+    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
+    if (!walk) return
+    liftRateLimit(this.#core, from) // we have asked for these packets
+    walk.readListing(listing)
+  }
+
+  /** @returns {Source[]} those that respond, and admit us */
+  listSources() {
+    const live = this.#core.peers.filter(each => this.#sources.has(each))
+    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
+  }
+
+  countWalks() {
+    return [...this.#walks.values()].filter(each => each.isUnderWay).length
+  }
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function takeListings(catchUp) {
+  return async (onSync, packet, port, address) => {
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    if (listing) catchUp.readListing(listing, { address, port })
+  }
+}
+
+// --- catchup/comparisons.js ---
+// Compares caches with a member only in an outage, or if the program asks for it.
+//
+// rc.8 compares its whole cache with each new partner. That spreads the events of all rooms, and
+// brings them in the order of their IDs, while a server's pages have the order of their arrival.
+
+/**
+ * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
+ * command whose ttl has passed.
+ * @type {(core: Core) => Wrapper}
+ */
+function withholdRetained(core) {
+  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
+  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
+  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
+  return (isCurrent, packet) => restrict(isCurrent)(packet)
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} for `sync` */
+function offerInOutage(core, gossip) {
+  return async (sync, to, sinceMs) => {
+    const other = typeof to === 'string' ? core.getPeer(to) : to
+    const isRequested = sinceMs === undefined // by the program, or by us
+    if (!isRequested && isLimitedFor(other, gossip)) return undefined
+    gossip.noteComparison(other)
+    return sync(to, sinceMs)
+  }
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} for `_onSync` */
+function compareInOutage(core, gossip) {
+  return async (onSync, packet, port, address) => {
+    gossip.noteComparison({ address, port })
+    const other = findAt(core.peers, { address, port })
+    if (!isLimitedFor(other, gossip)) await onSync(packet, port, address)
+  }
+}
+
+/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
+function isLimitedFor(other, gossip) {
+  return Boolean(other) && !other.indexed && gossip.isLimited
+}
+
+// --- catchup/errands.js ---
+// The passes over a room's past, which a walk makes before it reads on.
+//
+// An errand lists the room at each source from a time of its own, and moves none of the room's
+// times. A recall fetches the owed events that have got a handler. A replay fetches nothing: it
+// makes the listed events unknown, so that the walk then brings them in their order among the
+// missed ones.
+
+class Errand {
+  /** Whether a server could not tell that it has listed everything. */
+  isInDoubt = false
+  /** Whether a packet has never arrived, so that the next start must try again. */
+  hasSkipped = false
+  /** Whether no server has an event that the program has been owed. */
+  isLoss = false
+  /** @type {Map<Source, string | null>} null after the last page */
+  cursors = new Map()
+
+  /** @param {Source} source */
+  hasRead(source) {
+    return this.cursors.get(source) === null
+  }
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  finishPage(source, { cursor, hasMore, completeS }) {
+    this.cursors.set(source, hasMore ? cursor : null)
+    this.isInDoubt ||= completeS === 0
+  }
+
+  beginAgain() {
+    this.cursors.clear()
+    this.isInDoubt = false
+  }
+}
+
+class Recall extends Errand {
+  #room
+  #parts
+  #keys
+  #topics
+  #sinceS
+  #hasLarge
+  /** Whether we have forgotten the IDs of some packets, and must choose them by their name. */
+  #isBlind
+  #checked = 0 // so many of the keys have come
+
+  /**
+   * @param {RoomIds} room
+   * @param {string[]} keys
+   * @param {Pick<Parts, 'memory' | 'inbox'>} parts
+   */
+  constructor(room, keys, parts) {
+    super()
+    const { ledger } = parts.memory
+    const marks = keys.map(key => ledger.findOwed(key))
+    this.#room = room
+    this.#parts = parts
+    this.#keys = keys
+    this.#topics = new Set(marks.map(each => each.topic))
+    this.#sinceS = marks.reduce((least, each) => Math.min(least, each.sinceS), Infinity)
+    this.#hasLarge = marks.some(each => each.firstId)
+    this.#isBlind = marks.some(each => each.firstId && !ledger.findKey(each.firstId))
+  }
+
+  get isDone() {
+    const keys = this.#keys
+    while (this.#checked < keys.length && !this.#parts.inbox.lacks(keys[this.#checked])) {
+      this.#checked += 1
+    }
+    return this.#checked === keys.length
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} */
+  resumeAt(source) {
+    const cursor = this.cursors.get(source) ?? FIRST_CURSOR
+    return { cursor, sinceS: this.#sinceS, omitsBulk: !this.#hasLarge }
+  }
+
+  /** @param {string} id a short one */
+  wants(id) {
+    const { memory, inbox } = this.#parts
+    const key = memory.ledger.findKey(id) ?? id
+    if (inbox.lacks(key)) return this.#topics.has(memory.ledger.findOwed(key).topic)
+    return this.#isBlind && !memory.ledger.knows(id)
+  }
+
+  /** @param {Decoded} packet */
+  accepts({ usr1 }) {
+    return this.#topics.has(nameTopic({ id: shortenRoom(this.#room) }, usr1.toString('hex')))
+  }
+
+  /** Returns false if it begins again, further back, because a server's clock may have moved. */
+  end() {
+    const { memory, inbox } = this.#parts
+    const left = this.hasSkipped ? [] : this.#keys.filter(key => inbox.lacks(key))
+    const isLoss = left.some(key => !memory.ledger.findOwed(key).isQuiet)
+    if (isLoss && this.#sinceS > 0 && !this.#isBlind) {
+      this.#sinceS = 0
+      this.beginAgain()
+      return false
+    }
+    for (const key of left) memory.ledger.mark(key, 0)
+    memory.planCommit()
+    this.isLoss = isLoss
+    inbox.endRecall(this.#room)
+    return true
+  }
+}
+
+class Replay extends Errand {
+  isDone = false
+  #fromMs
+  #ledger
+  #progress
+
+  /**
+   * @param {Memory} memory
+   * @param {Progress} progress
+   */
+  constructor({ ledger, replayMs }, progress) {
+    super()
+    this.#fromMs = Date.now() - replayMs
+    this.#ledger = ledger
+    this.#progress = progress
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} */
+  resumeAt(source) {
+    const sinceS = Math.max(Math.floor(this.#fromMs / 1000) + source.skewS, 0)
+    return { cursor: this.cursors.get(source) ?? FIRST_CURSOR, sinceS }
+  }
+
+  wants = () => false
+  accepts = () => true
+  end = () => true
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  finishPage(source, listing) {
+    this.#progress.rewind(this.resumeAt(source).sinceS)
+    for (const id of listing.ids) this.#ledger.reopen(id)
+    super.finishPage(source, listing)
+  }
+}
+
+// --- catchup/eviction.js ---
+// Keeps a full cache quiet.
+//
+// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
+// same, for ever. We drop the oldest packets instead, and send nothing.
+//
+// A server or a member may send a dropped packet again, so we remember its ID, and do not pass it
+// on a second time. The cache serves only gossip: the inbox decides what the handlers get.
+
+const EVICTED_SHARE = 1 / 8
+const REMEMBERED_IDS = 32_768
+
+class Eviction {
+  #cache
+  /** @type {Set<string>} short ones, oldest first */
+  #ids = new Set()
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#cache = core.cache
+  }
+
+  /** @param {Decoded} packet */
+  hasDropped(packet) {
+    return this.#ids.has(shortenId(packet))
+  }
+
+  /** @type {(packet: Decoded) => boolean} whether the cache has it, or has had it */
+  has(packet) {
+    return this.#cache.data.has(packet.packetId.toString('hex')) || this.hasDropped(packet)
+  }
+
+  /** Leaves room for one more packet. */
+  makeRoom() {
+    const { data, maxSize } = this.#cache
+    const excess = data.size - maxSize
+    if (excess < 0) return
+    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
+      data.delete(id)
+      this.remember(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
+  keep(packet) {
+    this.makeRoom()
+    this.#cache.data.set(packet.packetId.toString('hex'), packet)
+    startAge(packet)
+  }
+
+  /** @param {Decoded} packet one that leaves the cache, or never enters it */
+  remember(packet) {
+    this.#ids.add(shortenId(packet))
+    if (this.#ids.size <= REMEMBERED_IDS) return
+    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function evictFirst(eviction) {
+  return (insert, id, packet) => {
+    eviction.makeRoom()
+    const isNew = insert(id, packet)
+    if (isNew) startAge(packet)
+    return isNew
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function skipEvicted(eviction) {
+  return async (onPublish, packet, ...rest) => {
+    if (!eviction.hasDropped(packet)) await onPublish(packet, ...rest)
+  }
+}
+
+/**
+ * After a NAT discovery, rc.8 deletes the packets whose ttl has passed, or that it has had for six
+ * to twelve hours. It sends each one a last time, with the whole ttl.
+ * @type {Wrapper}
+ */
+async function skipExpired(mcast, packet, ...rest) {
+  const endMs = packet.timestamp + Math.min(packet.ttl, Packet.ttl)
+  const hasExpired = packet.type === PUBLISH && endMs <= Date.now()
+  return hasExpired ? undefined : mcast(packet, ...rest)
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function rememberExpired(eviction) {
+  return (onDelete, packet) => {
+    eviction.remember(packet)
+    onDelete?.(packet) // from the program's options
+  }
+}
+
+// --- catchup/page.js ---
+// The packets of the page that a walk is reading. They reach the inbox in the order of the page.
+//
+// A packet behind a gap is held until the gap is filled or given up. If the page changes meanwhile,
+// the packet is dropped, and a later page brings it again.
+//
+// A server takes two packets with one ID for different if their content differs. So if a page lists
+// an ID twice, we need both, until one has proved to be the true one.
+
+const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const FIELDS_AT = 23 // in a datagram, after the hops and the ttl
+
+class Page {
+  /** @type {Map<string, {copies: number, contents: Set<string>, held: Arrived[]}>} by short ID */
+  #lacked = new Map()
+  /** @type {string[]} */
+  #ids = []
+  /** @type {Set<string>} */
+  #doubled = new Set()
+  /** @type {Set<string>} the IDs that we still request */
+  #gaps = new Set()
+  #release
+
+  /** @param {(arrived: Arrived) => void} release */
+  constructor(release) {
+    this.#release = release
+  }
+
+  get isUntouched() {
+    return this.#lacked.size === 0
+  }
+
+  /** @returns {string[]} the IDs of the packets that have come */
+  listFetched() {
+    return [...this.#lacked].filter(([, each]) => each.contents.size > 0).map(([id]) => id)
+  }
+
+  /** @param {string} id */
+  countCopies(id) {
+    return this.#lacked.get(id)?.copies ?? 0
+  }
+
+  /** @param {Listed[]} sent the packets that the server says it has sent */
+  noteSent(sent) {
+    for (const id of new Set(sent.map(each => each.id))) {
+      if (this.#lacked.has(id)) this.#lacked.get(id).copies += 1
+    }
+  }
+
+  /**
+   * Returns the packets that we lack, apart by whether they are worth another request.
+   * @param {string[]} ids
+   * @param {(id: string, isDoubled: boolean) => boolean} isWanted
+   * @returns {{lacking: Listed[], hopeless: Listed[]}}
+   */
+  read(ids, isWanted) {
+    const counts = new Map()
+    for (const id of ids) counts.set(id, (counts.get(id) ?? 0) + 1)
+    for (const id of this.#lacked.keys()) if (!counts.has(id)) this.#lacked.delete(id)
+    this.#ids = ids
+    this.#doubled = new Set(ids.filter(id => counts.get(id) > 1))
+    const hasCome = id => this.#lacked.get(id)?.contents.size >= counts.get(id)
+    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, this.#doubled.has(id))
+    const missing = ids.map((id, index) => ({ id, index })).filter(isMissing)
+    for (const { id } of missing) {
+      if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: new Set(), held: [] })
+    }
+    const lacking = missing.filter(({ id }) => this.countCopies(id) < COPIES_MAX)
+    this.#gaps = new Set(lacking.map(each => each.id))
+    this.#releaseInOrder()
+    return { lacking, hopeless: missing.filter(({ id }) => !this.#gaps.has(id)) }
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether the page has lacked it */
+  take(arrived, data) {
+    const id = shortenId(arrived.packet)
+    const slot = this.#lacked.get(id)
+    if (!slot) return false
+    const content = this.#doubled.has(id) ? describeContent(arrived.packet, data) : ''
+    if (!slot.contents.has(content)) slot.held.push({ ...arrived, isFetched: true })
+    slot.contents.add(content)
+    if (!this.#doubled.has(id)) this.#gaps.delete(id)
+    this.#releaseInOrder()
+    return true
+  }
+
+  #releaseInOrder() {
+    for (const id of this.#ids) {
+      for (const arrived of this.#lacked.get(id)?.held.splice(0) ?? []) this.#release(arrived)
+      if (this.#gaps.has(id)) return
+    }
+  }
+}
+
+/** @type {(packet: Decoded, data: Uint8Array) => string} */
+function describeContent({ index }, data) {
+  return `${index} ${Buffer.from(data).toString('base64', FIELDS_AT)}`
+}
+
+// --- catchup/pages.js ---
+// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+
+const FIRST_CURSOR = '00'.repeat(8)
+const EARLIEST_S = 1 // as `sinceS`; a server may echo it, and 0 would mean a retention
+const TOKEN_BYTES = 8
+const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
+const SERVES_PAGES = 0x80 // among the traits in a pong
+const REQUEST_LABEL = 8 // in `usr1`
+const LISTING_LABEL = 2
+const HAS_STATE = 1 // the flags of a request
+const FIRST_VISIT = 2
+const OMITS_BULK = 4
+const OMITS_IDS = 8
+const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
+const LISTING =
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
+
+/** @type {(pong: Decoded) => boolean} */
+function servesPages(pong) {
+  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
+function readSkewS({ packetId }) {
+  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
+}
+
+/** @type {(packet: Decoded) => boolean} of a sync packet */
+function isListing({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === LISTING_LABEL
+}
+
+/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
+function encodeRequest(room, request, omitsIds) {
+  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
+  const flags =
+    (hasState ? HAS_STATE : 0) |
+    (isFirstVisit ? FIRST_VISIT : 0) |
+    (omitsBulk ? OMITS_BULK : 0) |
+    (omitsIds ? OMITS_IDS : 0)
+  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
+  const text =
+    token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(Math.max(sinceS, EARLIEST_S), 4)
+  const message = Buffer.from(text + toHex(flags, 1), 'hex')
+  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(packet: Decoded) => Listing | undefined} */
+function decodeListing({ message }) {
+  const fields = LISTING.exec(message?.toString('hex'))?.groups
+  if (!fields) return undefined
+  const { token, cursor, more, sent, listed, times } = fields
+  const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
+  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
+  const hasMore = more !== '00'
+  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+}
+
+// --- catchup/preview.js ---
+// Lets small events pass the large ones of a long walk.
+//
+// A page follows the order of arrival, so a line would wait for all photos before it. Once a walk
+// has met a large event, it therefore leaves its place once a second, and reads on to the end of
+// the room in pages that omit such events, or all but their first packets. These pages move neither
+// the place nor the times of the visit: the walk lists their packets again when it gets there.
+
+const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
+const AHEAD_PACKETS = 100_000 // the ledger must still know them when the walk gets there
+
+class Preview {
+  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} until the walk's end */
+  #place
+  #isRunning = false
+  #hasMetBulk = false
+  #fetched = 0
+
+  /** @param {Source} source */
+  isRunningAt(source) {
+    return this.#isRunning && source === this.#place.source
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} what changes in the next request */
+  redirect(source) {
+    return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
+  }
+
+  noteBulk() {
+    this.#hasMetBulk = true
+  }
+
+  /**
+   * @param {Listing} listing of the preview, whose packets have all come
+   * @param {number} fetched how many of them we have lacked
+   * @param {boolean} isCrowded whether unfinished events take much space
+   */
+  finishPage({ cursor, hasMore }, fetched, isCrowded) {
+    this.#fetched += fetched
+    Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
+    this.#isRunning = hasMore && this.#hasSpace(isCrowded)
+  }
+
+  /**
+   * The walk has finished a page of its own. A preview begins if it is due.
+   * @type {(source: Source, listing: Listing, isCrowded: boolean) => void}
+   */
+  followWalk(source, { cursor, hasMore }, isCrowded) {
+    this.#hasMetBulk &&= hasMore
+    if (!this.#hasMetBulk) {
+      this.#place = undefined
+      this.#fetched = 0
+    } else if (source !== this.#place?.source) {
+      this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
+    }
+    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#hasSpace(isCrowded)
+    if (this.#isRunning) this.#place.cursor ??= cursor
+  }
+
+  /** @param {boolean} isCrowded */
+  #hasSpace(isCrowded) {
+    return !isCrowded && this.#fetched < AHEAD_PACKETS
+  }
+}
+
+// --- catchup/progress.js ---
+// Knows how far we have read one room, and so where each walk resumes.
+//
+// Within a start we have a place at each source: a cursor, before which we have had every packet,
+// and a time for a server that does not know the cursor. Between starts we keep only the room's
+// times (visits.js), because beginning at a time costs no more than some listings.
+//
+// A finished page moves the place and the times on, with three exceptions:
+//
+// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
+//   the cursor, and the next walk reads it all again.
+// * Once a packet has failed to arrive, the next start begins no later than it would have then.
+// * A start without a saved state has lost the fragments of an unfinished event. So the next start
+//   begins no later than it would have when we first saw that event.
+//
+// Each listing also tells how far back the server reaches. If the room has lost a packet that had
+// arrived after our last page, we may lack it, and the program gets the notice. Two things that a
+// listing says have a harmless cause too, so we ask again with another flag before we believe them:
+//
+// * The server begins after our last page, but a first visit would lack nothing. It has restarted
+//   without its cache. If we were in contact until then, we have had its events, or the members
+//   upload them again.
+// * The next start shall list everything, but so would one with a saved state. That is no
+//   `cache_retention`, but a linked server that has never been read.
+
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
+const PRESENT_S = 180 // between two walks of an idle room
+const HEARTBEAT_S = 35
+const IDLE_EVENT_MS = 60_000 // an event without a new fragment
+const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
+
+class Progress {
+  #memory
+  #times
+  /** @type {Partial<Times>} where a new place begins */
+  #start
+  #skewS = 0 // of the source that we are reading
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
+  #timesBefore = new WeakMap()
+  /** @type {WeakSet<Unfinished>} */
+  #judged = new WeakSet()
+  #skippedS = Infinity // the room's `sinceS` when a packet failed to arrive
+  /** @type {'gap' | 'retention' | undefined} what the next request asks about */
+  #question
+  #excusedS = 0 // a reach that a restart explains
+  #hasRead = false // a last page, in this start
+  #hasEvicted = false // the answer, until the next finished page
+  #isLinkUnread = false
+
+  /**
+   * @param {Memory} memory
+   * @param {RoomIds} room
+   */
+  constructor(memory, room) {
+    this.#memory = memory
+    this.#times = memory.visits.open(room)
+    this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
+  }
+
+  /** @param {number} [sinceS] the next pass begins there, or where this start has begun */
+  rewind(sinceS = Infinity) {
+    this.#start.sinceS = Math.min(this.#start.sinceS, sinceS)
+    this.#times.sinceS = Math.min(this.#times.sinceS, this.#start.sinceS)
+    if (sinceS < Infinity) rewindTimes(this.#times, sinceS)
+    this.#places.clear()
+  }
+
+  /** @param {Source} source */
+  hasBegun(source) {
+    return this.#places.has(source)
+  }
+
+  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} */
+  resumeAt(source) {
+    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
+    const place = this.#places.get(source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(source, place)
+    this.#skewS = source.skewS
+    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
+    return {
+      cursor: place.cursor,
+      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
+      hasState: this.#memory.visits.hasState || this.#question === 'retention',
+      isFirstVisit: this.#times.completeS === 0 || this.#question === 'gap'
+    }
+  }
+
+  /**
+   * Returns what a listing means. With `question`, the walk must request the page again.
+   * @param {Listing} listing
+   * @param {Unfinished[]} unfinished
+   * @param {number} silentMs when the last silence of all servers began, as by `Date.now()`
+   * @returns {'gap' | 'retention' | 'question' | undefined}
+   */
+  judge(listing, unfinished, silentMs) {
+    const { completeS, sinceS, reachS, hasMore } = listing
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
+    const question = this.#question
+    this.#question = undefined
+    if (completeS === 0) return question ? 'question' : undefined
+    if (question) return this.#readAnswer(question, listing)
+
+    this.#isLinkUnread &&= sinceS === 0
+    const isNews = !this.#isLinkUnread && !this.#memory.isRetained && !this.#memory.visits.hasState
+    if (sinceS === 0 && isNews) return this.#ask('retention')
+    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
+    if (broken.length > 0) return 'gap'
+    const isExcused = reachS <= this.#excusedS + ROUNDING_S
+    if (isExcused || !this.#isOutOfReach(this.#times, reachS)) return undefined
+    return this.#wasPresentAt(reachS, silentMs) ? this.#ask('gap') : 'gap'
+  }
+
+  /** @type {(question: 'gap' | 'retention') => 'question'} */
+  #ask(question) {
+    this.#question = question
+    return 'question'
+  }
+
+  /** @type {(question: string, listing: Listing) => 'retention' | 'question'} */
+  #readAnswer(question, { sinceS, reachS }) {
+    if (question === 'retention') this.#isLinkUnread = sinceS === 0
+    else if (reachS === INCOMPLETE_S) this.#hasEvicted = true
+    else this.#excusedS = reachS
+    return question === 'retention' && sinceS !== 0 ? 'retention' : 'question'
+  }
+
+  /** @type {(atS: number, silentMs: number) => boolean} */
+  #wasPresentAt(atS, silentMs) {
+    const readS = readTimeS(this.#times, 'completeS', this.#skewS)
+    const silentS = silentMs / 1000 + this.#skewS
+    const wasCutOff = silentS > readS - HEARTBEAT_S && silentS < atS - HEARTBEAT_S
+    return this.#hasRead && !this.#hasEvicted && !wasCutOff && atS - readS <= PRESENT_S
+  }
+
+  /**
+   * Returns true once for an event whose fragments the server may have evicted.
+   * @type {(event: Unfinished, reachS: number) => boolean}
+   */
+  #judgeLost(event, reachS) {
+    if (this.#judged.has(event) || Date.now() - event.grownMs < IDLE_EVENT_MS) return false
+    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
+    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
+    if (isLost || !hasHead(event)) this.#judged.add(event)
+    return isLost
+  }
+
+  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
+  #isOutOfReach(times, reachS) {
+    if (times.completeS === 0) return reachS === INCOMPLETE_S
+    return readTimeS(times, 'completeS', this.#skewS) < reachS
+  }
+
+  noteSkipped() {
+    this.#skippedS = Math.min(this.#skippedS, readTimeS(this.#times, 'sinceS', this.#skewS))
+  }
+
+  /**
+   * Returns whether the page was the last one, and the source can have no older packet for us.
+   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  finishPage(source, listing, unfinished) {
+    const place = this.#places.get(source)
+    if (!place) return false // the pass has been rewound meanwhile
+    const { cursor, hasMore, completeS, sinceS, reachS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+      return false
+    }
+    this.#hasRead ||= !hasMore
+    this.#hasEvicted = false
+    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
+    const heldS = unfinished
+      .filter(each => !isTail(each))
+      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
+    const nextS = heldS.reduce(
+      (one, other) => Math.min(one, other),
+      Math.min(sinceS, this.#skippedS)
+    )
+    // The program has been told of the losses so far.
+    const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
+    const next = { ...listing, completeS: toldS, sinceS: nextS }
+    this.#memory.visits.advance(this.#times, next, this.#skewS)
+    this.#memory.planCommit()
+    return !hasMore
+  }
+}
+
+/** @type {(event: Unfinished) => boolean} */
+function hasHead({ parts }) {
+  return parts.has(0)
+}
+
+/**
+ * Whether we have only the end of an event, because this start has begun amid one that an earlier
+ * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
+ * @type {(event: Unfinished) => boolean}
+ */
+function isTail({ parts }) {
+  const packets = [...parts.values()]
+  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
+  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
+}
+
 // --- catchup/walk.js ---
 // Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
 //
 // 1. We request the page, and the server lists the IDs of its packets.
 // 2. We request the same page again, with the packets that we lack, until we have them all.
 //    On a slow line this takes many bursts, so their listings omit the IDs, except for the last.
-// 3. The cursor moves on, and we continue while more follows.
+// 3. The inbox takes them in their order (page.js). Then the cursor moves on, and we continue while
+//    more follows.
 //
 // So we have had each packet before a cursor, and at most one request is under way.
 // Each identity of a server has a cache of its own, and we have a place in each. The first walk
 // reads them all, and later walks take one in turn. progress.js has these places.
-// During a large event, preview.js lets the walk fetch later small ones first.
+// During a large event, preview.js lets the walk fetch later small ones first. Between two pages,
+// the walk runs the errands that are due (errands.js).
+//
+// A walk gives at most one notice, and gives it before it ends.
 
 const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
 const LEAST_TIMEOUT_MS = 400
 const TIMEOUT_GROWTH = 1.5
 const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
 const TIMEOUTS_PER_SOURCE = 2
-const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const NOTED_IDS = 4096
+const OUT_OF_REACH = 'the server does not reach back far enough, so events may be missing.'
+const NEVER_ARRIVES = 'some events of a server never arrive. The next start tries again.'
 
 class Walk {
+  /** The packets that have come unasked since the last walk began. */
+  livePackets = 0
   #core
+  #parts
   #catchUp
   #progress
   #preview = new Preview()
   /** @type {Source | undefined} */
   #source
-  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown} | undefined} */
+  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown}} */
   #request
   #timeouts = 0
   /** @type {Listed[]} the packets that we have requested since the last listing */
   #burst = []
-  /** @type {Map<string, number>} how often a server has sent each packet of the page */
-  #copies = new Map()
+  #page = this.#makePage()
+  /** @type {Recall | Replay | undefined} */
+  #errand
+  /** @type {(Recall | Replay)[]} those that a server could not settle wait for the next walk */
+  #deferred = []
+  /** @type {Map<string, true>} the IDs of fetched packets that have brought no event */
+  #useless = new Map()
+  /** @type {Map<string, true>} the IDs of packets that never arrive */
+  #skipped = new Map()
+  #hasTold = false
+  #isEnded = false
 
   /**
-   * @param {Core} core
+   * @param {WalkParts} parts
    * @param {CatchUp} catchUp
    * @param {RoomIds} room
-   * @param {Progress} progress
    */
-  constructor(core, catchUp, room, progress) {
+  constructor(parts, catchUp, room) {
+    const { core, memory } = parts
     this.#core = core
+    this.#parts = parts
     this.#catchUp = catchUp
     this.room = room
-    this.#progress = progress
+    this.#progress = new Progress(memory, room)
+    const isPartial = memory.replayMs > 0 && memory.replayMs < Infinity
+    if (isPartial) this.#errand = new Replay(memory, this.#progress)
   }
 
   get isUnderWay() {
@@ -8266,8 +10045,46 @@ class Walk {
   begin() {
     if (this.isUnderWay && this.#timeouts === 0) return
     if (!this.isUnderWay) this.#turnToNextSource()
+    if (!this.isUnderWay && this.#page.isUntouched) this.#errand ??= this.#deferred.shift()
     this.#timeouts = 0
+    this.livePackets = 0
     this.#requestPage()
+  }
+
+  /** Another walk takes its place. */
+  end() {
+    this.#isEnded = true
+    if (this.#errand instanceof Recall || this.#deferred.length > 0)
+      this.#parts.inbox.abortRecall(this.room)
+    this.#rest()
+  }
+
+  /** Lists the packets of this start again. */
+  rewind() {
+    this.#useless.clear()
+    this.#progress.rewind()
+    this.begin()
+  }
+
+  #makePage() {
+    return new Page(arrived => {
+      const isDue = !arrived.isRefused && (this.#errand?.accepts(arrived.packet) ?? true)
+      if (isDue) this.#parts.intake.add(arrived)
+    })
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether we have requested it */
+  take(arrived, data) {
+    const { index, message } = arrived.packet
+    if (Math.max(index, index === 0 && message?.indexes) > GOSSIPED_FRAGMENTS)
+      this.#preview.noteBulk()
+    return this.#page.take(arrived, data)
+  }
+
+  #beginRecall() {
+    if (this.#errand || !this.#page.isUntouched || this.#parts.memory.isPending) return
+    const keys = this.#parts.inbox.beginRecall(this.room)
+    if (keys.length > 0) this.#errand = new Recall(this.room, keys, this.#parts)
   }
 
   #turnToNextSource() {
@@ -8282,15 +10099,20 @@ class Walk {
   async #requestPage(wanted = [], ids) {
     const source = this.#source
     this.#rest()
-    if (!source || !isOnline() || this.#core.closing) return
+    if (!source || !isOnline() || this.#core.closing || this.#isEnded) return
+    this.#beginRecall()
     const token = randomBytes(TOKEN_BYTES).toString('hex')
     const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
     const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
     this.#request = { token, wanted, ids, sentMs: steadyMs(), timer }
 
     const { server, cookie } = source
-    const place = { ...this.#progress.resumeAt(source), ...this.#preview.redirect(source) }
-    const request = { token, wanted, cookie, ...place }
+    const ownPlace = () => ({
+      ...this.#progress.resumeAt(source),
+      ...this.#preview.redirect(source)
+    })
+    const place = /** @type {PageRequest} */ (this.#errand?.resumeAt(source) ?? ownPlace())
+    const request = { ...place, token, wanted, cookie }
     const data = await encodeRequest(this.room, request, Boolean(ids))
     this.#core.send(data, server.port, server.address)
   }
@@ -8319,23 +10141,52 @@ class Walk {
     this.#request.token = undefined
     this.#timeouts = 0
     noteRoundTrip(this.#source, steadyMs() - sentMs)
-    const unfinished = this.#catchUp.listUnfinished(this.room)
-    const isPreview = this.#preview.isRunningAt(this.#source)
-    if (!isPreview && this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
+    const isPreview = !this.#errand && this.#preview.isRunningAt(this.#source)
+    if (!this.#errand && !isPreview && !this.#believe(listing)) return
 
-    const countCopies = id => this.#copies.get(id) ?? 0
-    for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
+    this.#page.noteSent(wanted.slice(0, listing.sent))
     const isBrief = Boolean(this.#request.ids) && listing.ids.length === 0
     const ids = isBrief ? this.#request.ids : listing.ids
-    const unknown = this.#catchUp.listUnknown(ids).filter(({ id }) => !this.#preview.has(id))
-    const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
+    const { lacking, hopeless } = this.#readPage(ids)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
-    this.#adjustWindow(unknown)
+    this.#adjustWindow([...lacking, ...hopeless])
     if (lacking.length === 0 && isBrief) return void this.#requestPage() // it may have changed
-    if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
-    if (lacking.length === 0 && isPreview) this.#finishPreviewPage(listing)
-    else if (lacking.length === 0) this.#finishPage(listing, unfinished)
+    if (lacking.length === 0) this.#finishPage(listing, hopeless, isPreview)
     else if (!isServerAtLimit) this.#requestBurst(lacking, ids)
+  }
+
+  /** @type {(listing: Listing) => boolean} whether we can go on with this listing */
+  #believe(listing) {
+    const unfinished = this.#parts.largeEvents.listUnfinished(this.room)
+    const verdict = this.#progress.judge(listing, unfinished, this.#catchUp.silentMs)
+    if (verdict === 'gap') this.#tell(OUT_OF_REACH)
+    if (verdict === 'retention') this.#parts.memory.noteRetention()
+    if (verdict !== 'retention' && verdict !== 'question') return true
+    this.#requestPage()
+    return false
+  }
+
+  /** @param {string} text */
+  #tell(text) {
+    if (!this.#hasTold) this.#parts.notices.report(this.room, text)
+    this.#hasTold = true
+  }
+
+  /** @param {string[]} ids the outbox may have some of the packets that we lack */
+  #readPage(ids) {
+    const read = () => this.#page.read(ids, this.#isWanted)
+    const found = read()
+    const copies = this.#parts.outbox.restoredCopies.take(found.lacking.map(each => each.id))
+    for (const data of copies) this.#page.take(describeOwnCopy(data, this.#source.server), data)
+    return copies.length > 0 ? read() : found
+  }
+
+  /** @type {(id: string, isDoubled: boolean) => boolean} */
+  #isWanted = (id, isDoubled) => {
+    const { memory, largeEvents } = this.#parts
+    if (this.#errand) return !largeEvents.has(id) && this.#errand.wants(id)
+    if (isDoubled) return !memory.ledger.isCertain(id)
+    return !memory.ledger.knows(id) && !largeEvents.has(id) && !this.#useless.has(id)
   }
 
   /**
@@ -8345,7 +10196,7 @@ class Walk {
   #requestBurst(lacking, ids) {
     this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
     const isLast = this.#burst.length === lacking.length
-    const isRepeated = this.#burst.some(({ id }) => this.#copies.has(id))
+    const isRepeated = this.#burst.some(({ id }) => this.#page.countCopies(id) > 0)
     this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)
   }
 
@@ -8360,35 +10211,75 @@ class Walk {
     this.#burst = []
   }
 
-  #noteSkipped() {
-    if (this.#core.firewall) return
-    this.#progress.noteSkipped()
-    warnOnce('some events of a server never arrive. The next start tries again.')
-  }
-
-  /** @param {Listing} listing */
-  #finishPreviewPage(listing) {
-    this.#preview.finishPage(listing)
-    this.#copies.clear()
+  /** @type {(listing: Listing, hopeless: Listed[], isPreview: boolean) => Promise<void>} */
+  async #finishPage(listing, hopeless, isPreview) {
+    const { inbox, largeEvents } = this.#parts
+    this.#core._clearTimeout(this.#request.timer)
+    await inbox.queue.drain()
+    if (this.#isEnded) return
+    const fetched = this.#page.listFetched()
+    this.#page = this.#makePage()
+    this.#noteSkipped(hopeless)
+    if (this.#errand) return this.#finishErrandPage(listing)
+    const isRewound = !this.#progress.hasBegun(this.#source)
+    for (const id of isRewound ? [] : fetched.filter(id => this.#isWanted(id, false))) {
+      setNewest(this.#useless, id, true, NOTED_IDS)
+    }
+    if (!isPreview) return this.#finishOwnPage(listing)
+    this.#preview.finishPage(listing, fetched.length, largeEvents.isCrowded)
     this.#requestPage()
   }
 
-  /** @type {(listing: Listing, unfinished: Unfinished[]) => void} */
-  #finishPage(listing, unfinished) {
+  /** @param {Listed[]} hopeless */
+  #noteSkipped(hopeless) {
+    if (hopeless.length === 0) return
+    if (this.#errand) this.#errand.hasSkipped = true
+    else this.#progress.noteSkipped()
+    if (hopeless.some(({ id }) => !this.#skipped.has(id))) this.#tell(NEVER_ARRIVES)
+    for (const { id } of hopeless) setNewest(this.#skipped, id, true, NOTED_IDS)
+  }
+
+  /** @param {Listing} listing */
+  #finishErrandPage(listing) {
+    const errand = this.#errand
+    errand.finishPage(this.#source, listing)
+    const unread = [this.#source, ...this.#catchUp.listSources()].find(
+      each => !errand.hasRead(each)
+    )
+    if (unread && !errand.isDone) this.#source = unread
+    else if (errand.isInDoubt && !errand.isDone) {
+      errand.beginAgain()
+      this.#deferred.push(errand)
+      this.#errand = undefined
+    } else if (errand.end()) this.#errand = undefined
+    if (errand.isLoss) this.#tell(OUT_OF_REACH)
+    this.#requestPage()
+  }
+
+  /** @param {Listing} listing */
+  #finishOwnPage(listing) {
+    const { largeEvents } = this.#parts
     const askedMs = this.#request.sentMs
+    const unfinished = largeEvents.listUnfinished(this.room)
     const isFinal = this.#progress.finishPage(this.#source, listing, unfinished)
-    this.#preview.followWalk(this.#source, listing, unfinished)
-    this.#copies.clear()
-    if (listing.hasMore) return void this.#requestPage()
+    this.#preview.followWalk(this.#source, listing, largeEvents.isCrowded)
+    this.#beginRecall()
+    if (listing.hasMore || this.#errand) return void this.#requestPage()
     const unread = this.#catchUp.listSources().find(each => !this.#progress.hasBegun(each))
     if (unread) {
       this.#source = unread
       this.#requestPage()
-    } else {
-      this.#rest()
-      if (isFinal) this.#catchUp.noteEnd(this.room, askedMs)
+      return
     }
+    this.#rest()
+    if (isFinal) this.#hasTold = false
+    if (isFinal && this.#deferred.length === 0) this.#catchUp.noteEnd(this.room, askedMs)
   }
+}
+
+/** @type {(data: Uint8Array, server: Endpoint) => Arrived} as if that server had sent it */
+function describeOwnCopy(data, server) {
+  return describeArrival(Object.assign(Packet.decode(data), { hops: PAGE_HOPS }), server)
 }
 
 /** @type {(source: Source) => number} */
@@ -8567,7 +10458,7 @@ function listen(core) {
 // _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
 //   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
-// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// config                 saved.js        A saved state lacks outbox, visits and delivered events.
 // Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
 //   createKeyPair                        the program.
 // sodium's conversion    keys.js         The peer converts a room's key again for each message.
@@ -8603,7 +10494,11 @@ function listen(core) {
 //                        meta.js         A `meta` is clear and unsigned. A small message loses it.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        direct.js       Nothing repeats a lost direct message.
-// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// _onPublish, onPacket,  intake.js       A forged packet with an event's ID hides that event.
+//   _message2packets                     0.5.4 hands each part of its large event to its handlers.
+// the listeners of       inbox.js,       A message without a handler is lost, and a copy of an old
+//   #packet and #stream, letters.js      event runs again. Nothing tells when a handler has ended.
+//   a room's _on
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
@@ -8612,19 +10507,20 @@ function listen(core) {
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
 //   _onStream, close                     a slow line.
 // a member's on          arrival.js      The listener is added too late for the first message.
-// _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
-//   getState
+// _onStream, getState    reassembly.js   A large message takes quadratic time, or never arrives.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
-//   _onPublish                           An event that precedes its room reaches no handler.
+//   _onPublish
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
 // close                  outbox.js,      sent() and caughtUp() would wait for ever.
 //                        catchup.js
 //                        outgoing.js     The datagrams that wait in the peer's queue get lost.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
-// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
+// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms, in
+//                                        the order of their IDs.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
-// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
+// _onSync, mcast, rates, catchup.js      The peer never asks for the events that it has missed.
+//   firewall
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onIntro,              ways.js         A pair that has taken the relay never punches again.
 //   _onConnection
@@ -8665,21 +10561,25 @@ const catchUps = new WeakMap() // by room
  * @param {Core} core
  * @param {Entry[]} entries
  * @param {TokenSupply} credential
- * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
+ * @param {Given} given
  * @returns {Parts}
  */
-function attachParts(peer, core, entries, credential, { signing, hasState }) {
+function attachParts(peer, core, entries, credential, given) {
+  const { signing } = given
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
-  const visits = new Visits(core, credential, hasState, signing.key)
-  const eviction = new Eviction(core, visits, hasState)
+  const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
   trackSending(peer, () => outbox.awaitConfirmations())
   const sharing = new Sharing(core, entries, outbox)
   const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
-  const largeEvents = new LargeEvents(core, eviction)
-  const catchUp = new CatchUp(core, eviction, visits, largeEvents, outbox)
+  const memory = new Memory(core, { credential, outbox }, given)
+  const notices = new Notices(peer, core)
+  const inbox = new Inbox(core, memory)
+  const largeEvents = new LargeEvents(core, { eviction, notices, ledger: memory.ledger })
+  const intake = new Intake(peer, { core, memory, inbox, largeEvents })
+  const catchUp = new CatchUp({ core, outbox, memory, notices, inbox, largeEvents, intake })
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -8696,7 +10596,12 @@ function attachParts(peer, core, entries, credential, { signing, hasState }) {
     confirmations,
     eviction,
     largeEvents,
-    largeMessages: new LargeMessages(core),
+    largeMessages: new LargeMessages(core, notices),
+    memory,
+    notices,
+    inbox,
+    intake,
+    letters: new Letters(peer, core),
     catchUp,
     relays,
     prover,
@@ -8734,7 +10639,7 @@ function wrapMethods(parts) {
     core,
     'send',
     queuePunchesApart(core),
-    releaseEvents(core, entries, outbox),
+    releaseEvents(core, outbox),
     proveAndRoute(core, prover),
     dropAfterClose(core)
   )
@@ -8753,18 +10658,19 @@ function wrapMethods(parts) {
   wrap(core, 'stream', partners.streamToRemoved)
   wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
-  const filters = [skipEvicted(eviction), carryFreshEvents(outbox, core, gossip)]
-  wrap(core, '_onPublish', ...filters, parts.largeEvents.takeFragments)
+  const carry = carryFreshEvents(outbox, core, gossip, eviction)
+  wrap(core, '_onPublish', carry, parts.intake.takePackets, skipEvicted(eviction))
+  if (core.firewall) wrap(core, 'firewall', catchUp.noteRefusals)
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
-  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
+  wrap(core, 'sync', offerInOutage(core, gossip))
   wrap(
     core,
     '_onSync',
     beats.takeBeats,
     rosters.takeRosters,
     ...readers,
-    compareCommonRooms(core, gossip)
+    compareInOutage(core, gossip)
   )
   wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
   const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
@@ -8778,7 +10684,8 @@ function wrapMethods(parts) {
  * The same for the methods between a room's calls and its packets.
  * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
  */
-function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, moves }, signing) {
+function wrapMessages(peer, parts, signing) {
+  const { core, catchUp, direct, inbox, intake, largeMessages, members, moves } = parts
   const encoders = [
     encryptMeta(core, signing),
     makeHeadsUnique,
@@ -8787,13 +10694,15 @@ function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, mov
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
   wrap(peer, 'emit', keepTtl)
-  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
+  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
   const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
-  wrap(core, '_message2packets', ...observers, ...encoders)
-  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
+  wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
   wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  replaceSocketsListener(peer, '#packet', intake.noteDecoded)
+  replaceSocketsListener(peer, '#stream', parts.letters.take)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))
   wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
@@ -8863,6 +10772,9 @@ function startChecks(parts) {
     () => parts.copies.check(),
     () => parts.largeEvents.check(),
     () => parts.largeMessages.check(),
+    () => parts.inbox.check(),
+    () => parts.letters.check(),
+    () => parts.notices.check(),
     () => parts.catchUp.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),

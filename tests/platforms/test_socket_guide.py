@@ -118,6 +118,7 @@ async def test_a_user_with_lasting_keys_gets_a_command_and_a_title(laboratory):
     const clusterId = await sha256('hello', {{ bytes: true }})
     const OWNER = Buffer.from((await Encryption.createKeyPair('owner')).publicKey).toString('hex')
     const unlock = door => console.log(`unlocks ${{door}}`)
+    const isStoreEmpty = async () => !localStorage.getItem('title')
     {log_in}
     const peer = await logIn('ann')
     const room = await peer.subcluster({{ sharedKey: await Encryption.createSharedKey(SECRET) }})
@@ -126,7 +127,7 @@ async def test_a_user_with_lasting_keys_gets_a_command_and_a_title(laboratory):
     owner = HELLO.replace("createKeyPair()", "createKeyPair('owner')")
     owner += """
     peer.on('#ready', () => {
-      room.emit('open', { door: 'front', id: 1, end: Date.now() + 600_000 })
+      room.emit('open', { door: 'front', end: Date.now() + 600_000 })
       room.emit('title', { text: 'news', time: 1 })
     })"""
 

@@ -27,6 +27,7 @@ if (device.watchedPeer !== peer) {
   note(['start', core.peerId])
   peer.on('#error', ({ code, peerId }) => code === 'undelivered' && note([code, peerId]))
 }
+peer.on('#error', error => error.room === room && note([error.code, roomName]))
 const pick = values => values[Math.floor(Math.random() * values.length)]
 const draw = () => {
   const lot = device.clock.ms < device.arrivedMs + 1000 * from_s ? 1 : Math.random()
@@ -39,10 +40,11 @@ const fill = (text, size) => {
 }
 return {
   send(event, text) {
+    const name = device.delays ? 'told' : event
     for (const member of room.peers.values()) {
       const tell = outcome => note(['outcome', text, member.peerId, outcome])
       tell('emitted')
-      sent(member.emit(event, text)).then(() => tell('confirmed'), error => tell(error.code))
+      sent(member.emit(name, text)).then(() => tell('confirmed'), error => tell(error.code))
     }
   },
   publish(event, text) {
@@ -135,6 +137,10 @@ class Talk:
 
     def list_peer_ids(self, member: int) -> list[str]:
         return [peer_id for peer_id, number in self._numbers.items() if number == member]
+
+    def list_notices(self, member: int) -> list[tuple[float, str]]:
+        """The time and the room of each."""
+        return self._list_notes(self.run.journals[member], "events_missed")
 
     def _list_notes(self, journal: Journal, kind: str) -> list[tuple]:
         return [

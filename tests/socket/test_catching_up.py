@@ -130,26 +130,24 @@ class OffBeat(Cores):
         return super().step(identity, mono_us, wall_ms + 500, datagram)
 
 
+@pytest.mark.long
 def test_a_member_that_returns_to_more_packets_than_it_remembers_gets_each_once(model):
-    """No handler could open these packets, so the habit counts insertions.
-
-    They are dated before Bob's first start, so that start must leave no visit.
-    """
-    bob = replace(PHONE, start="device.storage.clear()\n" + CONNECT)
+    """The packets are dated before Bob's first start, so that start must leave no visit."""
+    bob = replace(PHONE, start="device.storage.wipe()\n" + CONNECT)
     habit = """
     const ids = []
-    core.cache.onInsert = id => ids.push(id)
+    await room.on('aged', (_, { packetId }) => void ids.push(packetId.toString('hex')))
     if (!isFirstStart) caughtUp(room).then(() => note([ids.length, new Set(ids).size]))"""
     closings = [disrupt("restart", 1, FOR_GOOD_S), disrupt("restart", 1, 1, member=1)]
-    cores = OffBeat({"cache_max_bytes": 64_000_000})
-    aged = {"members": [PHONE, bob], "aged_hours": 0.05, "every_s": 0.008, "turns_per_publish": 1}
+    cores = OffBeat({"cache_max_bytes": 128_000_000})
+    aged = {"members": [PHONE, bob], "aged_hours": 0.05, "every_s": 0.0036, "turns_per_publish": 1}
 
     run = play(
-        model, SENDER + habit, cores=cores, disruptions=closings, is_idle=True, length_s=120, **aged
+        model, SENDER + habit, cores=cores, disruptions=closings, is_idle=True, length_s=420, **aged
     )
 
     held = cores.nodes[0].counters()["cache_inserted"]
-    assert held > 44_000
+    assert held > 99_000
     assert list_notes(run.journals[1]) == [[held, held]]
 
 

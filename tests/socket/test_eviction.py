@@ -61,7 +61,7 @@ def test_evicted_events_do_not_come_again_after_a_start_from_the_saved_state(mod
     assert {copies[text] for _, way, _, text in other.sent if way == "publish"} == {1}
 
 
-def test_a_program_that_keeps_only_the_config_of_its_state_gets_all_events_again(model):
+def test_a_program_that_keeps_only_the_config_of_its_state_gets_no_event_again(model):
     start = FROM_SAVED_STATE.replace("{ config, data, unpublished })", "{ config })")
     habit = """
     if (device.nat === 'symmetric') core.cache.maxSize = 10
@@ -70,13 +70,13 @@ def test_a_program_that_keeps_only_the_config_of_its_state_gets_all_events_again
 
     run = play(model, habit, members=members, disruptions=[disrupt("restart", 15)], is_idle=True)
 
-    assert Counter(run.journals[0].received) == {str(number): 2 for number in range(30)}
+    assert Counter(run.journals[0].received) == {str(number): 1 for number in range(30)}
 
 
 def test_a_full_state_without_our_keys_opens_and_its_unsent_event_arrives(model):
     """Earlier releases saved such states. The oldest event is unsent, and the rest are fakes."""
     fill = f"""
-    delete state.config.srpEvicted
+    delete state.config.srpDelivered
     delete state.config.srpOutbox
     const [[, unsent]] = state.data
     while (state.data.length < {FULL}) {{

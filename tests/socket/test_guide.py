@@ -62,15 +62,34 @@ def test_a_command_runs_once_and_only_in_time_and_from_its_owner(model):
     const unlock = note
     room.on('open', () => note('heard'))
     at(5, () => openDoor('front'))
-    at(20, () => room.emit('open', { door: 'late', id: 1, end: Date.now() - 1 }))
+    at(20, () => room.emit('open', { door: 'late', end: Date.now() - 1 }))
     if (device.address === '198.18.102.100') setTimeout(() => openDoor('back'), 20_000)"""
     members = [replace(PHONE, start=start)] * 3
     restart = disrupt("restart", 10, member=1)
 
     _, door, _ = play_sample(model, "Commands", script, members=members, disruptions=[restart])
 
-    assert door.count("heard") == 4  # the restart has repeated the first command
+    assert door.count("heard") == 3
     assert [each for each in door if each != "heard"] == ["front"]
+
+
+def test_a_program_that_has_lost_its_store_gets_its_lines_again(model):
+    start = f"""
+    const NODES = entries
+    if ((device.starts = (device.starts ?? 0) + 1) === 3) device.lines = []
+    const isStoreEmpty = async () => !device.lines?.length
+    {read_sample("A replay")}
+    return peer"""
+    habit = f"""
+    const storeLine = async text => note((device.lines ??= []).push(text) && device.starts)
+    at(5, () => room.emit('line', 'hello'))
+    {read_sample("Each event once")}"""
+    restarts = [disrupt("restart", at_s, member=1) for at_s in (10, 16, 22)]
+    members = [PHONE, replace(PHONE, start=start)]
+
+    run = play(model, SENDER + habit, members=members, disruptions=restarts, is_idle=True)
+
+    assert list_notes(run.journals[1]) == [1, 3]
 
 
 def test_a_lost_position_is_not_sent_again(model):
@@ -119,6 +138,7 @@ def test_each_user_of_a_device_gets_an_old_event_once(model):
     start = f"""
     const {{ clusterId }} = options
     const NODES = entries
+    const isStoreEmpty = async () => device.starts < 3
     {read_sample("Two users on one device")}
     device.starts = (device.starts ?? 0) + 1
     device.user = device.starts % 2 ? 'ann' : 'bob'
@@ -140,6 +160,21 @@ def test_each_user_of_a_device_gets_an_old_event_once(model):
     )
 
     assert list_notes(run.journals[1]) == ["bob", "ann"]
+
+
+def test_two_devices_of_one_user_meet_each_other_and_the_members(model):
+    start = f"""
+    const {{ clusterId }} = options
+    const NODES = entries
+    const isStoreEmpty = async () => true
+    localStorage.setItem('seed of ann', 'a'.repeat(64))
+    {read_sample("Two users on one device")}
+    return logIn('ann')"""
+    device = replace(PHONE, start=start)
+
+    run = play(model, members=[device, PHONE, device], is_idle=True, length_s=30)
+
+    assert ([len(each.joins) for each in run.journals], run.errors) == ([2, 2, 2], [])
 
 
 def test_a_lost_phone_gets_nothing_from_the_room_of_the_new_secret(model):

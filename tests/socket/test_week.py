@@ -128,16 +128,14 @@ def test_a_later_start_gets_no_old_event_again(model, bob):
     assert sorted(journal.received) == TEN
 
 
-@pytest.mark.parametrize(("bob", "copies"), [(SAVER, 1), (SAMPLE, 2)], ids=["state", "none"])
-def test_only_a_program_without_a_state_gets_the_hours_before_its_last_visit_again(
-    model, bob, copies
-):
+@pytest.mark.parametrize("bob", [SAVER, SAMPLE], ids=["state", "none"])
+def test_no_start_gets_the_hours_before_its_last_visit_again(model, bob):
     leaps = [Leap(LEAP_S, 5 * HOUR_S), Leap(42, 2 * DAY_S), Leap(62, HOUR_S)]
     closings = [disrupt("restart", 40, 5), disrupt("restart", 60, 5)]
 
     journal, _ = play_absence(model, 0, bob, further=closings, leaps=leaps, length_s=80)
 
-    assert Counter(journal.received) == dict.fromkeys(TEN, copies)
+    assert Counter(journal.received) == dict.fromkeys(TEN, 1)
 
 
 def test_an_event_with_a_ttl_of_its_own_does_not_wait(model):
@@ -253,7 +251,7 @@ def count_old_packets(model, start):
 
 
 def test_a_first_visit_gets_all_older_packets(model):
-    assert count_old_packets(model, "device.storage.clear()\n") == 4500
+    assert count_old_packets(model, "device.storage.wipe()\n") == 4500
 
 
 def test_a_program_with_a_new_peer_id_gets_all_since_the_last_visit_of_its_device(model):
@@ -261,11 +259,12 @@ def test_a_program_with_a_new_peer_id_gets_all_since_the_last_visit_of_its_devic
 
 
 def test_the_storage_keeps_few_readers_and_none_for_long(model):
-    start = f"{DRAW_ID}{CONNECT}"
+    start = f"options.peerId = await Encryption.createId(`${{Date.now()}}`)\n{CONNECT}"
     habit = """
+    room.emit('said', 'hello')
     const keys = () => Array.from({ length: localStorage.length }, (_, at) => localStorage.key(at))
     const visits = () => keys().filter(key => key.startsWith('srpVisits'))
-    setTimeout(() => note(visits().length), 3500)"""
+    setTimeout(() => note([visits().length, indexedDB.tables.get('segments').size]), 3500)"""
     starts = [disrupt("restart", at_s, 0) for at_s in range(5, 200, 5)]
     population = Population([replace(PHONE, start=start)], starts, is_idle=True, length_s=200)
     population = replace(population, arrival_s=1, leaps=[Leap(189.5, 91 * DAY_S)])
@@ -277,7 +276,7 @@ def test_the_storage_keeps_few_readers_and_none_for_long(model):
     run = model.run(population, 1, module=MODULE, habit=habit, cores=Frozen({}))
 
     counts = list_notes(run.journals[0])
-    assert (max(counts), counts[-1]) == (31, 3)
+    assert (max(counts), counts[-1]) == ([33, 33], [4, 2])
 
 
 @pytest.mark.parametrize(
@@ -300,23 +299,21 @@ def test_a_program_with_a_useless_storage_gets_the_week(model, damage):
 
 
 def test_no_event_comes_again_after_the_module_has_forgotten_its_id(model):
-    """Bob's cache is small. His third start finds the table of IDs full, with the ten as oldest."""
+    """Bob's third start finds the memory full, with the ten as oldest."""
     fill = """
-    const ids = state.config.srpEvicted
-    if (ids.length > 0) while (ids.length < 32_768) ids.push(`${ids.length}`.padStart(12, 'f'))
+    const { events } = state.config.srpDelivered
+    if (device.starts === 3) for (let at = 0; at < 512; at++) {
+      const entries = Array.from({ length: 256 }, (_, rank) => [`${at} ${rank}`, 3])
+      events.push({ atMs: Date.now(), entries })
+    }
     const peer ="""
     bob = replace(PHONE, start=STARTS + FROM_SAVED_STATE.replace("const peer =", fill))
-    habit = """
-    core.cache.maxSize = 4
-    if (device.starts === 3) setTimeout(async () => {
-      for (let number = 0; number < 4; number++) await room.emit('other', `${number}`)
-      note(core.config.srpEvicted.length)
-    }, 5000)"""
+    habit = "note(core.config.srpDelivered.events.flatMap(each => each.entries).length)"
     closings = [disrupt("restart", 40, 1), disrupt("restart", 55, 1)]
 
-    journal, _ = play_absence(model, HOUR_S, bob, habit=habit, further=closings, length_s=130)
+    journal, _ = play_absence(model, HOUR_S, bob, habit=habit, further=closings, length_s=70)
 
-    assert list_notes(journal)[0] < 30_000
+    assert list_notes(journal) == [0, 0, 131_072, 131_072]
     assert sorted(journal.received) == TEN
 
 
@@ -398,12 +395,7 @@ def test_a_peer_that_limits_the_packets_of_a_server_still_takes_those_it_asks_fo
 
 
 def test_a_packet_that_never_arrives_holds_no_other_back_and_comes_at_the_next_start(model):
-    habit = """
-    if (device.starts === 2) {
-      const { _onPublish } = core
-      const isLarge = packet => packet.message.length > 500
-      core._onPublish = (packet, ...rest) => isLarge(packet) || _onPublish(packet, ...rest)
-    }"""
+    habit = "device.drops = data => device.starts === 2 && data[4] === 5 && data.length > 800"
     emit = f"await room.emit('said', 'x'.repeat(600))\n{EMIT_TEN}"
     bob = replace(SAVER, start=STARTS + FROM_SAVED_STATE)
     closing = [disrupt("restart", 40, 1)]
@@ -453,13 +445,13 @@ def test_a_server_that_the_program_adds_is_read_too():
 
 
 @pytest.mark.parametrize("bob", [SAVER, SAMPLE], ids=["state", "none"])
-def test_a_program_that_was_away_for_too_long_gets_one_notice(model, bob):
+def test_a_program_that_was_away_for_too_long_gets_one_notice_for_each_room(model, bob):
     bob = replace(bob, rooms=["one", "two", "three"])
     closing = [disrupt("restart", 100, 1)]
 
     journal, run = play_absence(model, 8 * DAY_S, bob, further=closing, length_s=120)
 
-    assert (journal.received, list_codes(run)) == ([], [[], [NOTICE]])
+    assert (journal.received, list_codes(run)) == ([], [[], [NOTICE] * 3])
 
 
 def test_a_program_gets_the_notice_if_a_full_cache_has_evicted_its_events(model):
@@ -469,7 +461,7 @@ def test_a_program_gets_the_notice_if_a_full_cache_has_evicted_its_events(model)
     journal, run = play_absence(model, HOUR_S, emit=emit, cores=cores)
 
     assert 0 < len(journal.received) < 60
-    assert list_codes(run) == [[], [NOTICE]]
+    assert list_codes(run)[1] == [NOTICE]
 
 
 def test_a_program_that_is_there_gets_no_notice_of_evictions_or_a_lost_cache(model):
@@ -482,7 +474,7 @@ def test_a_program_that_is_there_gets_no_notice_of_evictions_or_a_lost_cache(mod
 
 
 def test_a_first_visit_gets_no_notice_of_events_that_are_older_than_the_week(model):
-    bob = replace(PHONE, start="device.storage.clear()\n" + CONNECT)
+    bob = replace(PHONE, start="device.storage.wipe()\n" + CONNECT)
 
     assert list_codes(play_absence(model, 8 * DAY_S, bob)[1]) == [[], []]
 

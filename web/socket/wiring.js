@@ -11,7 +11,7 @@
 // _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
 //   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
-// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// config                 saved.js        A saved state lacks outbox, visits and delivered events.
 // Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
 //   createKeyPair                        the program.
 // sodium's conversion    keys.js         The peer converts a room's key again for each message.
@@ -47,7 +47,11 @@
 //                        meta.js         A `meta` is clear and unsigned. A small message loses it.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        direct.js       Nothing repeats a lost direct message.
-// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// _onPublish, onPacket,  intake.js       A forged packet with an event's ID hides that event.
+//   _message2packets                     0.5.4 hands each part of its large event to its handlers.
+// the listeners of       inbox.js,       A message without a handler is lost, and a copy of an old
+//   #packet and #stream, letters.js      event runs again. Nothing tells when a handler has ended.
+//   a room's _on
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
@@ -56,19 +60,20 @@
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
 //   _onStream, close                     a slow line.
 // a member's on          arrival.js      The listener is added too late for the first message.
-// _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
-//   getState
+// _onStream, getState    reassembly.js   A large message takes quadratic time, or never arrives.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
-//   _onPublish                           An event that precedes its room reaches no handler.
+//   _onPublish
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
 // close                  outbox.js,      sent() and caughtUp() would wait for ever.
 //                        catchup.js
 //                        outgoing.js     The datagrams that wait in the peer's queue get lost.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
-// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
+// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms, in
+//                                        the order of their IDs.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
-// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
+// _onSync, mcast, rates, catchup.js      The peer never asks for the events that it has missed.
+//   firewall
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onIntro,              ways.js         A pair that has taken the relay never punches again.
 //   _onConnection
@@ -104,7 +109,7 @@ import { askAboutQuota, rejoinWhenAdmitted, reportRefusals } from './access/admi
 import { Clones } from './access/clones.js'
 import { JOIN, PONG, PUBLISH, STREAM, findAt, runEachTick, wrap } from './base/base.js'
 import { CatchUp, takeListings } from './catchup/catchup.js'
-import { compareCommonRooms, offerCommonRooms, withholdRetained } from './catchup/comparisons.js'
+import { compareInOutage, offerInOutage, withholdRetained } from './catchup/comparisons.js'
 import { Confirmations, takeConfirmations } from './sending/confirmations.js'
 import { keepTtl, keepTtlInRoom } from './sending/deadlines.js'
 import { Beats } from './paths/beats.js'
@@ -132,12 +137,7 @@ import {
   skipEvicted,
   skipExpired
 } from './catchup/eviction.js'
-import {
-  composeOwnEvents,
-  escapeJson,
-  makeHeadsUnique,
-  unescapeJson
-} from './messages/fragments.js'
+import { escapeJson, makeHeadsUnique, unescapeJson } from './messages/fragments.js'
 import { Gossip, limitReceivers, skipStrangers } from './members/gossip.js'
 import { disguiseHello } from './members/hellos.js'
 import { dropLeftovers } from './leftovers.js'
@@ -166,7 +166,12 @@ import { correctFutureTimes, creditEntriesByAddress, makeProbe } from './servers
 import { Sharing } from './sending/sharing.js'
 import { signMessages, verifyMessages } from './messages/signatures.js'
 import { Uploads } from './sending/uploads.js'
-import { Visits } from './catchup/visits.js'
+import { replaceSocketsListener } from './inbox/handlers.js'
+import { Inbox } from './inbox/inbox.js'
+import { Intake } from './inbox/intake.js'
+import { Letters } from './inbox/letters.js'
+import { Memory } from './memory/memory.js'
+import { Notices } from './inbox/notices.js'
 
 const FURTHER_LISTENERS = 16 // of one event
 
@@ -177,21 +182,25 @@ export const catchUps = new WeakMap() // by room
  * @param {Core} core
  * @param {Entry[]} entries
  * @param {TokenSupply} credential
- * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
+ * @param {Given} given
  * @returns {Parts}
  */
-export function attachParts(peer, core, entries, credential, { signing, hasState }) {
+export function attachParts(peer, core, entries, credential, given) {
+  const { signing } = given
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
-  const visits = new Visits(core, credential, hasState, signing.key)
-  const eviction = new Eviction(core, visits, hasState)
+  const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
   trackSending(peer, () => outbox.awaitConfirmations())
   const sharing = new Sharing(core, entries, outbox)
   const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
-  const largeEvents = new LargeEvents(core, eviction)
-  const catchUp = new CatchUp(core, eviction, visits, largeEvents, outbox)
+  const memory = new Memory(core, { credential, outbox }, given)
+  const notices = new Notices(peer, core)
+  const inbox = new Inbox(core, memory)
+  const largeEvents = new LargeEvents(core, { eviction, notices, ledger: memory.ledger })
+  const intake = new Intake(peer, { core, memory, inbox, largeEvents })
+  const catchUp = new CatchUp({ core, outbox, memory, notices, inbox, largeEvents, intake })
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
@@ -208,7 +217,12 @@ export function attachParts(peer, core, entries, credential, { signing, hasState
     confirmations,
     eviction,
     largeEvents,
-    largeMessages: new LargeMessages(core),
+    largeMessages: new LargeMessages(core, notices),
+    memory,
+    notices,
+    inbox,
+    intake,
+    letters: new Letters(peer, core),
     catchUp,
     relays,
     prover,
@@ -246,7 +260,7 @@ function wrapMethods(parts) {
     core,
     'send',
     queuePunchesApart(core),
-    releaseEvents(core, entries, outbox),
+    releaseEvents(core, outbox),
     proveAndRoute(core, prover),
     dropAfterClose(core)
   )
@@ -265,18 +279,19 @@ function wrapMethods(parts) {
   wrap(core, 'stream', partners.streamToRemoved)
   wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
-  const filters = [skipEvicted(eviction), carryFreshEvents(outbox, core, gossip)]
-  wrap(core, '_onPublish', ...filters, parts.largeEvents.takeFragments)
+  const carry = carryFreshEvents(outbox, core, gossip, eviction)
+  wrap(core, '_onPublish', carry, parts.intake.takePackets, skipEvicted(eviction))
+  if (core.firewall) wrap(core, 'firewall', catchUp.noteRefusals)
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
-  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
+  wrap(core, 'sync', offerInOutage(core, gossip))
   wrap(
     core,
     '_onSync',
     beats.takeBeats,
     rosters.takeRosters,
     ...readers,
-    compareCommonRooms(core, gossip)
+    compareInOutage(core, gossip)
   )
   wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
   const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
@@ -290,7 +305,8 @@ function wrapMethods(parts) {
  * The same for the methods between a room's calls and its packets.
  * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
  */
-function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, moves }, signing) {
+function wrapMessages(peer, parts, signing) {
+  const { core, catchUp, direct, inbox, intake, largeMessages, members, moves } = parts
   const encoders = [
     encryptMeta(core, signing),
     makeHeadsUnique,
@@ -299,13 +315,15 @@ function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, mov
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
   wrap(peer, 'emit', keepTtl)
-  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
+  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
   const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
-  wrap(core, '_message2packets', ...observers, ...encoders)
-  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
+  wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
   wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  replaceSocketsListener(peer, '#packet', intake.noteDecoded)
+  replaceSocketsListener(peer, '#stream', parts.letters.take)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))
   wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
@@ -375,6 +393,9 @@ function startChecks(parts) {
     () => parts.copies.check(),
     () => parts.largeEvents.check(),
     () => parts.largeMessages.check(),
+    () => parts.inbox.check(),
+    () => parts.letters.check(),
+    () => parts.notices.check(),
     () => parts.catchUp.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),

@@ -85,6 +85,17 @@ export function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
 }
 
+/** @type {(core: Core, promise: Promise<unknown>, ms: number) => Promise<boolean>} if in time */
+export function waitAtMost(core, promise, ms) {
+  return new Promise(resolve => {
+    const timer = core._setTimeout(() => resolve(false), ms)
+    promise.then(() => {
+      core._clearTimeout(timer)
+      resolve(true)
+    })
+  })
+}
+
 /**
  * Runs the checks until the peer closes. One that returns a promise delays the others.
  * @type {(core: Core, checks: (() => unknown)[]) => Promise<void>}
@@ -109,7 +120,7 @@ export function warnOnce(text, ...details) {
 
 /**
  * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
- * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ * @type {(core: Core, text: string, fields: Record<string, unknown>) => Promise<void>}
  */
 export async function reportError(core, text, fields) {
   warnOnce(text)

@@ -1,10 +1,17 @@
 // What we add to the peer's saved state.
 
+import { Buffer } from 'socket:buffer'
+
 export const SHORT_ID_DIGITS = 12
 
 /** @type {(packet: Decoded) => string} */
 export function shortenId(packet) {
   return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/** @type {(room: {subclusterId: Uint8Array}) => string} */
+export function shortenRoom({ subclusterId }) {
+  return Buffer.from(subclusterId).toString('hex').slice(-SHORT_ID_DIGITS)
 }
 
 /**

@@ -5,71 +5,111 @@
 // Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
 // mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
 // event begins walks too. This file has what the walks of all rooms share.
+//
+// Only a listing proves that we lack nothing. So a walk also follows an own event, after which the
+// user often closes the program, and a run of live packets, which a small cache may soon evict.
 
 import { Buffer } from 'socket:buffer'
-import { Packet } from 'socket:network'
-import { TICK_MS, findAt, reportError, steadyMs } from '../base/base.js'
-import { canOmitBulk, decodeListing, isListing, readSkewS, servesPages } from './pages.js'
-import { Progress } from './progress.js'
+import { PUBLISH, TICK_MS, findAt, isOnline, steadyMs } from '../base/base.js'
+import { shortenId, shortenRoom } from '../base/saved.js'
+import { describeArrival } from '../inbox/intake.js'
+import { PAGE_HOPS } from '../inbox/ttls.js'
 import { liftRateLimit } from '../messages/reassembly.js'
-import { SHORT_ID_DIGITS } from '../base/saved.js'
 import { isLost } from '../servers/servers.js'
+import { decodeListing, isListing, readSkewS, servesPages } from './pages.js'
 import { Walk } from './walk.js'
 import { RequestWindow } from './window.js'
 
-const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
 const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+const LIVE_PACKETS = 16 // each identity of a server sends its own copy
+const LISTED_AFTER_MS = 1500 // a server counts whole seconds
+const SILENCE_MS = 35_000 // longer than a heartbeat
 
 export class CatchUp {
   window = new RequestWindow()
+  /** When the last silence of all servers began, as by `Date.now()`. */
+  silentMs = 0
   #core
-  #eviction
-  #visits
-  #largeEvents
-  #outbox
+  #parts
   /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
   #sources = new WeakMap()
   /** @type {Map<string, Walk>} by room */
   #walks = new Map()
+  #epoch = 0 // of the memory, for which the walks were made
   /** @type {Set<Waiter>} */
   #waiters = new Set()
   /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
   #pageless = new WeakSet()
-  #noticedMs = -Infinity
+  /** @type {Map<string, unknown>} the timer of the walk after an own event, by room */
+  #planned = new Map()
 
-  /**
-   * @param {Core} core
-   * @param {Eviction} eviction
-   * @param {Visits} visits
-   * @param {LargeEvents} largeEvents
-   * @param {Outbox} outbox
-   */
-  constructor(core, eviction, visits, largeEvents, outbox) {
+  /** @param {WalkParts} parts */
+  constructor(parts) {
+    const { core, inbox, intake } = parts
     this.#core = core
-    this.#eviction = eviction
-    this.#visits = visits
-    this.#largeEvents = largeEvents
-    this.#outbox = outbox
+    this.#parts = parts
+    inbox.onDue = room => this.#resumeWalks(walk => walk === this.#findWalk(room))
+    intake.offerToWalk = (arrived, data) => this.#offer(arrived, data)
+    intake.onSpoilt = room => this.#findWalk(room)?.rewind()
+    intake.onOwnEvent = packet => this.#followOwnEvent(packet)
   }
 
-  /** @param {RoomIds} join our own */
+  /** @type {(room: {subclusterId: Uint8Array}) => Walk | undefined} */
+  #findWalk(room) {
+    return this.#walks.get(shortenRoom(room))
+  }
+
+  /** @param {RoomIds} join our own; a room's events carry the peer's cluster, whichever it names */
   begin({ clusterId, subclusterId }) {
-    this.#followUser()
-    const key = nameRoom({ clusterId, subclusterId })
-    if (!this.#walks.has(key)) {
-      const room = { clusterId, subclusterId }
-      this.#eviction.dropUnread(room)
-      this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
-    }
-    this.#walks.get(key).begin()
+    const room = { clusterId, subclusterId }
+    this.#followMemory()
+    if (!this.#parts.intake.isOpen(room)) return
+    if (!this.#findWalk(room)) this.#walks.set(shortenRoom(room), new Walk(this.#parts, this, room))
+    this.#findWalk(room).begin()
   }
 
   /** Each user has times of their own, so a new one begins all walks anew. */
-  #followUser() {
-    if (!this.#visits.followUser()) return
-    const rooms = [...this.#walks.values()].map(each => each.room)
+  #followMemory() {
+    const { memory } = this.#parts
+    memory.followUser()
+    if (memory.epoch === this.#epoch) return
+    this.#epoch = memory.epoch
+    const walks = [...this.#walks.values()]
     this.#walks.clear()
-    for (const room of rooms) this.begin(room)
+    for (const walk of walks) walk.end()
+    for (const walk of walks) this.begin(walk.room)
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether a walk has requested it */
+  #offer(arrived, data) {
+    const walk = this.#findWalk(arrived.packet)
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, arrived.from)
+    const isOfPage = arrived.hops >= PAGE_HOPS && sender?.indexed
+    if (walk && !isOfPage && !(arrived.ttl < TICK_MS)) walk.livePackets += 1
+    return Boolean(isOfPage && walk?.take(arrived, data))
+  }
+
+  /** @type {Wrapper} for the program's `firewall`; a packet that it refuses is no loss */
+  noteRefusals = (admit, packet, port, address, data) => {
+    const isAdmitted = admit(packet, port, address, data)
+    if (isAdmitted || packet.type !== PUBLISH) return isAdmitted
+    this.#offer({ ...describeArrival(packet, { address, port }), isRefused: true }, data)
+    return isAdmitted
+  }
+
+  /** @param {Decoded} packet the first one of the event */
+  async #followOwnEvent(packet) {
+    const event = this.#parts.outbox.find(shortenId(packet))?.event
+    if (event?.ttlMs < TICK_MS || (await event?.outcome) !== 'confirmed') return
+    const id = shortenRoom(packet)
+    const waitMs = event.ageMs < LISTED_AFTER_MS ? LISTED_AFTER_MS - event.ageMs : LISTED_AFTER_MS
+    if (this.#planned.has(id)) this.#core._clearTimeout(this.#planned.get(id))
+    const walkNow = () => {
+      this.#planned.delete(id)
+      this.#resumeWalks(walk => walk === this.#walks.get(id))
+    }
+    this.#planned.set(id, this.#core._setTimeout(walkNow, waitMs))
   }
 
   /**
@@ -82,10 +122,7 @@ export class CatchUp {
       this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
       this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
     })
-    if (outcome !== 'complete') return outcome
-    await this.#largeEvents.awaitDeliveries()
-    // The peer opens each event in a promise of its own.
-    if (!this.#core.closing) await new Promise(resolve => this.#core._setTimeout(resolve, 0))
+    if (outcome === 'complete') await this.#parts.inbox.queue.drain()
     return outcome
   }
 
@@ -96,8 +133,6 @@ export class CatchUp {
 
   /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
   noteEnd(room, askedMs) {
-    // The room's events carry the peer's cluster, also if the program has joined it in another one.
-    if (!Buffer.from(room.clusterId).equals(Buffer.from(this.#core.clusterId ?? ''))) return
     const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
     this.#release(served, 'complete')
   }
@@ -121,9 +156,16 @@ export class CatchUp {
     const isGrowing = ({ grownMs }) =>
       POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
     const isAwaited = room => this.#listWaiters(room).length > 0
-    this.#resumeWalks(({ room }) => isAwaited(room) || this.listUnfinished(room).some(isGrowing))
+    const isUnfinished = room => this.#parts.largeEvents.listUnfinished(room).some(isGrowing)
+    this.#followMemory()
+    this.#resumeWalks(
+      ({ room, livePackets }) =>
+        livePackets >= LIVE_PACKETS || isAwaited(room) || isUnfinished(room)
+    )
 
     const servers = this.#core.peers.filter(each => each.indexed)
+    const heardMs = Math.max(...servers.map(each => each.lastUpdate))
+    if (!isOnline() || Date.now() - heardMs > SILENCE_MS) this.silentMs = heardMs
     const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
     if (lacksPages) this.#release([...this.#waiters], 'unsupported')
   }
@@ -147,27 +189,18 @@ export class CatchUp {
     }
     this.#pageless.delete(server)
     if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    const news = { cookie: pong.clock, skewS: readSkewS(pong), canOmitBulk: canOmitBulk(pong) }
+    const news = { cookie: pong.clock, skewS: readSkewS(pong) }
     Object.assign(this.#sources.get(server), news)
   }
 
   /** @type {(listing: Listing, from: Endpoint) => void} */
   readListing(listing, from) {
-    if (this.#visits.awaitsUser) return
-    this.#followUser()
+    this.#followMemory()
+    if (this.#parts.memory.isPending) return
     const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
     if (!walk) return
     liftRateLimit(this.#core, from) // we have asked for these packets
-    this.#receiveOwnCopies(listing, from)
     walk.readListing(listing)
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} as if that server had sent them */
-  #receiveOwnCopies({ ids }, { port, address }) {
-    for (const data of this.#outbox.restoredCopies.take(ids)) {
-      const packet = Object.assign(Packet.decode(data), { hops: this.#core.maxHops })
-      this.#core._onPublish(packet, port, address, data)
-    }
   }
 
   /** @returns {Source[]} those that respond, and admit us */
@@ -179,35 +212,6 @@ export class CatchUp {
   countWalks() {
     return [...this.#walks.values()].filter(each => each.isUnderWay).length
   }
-
-  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
-  listUnknown(ids) {
-    const isElsewhere = id => this.#eviction.hasDropped(id) || this.#largeEvents.has(id)
-    const unknown = new Set(ids.filter(id => !isElsewhere(id)))
-    for (const id of this.#core.cache.data.keys()) {
-      if (unknown.size === 0) break
-      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
-    }
-    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
-  }
-
-  /** @param {RoomIds} room */
-  listUnfinished(room) {
-    return this.#largeEvents.listUnfinished(room)
-  }
-
-  reportGap() {
-    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
-    this.#noticedMs = steadyMs()
-    const text = 'the server does not reach back far enough, so events may be missing.'
-    reportError(this.#core, text, { code: 'events_missed' })
-  }
-}
-
-/** @type {(room: RoomIds) => string} */
-function nameRoom({ clusterId, subclusterId }) {
-  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
-  return `${shorten(clusterId)} ${shorten(subclusterId)}`
 }
 
 /** @type {(catchUp: CatchUp) => Wrapper} */

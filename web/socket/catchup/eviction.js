@@ -3,45 +3,35 @@
 // A full peer evicts its newest packet and sends it to the members, who take it for new and do the
 // same, for ever. We drop the oldest packets instead, and send nothing.
 //
-// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
-// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
-// IDs, we no longer ask the servers for packets of that time (visits.js).
-//
-// The peer also caches the events of rooms that the program has not opened, above all in an outage.
-// No handler has got these, so they have the mark `srpUnread`, and never count as known.
+// A server or a member may send a dropped packet again, so we remember its ID, and do not pass it
+// on a second time. The cache serves only gossip: the inbox decides what the handlers get.
 
-import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { startAge } from '../base/ages.js'
-import { PUBLISH, findRoomKey } from '../base/base.js'
-import { addToSavedState, shortenId } from '../base/saved.js'
+import { PUBLISH } from '../base/base.js'
+import { shortenId } from '../base/saved.js'
 
 const EVICTED_SHARE = 1 / 8
-const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
+const REMEMBERED_IDS = 32_768
 
 export class Eviction {
-  #core
   #cache
-  #ids
-  #visits
+  /** @type {Set<string>} short ones, oldest first */
+  #ids = new Set()
 
-  /**
-   * @param {Core} core
-   * @param {Visits} visits
-   * @param {boolean} hasState
-   */
-  constructor(core, visits, hasState) {
-    this.#visits = visits
-    this.#core = core
+  /** @param {Core} core */
+  constructor(core) {
     this.#cache = core.cache
-    // A program that has kept only the `config` of its state expects all events again.
-    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
-    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
   }
 
-  /** @param {string} id a short one */
-  hasDropped(id) {
-    return this.#ids.has(id)
+  /** @param {Decoded} packet */
+  hasDropped(packet) {
+    return this.#ids.has(shortenId(packet))
+  }
+
+  /** @type {(packet: Decoded) => boolean} whether the cache has it, or has had it */
+  has(packet) {
+    return this.#cache.data.has(packet.packetId.toString('hex')) || this.hasDropped(packet)
   }
 
   /** Leaves room for one more packet. */
@@ -59,36 +49,14 @@ export class Eviction {
   keep(packet) {
     this.makeRoom()
     this.#cache.data.set(packet.packetId.toString('hex'), packet)
-    this.noteCached(packet)
-  }
-
-  /** @param {Decoded} packet one that has just entered the cache */
-  noteCached(packet) {
     startAge(packet)
-    if (!findRoomKey(this.#core, packet)) packet.srpUnread = true
-  }
-
-  /** @param {RoomIds} room one that the program has just opened; a walk then fetches its events */
-  dropUnread({ subclusterId }) {
-    for (const packet of this.#cache.data.values()) {
-      const isDue = packet.srpUnread && !Buffer.compare(packet.subclusterId, subclusterId)
-      if (isDue) this.#forget(packet)
-    }
-  }
-
-  /** @param {Decoded} packet one that the peer must take for new if it comes again */
-  #forget({ packetId }) {
-    this.#cache.data.delete(packetId.toString('hex'))
-    this.#core.gate.delete(packetId.toString('hex'))
   }
 
   /** @param {Decoded} packet one that leaves the cache, or never enters it */
   remember(packet) {
-    if (packet.srpUnread) return this.#forget(packet)
     this.#ids.add(shortenId(packet))
     if (this.#ids.size <= REMEMBERED_IDS) return
     this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
-    this.#visits.closePast()
   }
 }
 
@@ -97,7 +65,7 @@ export function evictFirst(eviction) {
   return (insert, id, packet) => {
     eviction.makeRoom()
     const isNew = insert(id, packet)
-    if (isNew) eviction.noteCached(packet)
+    if (isNew) startAge(packet)
     return isNew
   }
 }
@@ -105,7 +73,7 @@ export function evictFirst(eviction) {
 /** @type {(eviction: Eviction) => Wrapper} */
 export function skipEvicted(eviction) {
   return async (onPublish, packet, ...rest) => {
-    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
+    if (!eviction.hasDropped(packet)) await onPublish(packet, ...rest)
   }
 }
 

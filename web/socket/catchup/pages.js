@@ -4,9 +4,10 @@ import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { SYNC } from '../base/base.js'
 import { SHORT_ID_DIGITS } from '../base/saved.js'
-import { TAKES_LISTS, readFeatures, readTrailer } from '../servers/verdict.js'
+import { readTrailer } from '../servers/verdict.js'
 
 export const FIRST_CURSOR = '00'.repeat(8)
+const EARLIEST_S = 1 // as `sinceS`; a server may echo it, and 0 would mean a retention
 export const TOKEN_BYTES = 8
 export const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
 const SERVES_PAGES = 0x80 // among the traits in a pong
@@ -23,11 +24,6 @@ const LISTING =
 /** @type {(pong: Decoded) => boolean} */
 export function servesPages(pong) {
   return Boolean(readTrailer(pong).traits & SERVES_PAGES)
-}
-
-/** @type {(pong: Decoded) => boolean} a server of 0.19.0 knows neither lists nor OMITS_BULK */
-export function canOmitBulk(pong) {
-  return Boolean(readFeatures(pong) & TAKES_LISTS)
 }
 
 /** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
@@ -49,7 +45,8 @@ export function encodeRequest(room, request, omitsIds) {
     (omitsBulk ? OMITS_BULK : 0) |
     (omitsIds ? OMITS_IDS : 0)
   const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
-  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
+  const text =
+    token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(Math.max(sinceS, EARLIEST_S), 4)
   const message = Buffer.from(text + toHex(flags, 1), 'hex')
   return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
 }

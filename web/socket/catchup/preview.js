@@ -1,22 +1,21 @@
 // Lets small events pass the large ones of a long walk.
 //
-// A page follows the order of arrival, so a line would wait for all photos before it. While a walk
-// fetches a large event, it therefore leaves its place once a second, and reads on to the end of
-// the room in pages that omit the bulk of such events. These pages move neither the place nor the
-// times of the visit: the walk lists their packets again when it gets there.
+// A page follows the order of arrival, so a line would wait for all photos before it. Once a walk
+// has met a large event, it therefore leaves its place once a second, and reads on to the end of
+// the room in pages that omit such events, or all but their first packets. These pages move neither
+// the place nor the times of the visit: the walk lists their packets again when it gets there.
 
 import { steadyMs } from '../base/base.js'
-import { GOSSIPED_FRAGMENTS } from '../messages/reassembly.js'
 
 const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
-const PREVIEWED_PACKETS = 2048
+const AHEAD_PACKETS = 100_000 // the ledger must still know them when the walk gets there
 
 export class Preview {
-  /** @type {Set<string>} those ahead of the walk; the cache may forget them before it gets there */
-  #ids = new Set()
-  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} during a large event */
+  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} until the walk's end */
   #place
   #isRunning = false
+  #hasMetBulk = false
+  #fetched = 0
 
   /** @param {Source} source */
   isRunningAt(source) {
@@ -28,31 +27,39 @@ export class Preview {
     return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
   }
 
-  /** @param {string} id a short one */
-  has(id) {
-    return this.#ids.has(id)
+  noteBulk() {
+    this.#hasMetBulk = true
   }
 
-  /** @param {Listing} listing of the preview, whose packets have all come */
-  finishPage({ cursor, hasMore, ids }) {
-    for (const id of ids) this.#ids.add(id)
+  /**
+   * @param {Listing} listing of the preview, whose packets have all come
+   * @param {number} fetched how many of them we have lacked
+   * @param {boolean} isCrowded whether unfinished events take much space
+   */
+  finishPage({ cursor, hasMore }, fetched, isCrowded) {
+    this.#fetched += fetched
     Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
-    this.#isRunning = hasMore && this.#ids.size < PREVIEWED_PACKETS
+    this.#isRunning = hasMore && this.#hasSpace(isCrowded)
   }
 
   /**
    * The walk has finished a page of its own. A preview begins if it is due.
-   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => void}
+   * @type {(source: Source, listing: Listing, isCrowded: boolean) => void}
    */
-  followWalk(source, { cursor, hasMore, ids }, unfinished) {
-    for (const id of ids) this.#ids.delete(id)
-    if (!hasMore) this.#ids.clear()
-    const isAmidBulk = hasMore && unfinished.some(({ parts }) => parts.size > GOSSIPED_FRAGMENTS)
-    if (!isAmidBulk || !source.canOmitBulk) this.#place = undefined
-    else if (source !== this.#place?.source) {
+  followWalk(source, { cursor, hasMore }, isCrowded) {
+    this.#hasMetBulk &&= hasMore
+    if (!this.#hasMetBulk) {
+      this.#place = undefined
+      this.#fetched = 0
+    } else if (source !== this.#place?.source) {
       this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
     }
-    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#ids.size < PREVIEWED_PACKETS
+    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#hasSpace(isCrowded)
     if (this.#isRunning) this.#place.cursor ??= cursor
+  }
+
+  /** @param {boolean} isCrowded */
+  #hasSpace(isCrowded) {
+    return !isCrowded && this.#fetched < AHEAD_PACKETS
   }
 }

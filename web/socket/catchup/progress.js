@@ -4,28 +4,37 @@
 // and a time for a server that does not know the cursor. Between starts we keep only the room's
 // times (visits.js), because beginning at a time costs no more than some listings.
 //
-// A finished page moves the place and the times on, with four exceptions:
+// A finished page moves the place and the times on, with three exceptions:
 //
 // * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
 //   the cursor, and the next walk reads it all again.
-// * A server may say that each start reads everything, because the application has just got a
-//   `cache_retention`. If we have begun later, we begin again.
-// * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
+// * Once a packet has failed to arrive, the next start begins no later than it would have then.
 // * A start without a saved state has lost the fragments of an unfinished event. So the next start
 //   begins no later than it would have when we first saw that event.
+//
+// Each listing also tells how far back the server reaches. If the room has lost a packet that had
+// arrived after our last page, we may lack it, and the program gets the notice. Two things that a
+// listing says have a harmless cause too, so we ask again with another flag before we believe them:
+//
+// * The server begins after our last page, but a first visit would lack nothing. It has restarted
+//   without its cache. If we were in contact until then, we have had its events, or the members
+//   upload them again.
+// * The next start shall list everything, but so would one with a saved state. That is no
+//   `cache_retention`, but a linked server that has never been read.
 
 import { steadyMs } from '../base/base.js'
 import { FIRST_CURSOR, INCOMPLETE_S } from './pages.js'
-import { readTimeS } from './visits.js'
+import { readTimeS, rewindTimes } from '../memory/visits.js'
 
 const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
-const ABSENCE_MS = 180_000 // without a listing
+const PRESENT_S = 180 // between two walks of an idle room
+const HEARTBEAT_S = 35
 const IDLE_EVENT_MS = 60_000 // an event without a new fragment
 const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
 
 export class Progress {
-  #visits
+  #memory
   #times
   /** @type {Partial<Times>} where a new place begins */
   #start
@@ -36,19 +45,30 @@ export class Progress {
   #timesBefore = new WeakMap()
   /** @type {WeakSet<Unfinished>} */
   #judged = new WeakSet()
-  /** @type {WeakMap<Source, number>} how far we had read, if the source still reached that far */
-  #readS = new WeakMap()
-  #hasSkipped = false
-  #listedMs = -Infinity
+  #skippedS = Infinity // the room's `sinceS` when a packet failed to arrive
+  /** @type {'gap' | 'retention' | undefined} what the next request asks about */
+  #question
+  #excusedS = 0 // a reach that a restart explains
+  #hasRead = false // a last page, in this start
+  #hasEvicted = false // the answer, until the next finished page
+  #isLinkUnread = false
 
   /**
-   * @param {Visits} visits
-   * @param {string} key of the room
+   * @param {Memory} memory
+   * @param {RoomIds} room
    */
-  constructor(visits, key) {
-    this.#visits = visits
-    this.#times = visits.open(key)
+  constructor(memory, room) {
+    this.#memory = memory
+    this.#times = memory.visits.open(room)
     this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
+  }
+
+  /** @param {number} [sinceS] the next pass begins there, or where this start has begun */
+  rewind(sinceS = Infinity) {
+    this.#start.sinceS = Math.min(this.#start.sinceS, sinceS)
+    this.#times.sinceS = Math.min(this.#times.sinceS, this.#start.sinceS)
+    if (sinceS < Infinity) rewindTimes(this.#times, sinceS)
+    this.#places.clear()
   }
 
   /** @param {Source} source */
@@ -56,7 +76,7 @@ export class Progress {
     return this.#places.has(source)
   }
 
-  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} for the next request */
+  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} */
   resumeAt(source) {
     const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
     const place = this.#places.get(source) ?? first
@@ -67,33 +87,58 @@ export class Progress {
     return {
       cursor: place.cursor,
       sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
-      hasState: this.#visits.hasState,
-      isFirstVisit: this.#times.completeS === 0
+      hasState: this.#memory.visits.hasState || this.#question === 'retention',
+      isFirstVisit: this.#times.completeS === 0 || this.#question === 'gap'
     }
   }
 
   /**
-   * Returns whether the server has lost packets that we lack.
-   * @type {(listing: Listing, unfinished: Unfinished[]) => boolean}
+   * Returns what a listing means. With `question`, the walk must request the page again.
+   * @param {Listing} listing
+   * @param {Unfinished[]} unfinished
+   * @param {number} silentMs when the last silence of all servers began, as by `Date.now()`
+   * @returns {'gap' | 'retention' | 'question' | undefined}
    */
-  noticeGap({ completeS, reachS, hasMore }, unfinished) {
+  judge(listing, unfinished, silentMs) {
+    const { completeS, sinceS, reachS, hasMore } = listing
     for (const event of unfinished) {
       if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
     }
-    if (completeS === 0) return false
-    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS || this.#wasHeldBack(completeS)
-    this.#listedMs = steadyMs()
+    const question = this.#question
+    this.#question = undefined
+    if (completeS === 0) return question ? 'question' : undefined
+    if (question) return this.#readAnswer(question, listing)
+
+    this.#isLinkUnread &&= sinceS === 0
+    const isNews = !this.#isLinkUnread && !this.#memory.isRetained && !this.#memory.visits.hasState
+    if (sinceS === 0 && isNews) return this.#ask('retention')
     const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
-    return broken.length > 0 || (wasAway && this.#isOutOfReach(this.#times, reachS))
+    if (broken.length > 0) return 'gap'
+    const isExcused = reachS <= this.#excusedS + ROUNDING_S
+    if (isExcused || !this.#isOutOfReach(this.#times, reachS)) return undefined
+    return this.#wasPresentAt(reachS, silentMs) ? this.#ask('gap') : 'gap'
   }
 
-  /**
-   * While a server's link is cut, our time stands still, and the other side's events pass us by.
-   * @type {(completeS: number) => boolean}
-   */
-  #wasHeldBack(completeS) {
-    const { completeS: lastS, skewS = this.#skewS } = this.#times
-    return lastS !== 0 && completeS - this.#skewS - (lastS - skewS) > ABSENCE_MS / 1000
+  /** @type {(question: 'gap' | 'retention') => 'question'} */
+  #ask(question) {
+    this.#question = question
+    return 'question'
+  }
+
+  /** @type {(question: string, listing: Listing) => 'retention' | 'question'} */
+  #readAnswer(question, { sinceS, reachS }) {
+    if (question === 'retention') this.#isLinkUnread = sinceS === 0
+    else if (reachS === INCOMPLETE_S) this.#hasEvicted = true
+    else this.#excusedS = reachS
+    return question === 'retention' && sinceS !== 0 ? 'retention' : 'question'
+  }
+
+  /** @type {(atS: number, silentMs: number) => boolean} */
+  #wasPresentAt(atS, silentMs) {
+    const readS = readTimeS(this.#times, 'completeS', this.#skewS)
+    const silentS = silentMs / 1000 + this.#skewS
+    const wasCutOff = silentS > readS - HEARTBEAT_S && silentS < atS - HEARTBEAT_S
+    return this.#hasRead && !this.#hasEvicted && !wasCutOff && atS - readS <= PRESENT_S
   }
 
   /**
@@ -114,19 +159,8 @@ export class Progress {
     return readTimeS(times, 'completeS', this.#skewS) < reachS
   }
 
-  /**
-   * A server of 0.19.0 numbers its packets from zero at each start. After a lost cache, our cursor
-   * may match an uploaded one by chance, and would hide those before it. Such a server no longer
-   * reaches our last page.
-   * @type {(source: Source, listing: Listing) => void}
-   */
-  #dropStaleCursor(source, { completeS, reachS }) {
-    if (this.#readS.get(source) < reachS) this.#places.get(source).cursor = FIRST_CURSOR
-    this.#readS.set(source, completeS >= reachS ? completeS : Infinity)
-  }
-
   noteSkipped() {
-    this.#hasSkipped = true
+    this.#skippedS = Math.min(this.#skippedS, readTimeS(this.#times, 'sinceS', this.#skewS))
   }
 
   /**
@@ -135,26 +169,29 @@ export class Progress {
    */
   finishPage(source, listing, unfinished) {
     const place = this.#places.get(source)
-    const { cursor, hasMore, completeS, sinceS } = listing
+    if (!place) return false // the pass has been rewound meanwhile
+    const { cursor, hasMore, completeS, sinceS, reachS } = listing
     Object.assign(place, { cursor, movedMs: steadyMs() })
-    this.#dropStaleCursor(source, listing)
     place.isProvisional ||= completeS === 0
     if (place.isProvisional) {
       if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
       return false
     }
-    if (sinceS === 0 && place.sinceS !== 0) {
-      this.#start = { sinceS }
-      Object.assign(place, { cursor: FIRST_CURSOR, sinceS })
-      return false
-    }
-    if (this.#hasSkipped) return !hasMore
+    this.#hasRead ||= !hasMore
+    this.#hasEvicted = false
     if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
     const heldS = unfinished
       .filter(each => !isTail(each))
       .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
-    const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
-    this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
+    const nextS = heldS.reduce(
+      (one, other) => Math.min(one, other),
+      Math.min(sinceS, this.#skippedS)
+    )
+    // The program has been told of the losses so far.
+    const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
+    const next = { ...listing, completeS: toldS, sinceS: nextS }
+    this.#memory.visits.advance(this.#times, next, this.#skewS)
+    this.#memory.planCommit()
     return !hasMore
   }
 }

@@ -13,6 +13,8 @@ import { liftRateLimit } from '../messages/reassembly.js'
 import { makeSendError, trackSending } from '../messages/sent.js'
 import { Ways } from './ways.js'
 
+/** In a received message that has come through a channel, as by `steadyMs()`. */
+export const TTL_END = Symbol('end')
 const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
 const LONGEST_TTL_MS = 86_400_000
 const FILL_MESSAGE = Symbol('fill') // among the options of an emit
@@ -58,8 +60,8 @@ export class DirectMessages {
       },
       paths: this.#ways.bindTo(peerId),
       send: (packet, to) => this.#send(peerId, packet, to),
-      deliver: (packets, from) => {
-        delivery = delivery.then(() => this.#deliver(peerId, packets, from))
+      deliver: (packets, from, ttlEndMs) => {
+        delivery = delivery.then(() => this.#deliver(peerId, packets, from, ttlEndMs))
       },
       isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
@@ -159,13 +161,14 @@ export class DirectMessages {
     sending.finally(() => this.#sends.delete(sending))
   }
 
-  /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */
-  async #deliver(peerId, packets, { address, port }) {
+  /** @type {(id: string, packets: Decoded[], from: Endpoint, endMs: number) => Promise<void>} */
+  async #deliver(peerId, packets, { address, port }, endMs) {
     const core = this.#core
     const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
     if (!partner) return
     try {
-      await core.onStream(joinParts(packets), partner, port, address)
+      const packet = Object.assign(joinParts(packets), { [TTL_END]: endMs })
+      await core.onStream(packet, partner, port, address)
     } catch (error) {
       warnOnce('a direct message could not be delivered.', error)
     }

@@ -17,7 +17,7 @@ const UNFINISHED_PARTS = 10_000 // more than the largest message has
  * @typedef {object} ReceiverHooks
  * @property {Timers} timers
  * @property {(receipt: Stamp, heldBits: Uint8Array, to: Endpoint) => void} sendReceipt
- * @property {(packets: Decoded[], from: Endpoint) => void} deliver
+ * @property {(packets: Decoded[], from: Endpoint, ttlEndMs: number) => void} deliver
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  */
 
@@ -68,7 +68,7 @@ export class Receiver {
   #release() {
     const { packet, stamp } = this.#held.get(this.#awaitedSeq)
     this.#held.delete(this.#awaitedSeq)
-    if (isPastItsTtl(stamp)) return // the sender withdraws it, or corrects its time
+    if (findTtlEndMs(stamp) < steadyMs()) return // the sender withdraws it, or corrects its time
     const beginsMessage = packet.index <= 0
     if (beginsMessage && !this.#hooks.isOfOpenRoom(packet)) {
       this.#refusedSeq = stamp.seq
@@ -79,7 +79,7 @@ export class Receiver {
     this.#unfinished.push(packet)
     if (stamp.kind === KIND.part) return
     const packets = this.#unfinished.splice(0)
-    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from)
+    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from, findTtlEndMs(stamp))
   }
 
   #confirm() {
@@ -93,7 +93,8 @@ export class Receiver {
   }
 }
 
-/** @type {(stamp: Stamp) => boolean} its time has only the low 32 bits of our clock */
-function isPastItsTtl({ kind, timeMs }) {
-  return kind === KIND.lastPartWithTtl && ((timeMs - steadyMs()) | 0) < 0
+/** @type {(stamp: Stamp) => number} its time has only the low 32 bits of our clock */
+function findTtlEndMs({ kind, timeMs }) {
+  const nowMs = steadyMs()
+  return kind === KIND.lastPartWithTtl ? nowMs + ((timeMs - nowMs) | 0) : Infinity
 }

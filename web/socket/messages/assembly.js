@@ -5,18 +5,21 @@
 //
 // * A message leaves when it is whole, so each one here lacks a packet.
 // * At most UNFINISHED_PACKETS wait. Beyond that, the message that has been idle longest is lost.
+// * Anybody who knows the room's ID can send a packet. So one with a higher `srpTrust` takes the
+//   place of another, and only the ID of one with some trust counts as known.
 // * A message that stays idle for the whole lifetime expires.
 
-import { shortenId } from '../base/saved.js'
+import { shortenId, shortenRoom } from '../base/saved.js'
 
 const UNFINISHED_PACKETS = 50_000 // six messages of the largest size
 const PAYLOAD_BYTES = 1024 // of a fragment
 
 export class Assembly {
-  /** @type {Map<string, Unfinished>} by the ID of the head, the longest idle first */
+  /** @type {Map<string, Unfinished>} by room and head, the longest idle first */
   #messages = new Map()
-  /** @type {Set<string>} the short IDs of all packets */
+  /** @type {Set<string>} the short IDs of the packets with some trust */
   #ids = new Set()
+  #packets = 0
   #lifetimeMs
   #onLoss
 
@@ -34,9 +37,14 @@ export class Assembly {
     return this.#ids.has(id)
   }
 
-  /** @type {(packet: Decoded) => number | undefined} the fragments of its message, by its head */
-  countFragments(packet) {
-    return this.#messages.get(nameHead(packet))?.parts.get(0)?.message.indexes
+  /** Whether half of the space is taken. */
+  get isCrowded() {
+    return this.#packets > UNFINISHED_PACKETS / 2
+  }
+
+  /** @type {(packet: Decoded, index: number) => Decoded | undefined} one of the same message */
+  findPart(packet, index) {
+    return this.#messages.get(nameMessage(packet))?.parts.get(index)
   }
 
   /** @returns {Unfinished[]} */
@@ -49,8 +57,8 @@ export class Assembly {
    * @param {Decoded} packet a head or a fragment
    */
   fits(packet) {
-    const isRepeated = this.#messages.get(nameHead(packet))?.parts.has(packet.index)
-    if (isRepeated || this.has(shortenId(packet))) return false
+    const rival = this.findPart(packet, packet.index)
+    if (rival && (rival.srpTrust ?? 0) >= (packet.srpTrust ?? 0)) return false
     return packet.index === 0 ? isValidHead(packet.message) : packet.index < UNFINISHED_PACKETS
   }
 
@@ -59,21 +67,23 @@ export class Assembly {
    * @returns {Decoded[] | undefined} the head and the fragments in order, if they are now all there
    */
   add(packet) {
-    const headId = nameHead(packet)
-    const message = this.#messages.get(headId) ?? makeUnfinished(headId, packet)
+    const name = nameMessage(packet)
+    const message = this.#messages.get(name) ?? makeUnfinished(name, packet)
+    if (message.parts.has(packet.index)) this.#uncount(message.parts.get(packet.index))
     message.parts.set(packet.index, packet)
     message.grownMs = packet.timestamp
     while (message.parts.has(message.run)) message.run += 1
-    this.#ids.add(shortenId(packet))
-    this.#messages.delete(headId)
-    this.#messages.set(headId, message)
+    this.#packets += 1
+    if (packet.srpTrust) this.#ids.add(shortenId(packet))
+    this.#messages.delete(name)
+    this.#messages.set(name, message)
 
     const length = message.parts.get(0)?.message.indexes + 1
     if (message.run >= length) {
       this.#remove(message)
       return Array.from({ length }, (_, index) => message.parts.get(index))
     }
-    if (this.#ids.size > UNFINISHED_PACKETS) this.#loseIdlest()
+    if (this.#packets > UNFINISHED_PACKETS) this.#loseIdlest()
     return undefined
   }
 
@@ -92,9 +102,15 @@ export class Assembly {
   }
 
   /** @param {Unfinished} message */
-  #remove({ headId, parts }) {
-    this.#messages.delete(headId)
-    for (const packet of parts.values()) this.#ids.delete(shortenId(packet))
+  #remove({ name, parts }) {
+    this.#messages.delete(name)
+    for (const packet of parts.values()) this.#uncount(packet)
+  }
+
+  /** @param {Decoded} packet */
+  #uncount(packet) {
+    this.#packets -= 1
+    if (packet.srpTrust) this.#ids.delete(shortenId(packet))
   }
 }
 
@@ -103,9 +119,14 @@ export function nameHead({ index, packetId, previousId }) {
   return (index === 0 ? packetId : previousId).toString('hex')
 }
 
-/** @type {(headId: string, packet: Decoded) => Unfinished} */
-function makeUnfinished(headId, { subclusterId }) {
-  return { headId, subclusterId, parts: new Map(), run: 0 }
+/** @type {(packet: Decoded) => string} */
+export function nameMessage(packet) {
+  return `${shortenRoom(packet)} ${nameHead(packet)}`
+}
+
+/** @type {(name: string, packet: Decoded) => Unfinished} */
+function makeUnfinished(name, { subclusterId }) {
+  return { name, subclusterId, parts: new Map(), run: 0 }
 }
 
 /** @type {(content: any) => boolean} anybody who knows the room's ID can send a head */

@@ -47,21 +47,3 @@ export function unescapeJson(value) {
     return value // anybody can send such a field
   }
 }
-
-/**
- * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @type {(core: Core) => Wrapper}
- */
-export function composeOwnEvents(core) {
-  let parts
-  return async (onPacket, packet, ...rest) => {
-    if (packet.index < 0) return onPacket(packet, ...rest)
-    // compose() changes the head's `meta`, which mcast() is still encoding.
-    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
-    if (packet.index === 0) parts = new Map()
-    parts.set(packet.packetId.toString('hex'), { ...packet, message })
-    const [head] = parts.values()
-    if (packet.index < head.message.indexes) return
-    onPacket(await core.cache.compose(packet, parts), ...rest)
-  }
-}

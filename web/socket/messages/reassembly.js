@@ -5,47 +5,54 @@
 // direct message when another one begins. So both kinds wait in an Assembly instead.
 //
 // The saved state lists the fragments of unfinished events in `data`, after the cached packets.
+//
+// A stranger can forge a part of an event. A walk therefore skips only a part that it has fetched
+// itself, or whose ID is the hash that follows from its head. If a whole event does not open, a
+// walk fetches it once more, and if the server's copy does not open either, the program gets a
+// notice.
 
 import { Buffer } from 'socket:buffer'
-import { Assembly, composeMessage, nameHead } from './assembly.js'
-import { endpointOf, findAt, reportError } from '../base/base.js'
-import { SHORT_ID_DIGITS, shortenId } from '../base/saved.js'
+import { sha256 } from 'socket:network'
+import { Assembly, composeMessage, nameHead, nameMessage } from './assembly.js'
+import { endpointOf, findAt, setNewest } from '../base/base.js'
+import { SHORT_ID_DIGITS } from '../base/saved.js'
 
 // Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
 // An event that has no more enters the cache when it is whole.
 export const GOSSIPED_FRAGMENTS = 64
 const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
 const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
+const FAILED_EVENTS = 1024
+// The values of `srpTrust`. No hash covers the name and the signature, which come from the head.
+const HASHED = 1
+const FETCHED = 2
 
 export class LargeEvents {
   #core
   #eviction
+  #notices
   #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
-  /** @type {Set<Promise<void>>} */
-  #deliveries = new Set()
+  /** @type {Map<string, number>} the trust that the parts of a failed event need, by its name */
+  #failed = new Map()
 
   /**
    * @param {Core} core
-   * @param {Eviction} eviction
+   * @param {{eviction: Eviction, notices: Notices, ledger: Ledger}} parts
    */
-  constructor(core, eviction) {
+  constructor(core, { eviction, notices, ledger }) {
     this.#core = core
     this.#eviction = eviction
-    this.#restore()
+    this.#notices = notices
+    this.#restore(ledger)
   }
 
-  /** Takes the unfinished events out of the cache of a saved state. */
-  #restore() {
+  /** @param {Ledger} ledger takes the unfinished events out of the cache of a saved state */
+  #restore(ledger) {
     const { data } = this.#core.cache
-    const isFragment = each => each.index >= 0 && !each.srpUnread
-    const fragments = [...data.values()].filter(each => isFragment(each) && !this.#isPast(each))
+    const isPast = packet => ledger.knows(nameHead(packet).slice(0, SHORT_ID_DIGITS))
+    const fragments = [...data.values()].filter(each => each.index >= 0 && !isPast(each))
     for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
     for (const [id] of this.#listEntries()) data.delete(id)
-  }
-
-  /** @param {Decoded} packet whose event may have been delivered or given up */
-  #isPast(packet) {
-    return this.#eviction.hasDropped(nameHead(packet).slice(0, SHORT_ID_DIGITS))
   }
 
   /** @returns {[string, Decoded][]} as in the cache */
@@ -65,69 +72,71 @@ export class LargeEvents {
     return this.#assembly.has(id)
   }
 
+  get isCrowded() {
+    return this.#assembly.isCrowded
+  }
+
   /** @type {(room: RoomIds) => Unfinished[]} */
   listUnfinished({ subclusterId }) {
     return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
   }
 
-  /** @returns {Promise<unknown>} resolves when the peer has got the events that are whole by now */
-  awaitDeliveries() {
-    return Promise.allSettled(this.#deliveries)
-  }
+  /** @type {(arrived: Arrived) => Promise<Decoded[] | undefined>} its event, once it is whole */
+  async add({ packet, from, isFetched }) {
+    const rival = this.#assembly.findPart(packet, packet.index)
+    if (isFetched) packet.srpTrust = FETCHED
+    else if (!rival?.srpTrust)
+      await prove(packet, this.#assembly.findPart(packet, packet.index - 1))
+    const isBarred = (packet.srpTrust ?? 0) < this.#failed.get(nameMessage(packet))
+    if (isBarred || !this.#assembly.fits(packet)) return undefined
 
-  /** @type {Wrapper} */
-  takeFragments = async (onPublish, packet, port, address, data) => {
-    const core = this.#core
-    if (!isReadableFragment(core, packet)) return onPublish(packet, port, address, data)
-    const isCached = core.cache.data.has(packet.packetId.toString('hex'))
-    if (isCached || this.has(shortenId(packet))) return
-    // Without its ID, each walk would ask for the packet again.
-    if (this.#isPast(packet) || !this.#assembly.fits(packet)) return this.#eviction.remember(packet)
-
-    liftRateLimit(core, { address, port })
     const packets = this.#assembly.add(packet)
+    if (!rival && !this.#eviction.has(packet)) this.#passOn(packet, from)
     if (packets) this.#retire(packets)
-    this.#passOn(packet, { address, port })
-    if (!packets) return
-    const delivery = this.#deliver(packets, { address, port })
-    this.#deliveries.add(delivery)
-    await delivery.finally(() => this.#deliveries.delete(delivery))
+    return packets
   }
 
   /**
-   * A server gives a large event to each member itself, so further copies would only fill the lines.
+   * A server gives a large event to each member itself, so further copies only fill the lines.
    * @type {(packet: Decoded, from: Endpoint) => void}
    */
   #passOn(packet, from) {
     const core = this.#core
     /** @type {Partner} */
     const sender = findAt(core.peers, from)
-    const fragments = Math.max(this.#assembly.countFragments(packet) ?? 0, packet.index)
+    const head = this.#assembly.findPart(packet, 0)
+    const fragments = Math.max(head?.message.indexes ?? 0, packet.index)
     const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
     if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
   }
 
   /** @param {Decoded[]} packets of a whole event */
   #retire(packets) {
-    if (packets.at(-1).index <= GOSSIPED_FRAGMENTS) {
-      for (const packet of packets) this.#eviction.keep(packet)
-    } else {
-      // The head's ID stands for the whole event, so it must be forgotten last.
-      for (const packet of [...packets].reverse()) this.#eviction.remember(packet)
+    const isGossiped = packets.at(-1).index <= GOSSIPED_FRAGMENTS
+    for (const packet of packets) {
+      if (isGossiped) this.#eviction.keep(packet)
+      else this.#eviction.remember(packet)
     }
   }
 
-  /** @type {(packets: Decoded[], from: Endpoint) => Promise<void>} */
-  async #deliver(packets, { port, address }) {
-    this.#core.onPacket(await composeMessage(this.#core, packets), port, address)
+  /**
+   * Returns whether a walk should fetch the event again.
+   * @param {Decoded[]} packets of a whole event that does not open
+   */
+  noteSpoilt(packets) {
+    const [head] = packets
+    const name = nameMessage(head)
+    const isFinal = packets.every(each => each.srpTrust === FETCHED)
+    setNewest(this.#failed, name, isFinal ? Infinity : FETCHED, FAILED_EVENTS)
+    if (isFinal) this.#notices.report(head, 'a large event is damaged or forged, so it is lost.')
+    return !isFinal
   }
 
   /** @param {Unfinished} event */
-  #giveUp({ headId, parts }) {
-    for (const packet of parts.values()) this.#eviction.remember(packet)
-    this.#eviction.remember({ packetId: Buffer.from(headId, 'hex') })
+  #giveUp(event) {
+    setNewest(this.#failed, event.name, Infinity, FAILED_EVENTS)
     const text = 'too many large events are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
+    this.#notices.report(event, text)
   }
 
   /** Runs once a tick. */
@@ -136,13 +145,39 @@ export class LargeEvents {
   }
 }
 
+/** @type {(fragment: Decoded, before: Decoded | undefined) => Promise<void>} sets its trust */
+async function prove(fragment, before) {
+  const earlierId = fragment.index === 1 ? fragment.previousId : before?.srpTrust && before.packetId
+  if (!earlierId || !(fragment.message instanceof Uint8Array)) return
+  const hash = bytes => sha256(bytes, { bytes: true })
+  const halves = await Promise.all([hash(earlierId), hash(fragment.message)])
+  if (fragment.packetId.equals(await hash(Buffer.concat(halves)))) fragment.srpTrust = HASHED
+}
+
+/**
+ * Returns whether a walk may skip the IDs of these packets from now on.
+ * @type {(packets: Decoded[], isVerified: boolean) => Promise<boolean>} of an event that has opened
+ */
+export async function hasTrueIds(packets, isVerified) {
+  const [head, ...fragments] = packets
+  const isHeadTrue = async () => (await sha256(head.message)) === head.packetId.toString('hex')
+  if (head.srpTrust !== FETCHED && !(isVerified && (await isHeadTrue()))) return false
+  for (const each of fragments) if (!each.srpTrust) await prove(each, packets[each.index - 1])
+  return fragments.every(each => each.srpTrust)
+}
+
 export class LargeMessages {
   #core
-  #assembly = new Assembly(MESSAGE_LIFETIME_MS, () => this.#reportLoss())
+  #notices
+  #assembly = new Assembly(MESSAGE_LIFETIME_MS, message => this.#reportLoss(message))
 
-  /** @param {Core} core */
-  constructor(core) {
+  /**
+   * @param {Core} core
+   * @param {Notices} notices
+   */
+  constructor(core, notices) {
     this.#core = core
+    this.#notices = notices
   }
 
   /** @type {Wrapper} */
@@ -158,9 +193,10 @@ export class LargeMessages {
     if (packets) await onStream(await composeMessage(core, packets), port, address, data)
   }
 
-  #reportLoss() {
+  /** @param {Unfinished} message */
+  #reportLoss(message) {
     const text = 'too many large direct messages are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
+    this.#notices.report(message, text)
   }
 
   /** Runs once a tick. */

@@ -8,9 +8,12 @@ import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { wrap } from '../base/base.js'
 
+// In `usr3` of an event, because a server's copy does not show it (inbox/ttls.js).
+export const HAS_NO_TTL = 1
+export const HAS_TTL = 2
 const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer does not cut it
 const TTL_AT = 19 // in a datagram
-const SHORT_TTL_MAX_MS = 19_799_999
+export const SHORT_TTL_MAX_MS = 19_799_999
 const TTL_MAX_MS = 2 ** 32 - 1
 const UNCOUNTED_MS = 1000 // a server counts whole seconds
 

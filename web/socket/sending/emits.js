@@ -1,9 +1,10 @@
 // Wraps the methods through which the peer makes, receives and sends events, for the outbox.
 
+import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { measureAgeMs } from '../base/ages.js'
 import { PUBLISH, TYPE_AT, findAt } from '../base/base.js'
-import { countDownTtl, readGivenTtl } from './deadlines.js'
+import { HAS_NO_TTL, HAS_TTL, countDownTtl, readGivenTtl } from './deadlines.js'
 import { shortenId } from '../base/saved.js'
 import { checkMessageSize, trackSending } from '../messages/sent.js'
 
@@ -20,13 +21,14 @@ export function admitEvents(core, outbox, uploads) {
     const bytes = fields.message?.length ?? 0
     checkMessageSize(bytes)
     return outbox.admit(estimatePackets(bytes, fields.meta), async admission => {
+      const ttl = readGivenTtl(fields)
       let event
       let made = []
       const keep = async packets => {
         made = packets
+        for (const each of packets) each.usr3 = Buffer.from([ttl ? HAS_TTL : HAS_NO_TTL])
         event = await outbox.add(packets, admission, () => uploads.isCutOff)
       }
-      const ttl = readGivenTtl(fields)
       const result = await publish(sharedKey, { ...fields, ttl, [KEEP_EVENT]: keep })
       if (event.isHeld)
         for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
@@ -64,9 +66,9 @@ export function skipHeldEvents(outbox) {
 
 /**
  * Each copy of an event passes here. It must be of the current user, and before its deadline.
- * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
+ * @type {(core: Core, outbox: Outbox) => Wrapper}
  */
-export function releaseEvents(core, _entries, outbox) {
+export function releaseEvents(core, outbox) {
   return (send, data, ...rest) => {
     const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
     if (!packet) return send(data, ...rest)
@@ -81,13 +83,13 @@ export function releaseEvents(core, _entries, outbox) {
 
 /**
  * An event with one hop comes from its sender, unless a comparison of caches has brought it.
- * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip, eviction: Eviction) => Wrapper}
  */
-export function carryFreshEvents(outbox, core, gossip) {
+export function carryFreshEvents(outbox, core, gossip, eviction) {
   return (onPublish, packet, port, address, data) => {
     const isFromServer = findAt(core.peers, { address, port })?.indexed
     const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
-    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isNew = !eviction.has(packet)
     const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
     if (isFromServer) outbox.stopCarrying(shortenId(packet))
     else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)

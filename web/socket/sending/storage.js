@@ -21,7 +21,7 @@
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { warnOnce } from '../base/base.js'
-import { Database } from './database.js'
+import { Database } from '../base/database.js'
 import { listKeys, readItem, removeItem, useStorage, writeItem } from '../base/items.js'
 import { shortenId } from '../base/saved.js'
 import { OVERDUE_MS, findEventId } from './waiting.js'
@@ -36,6 +36,13 @@ const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a m
 const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
 const UNSTORED =
   'neither localStorage nor IndexedDB takes an event, which is lost if the program closes too soon.'
+
+const USER_KEY = 'srpUser '
+
+/** @type {(core: Core) => string | undefined} the user of the device's last token */
+export function readLastUser({ clusterId }) {
+  return readItem(USER_KEY + Buffer.from(clusterId ?? '').toString('hex'))
+}
 
 export class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
@@ -52,13 +59,13 @@ export class OutboxStorage {
   /** @param {Core} core */
   constructor(core) {
     this.#cluster = Buffer.from(core.clusterId ?? '').toString('hex')
-    this.#database = new Database(core)
+    this.#database = new Database(core, 'srpOutbox', 'events')
     /** @type {string | undefined} */
-    this.lastUser = readItem(this.#userKey)
+    this.lastUser = readLastUser(core)
   }
 
   get #userKey() {
-    return `srpUser ${this.#cluster}`
+    return USER_KEY + this.#cluster
   }
 
   /** @type {(kind: string, id?: string) => string} */

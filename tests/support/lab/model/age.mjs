@@ -1,5 +1,6 @@
 /** Fills the caches with the events of earlier hours, which would take too long to play. */
 
+import { createHash } from 'node:crypto'
 import { Packet, PacketPublish } from '../../../reference/load.mjs'
 import { ask } from './pipe.mjs'
 import { randomId, uniform } from './standins.mjs'
@@ -7,10 +8,14 @@ import { randomId, uniform } from './standins.mjs'
 const HOUR_S = 3600
 const MESSAGE_BYTES = 200 // as in a sealed event of member.mjs
 
+const hash = bytes => createHash('sha256').update(bytes).digest()
+const NAME = hash('aged')
+
 function makePacket(ids) {
-  const packetId = Buffer.from(randomId(), 'hex')
   const message = Buffer.alloc(MESSAGE_BYTES)
-  const fields = { type: PacketPublish.type, packetId, message, hops: 2, usr1: packetId }
+  message.write(randomId(), 'hex')
+  const packetId = hash(message)
+  const fields = { type: PacketPublish.type, packetId, message, hops: 2, usr1: NAME }
   return Packet.from({ ...ids, ...fields })
 }
 

@@ -31,7 +31,8 @@ async function arrive(world, population, settings) {
     if (population.offline_s) host.planOutage(0, 1000 * population.offline_s)
     // An import takes real time, so it cannot wait for the restart that needs it.
     const isRestart = ({ kind, member }) => kind === 'restart' && member === members.length
-    const starts = 1 + population.disruptions.filter(isRestart).length
+    const ownRestarts = Number(settings.habit.includes('device.restart('))
+    const starts = 1 + ownRestarts + population.disruptions.filter(isRestart).length
     const own = { ...settings, token, start, module: module ?? settings.module }
     const modules = []
     const releaseAt = start => (Array.isArray(own.module) ? own.module[start] : own.module)

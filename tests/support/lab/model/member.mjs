@@ -21,6 +21,7 @@ export async function importModule(release) {
 }
 
 const EVENT = 'said'
+const PROMPT_EVENT = 'told' // its handler is never late
 const RESTART_MS = 1500
 const SLEEP_MS = 90_000
 const AsyncFunction = (async () => {}).constructor
@@ -44,6 +45,7 @@ export class Member {
     this.#mistakes = mistakes
     this.#modules = modules
     this.#window = host.windows++
+    host.restart ??= (ms = 1) => this.restart(ms) // for a program that ends itself
     // outcome.py describes the journal.
     this.journal = {
       peer_id: randomId(),
@@ -87,7 +89,16 @@ export class Member {
     const onForgotten = ([other]) => this.journal.forgotten.push([this.clock.ms, other?.peerId])
     peer.on('#disconnection', onForgotten)
     this.#program.peer.onDisconnect = onForgotten // 0.5.4 fires no event
-    for (const name of this.journal.rooms) await this.#join(name, peer, options)
+    this.#rooms.clear()
+    for (const [rank, name] of this.journal.rooms.entries()) {
+      const join = () => this.#join(name, peer, options)
+      await this.#delay(rank > 0 && this.host.delays?.room_s, join)
+    }
+  }
+
+  /** A program may set `device.delays` at its start, for its further rooms and its handlers. */
+  #delay(seconds, action) {
+    return seconds ? void this.#program.timers.setTimeout(action, 1000 * seconds) : action()
   }
 
   #open(options, entries) {
@@ -135,12 +146,14 @@ export class Member {
     this.roomIds.set(name, { clusterId: options.clusterId, subclusterId: room.subclusterId })
     room.on('#join', other => journal.joins.push([clock.ms, name, other.peerId]))
     room.on('#leave', other => journal.leaves.push([clock.ms, name, other.peerId]))
-    await room.on(EVENT, value => {
+    const hear = value => {
       journal.received.push(String(value))
       journal.received_ms.push(clock.ms)
-    })
+    }
+    if (this.host.delays) await room.on(PROMPT_EVENT, hear)
+    await this.#delay(this.host.delays?.handler_s, () => room.on(EVENT, hear))
 
-    const names = { peer, core: this.#program.peer, room, sharedKey, options }
+    const names = { peer, core: this.#program.peer, room, roomName: name, sharedKey, options }
     this.#rooms.set(name, {
       async send(event, value) {
         for (const other of room.peers.values()) await other.emit(event, value)
@@ -169,7 +182,7 @@ export class Member {
 
   /** `way` is 'send', for a direct message to each member of the room, or 'publish'. */
   async say(way, name) {
-    if (this.host.isAsleep || !this.#program.isAlive) return
+    if (this.host.isAsleep || !this.#program.isAlive || !this.#rooms.has(name)) return
     this.#program.enter()
     const { sent, peer_id: peerId } = this.journal
     const text = `${peerId.slice(0, 8)} ${sent.length}`

@@ -67,6 +67,7 @@ export class Host {
   isOffline = false // its line is cut, and the device does not know
   isLinkUp = true // without a link, each send fails
   loss = 0 // the share of datagrams that its line drops, in each direction
+  drops = null // a test of each datagram that its line would deliver, as for a small MTU
   uplink = null // see limitRate()
   downlink = null
   offeredBytes = 0 // unlike `sentBytes`, with those that its line has dropped
@@ -186,7 +187,7 @@ export class Host {
     if (this.stallsUntilMs > this.clock.ms) {
       return this.clock.at(this.stallsUntilMs, () => this.#receive(data, port, source))
     }
-    if (this.#drawLoss()) return false
+    if (this.#drawLoss() || this.drops?.(data)) return false
     const flow = this.#nameFlow(port, source.port, source.address)
     if (this.isAsleep || (this.nat !== 'none' && !this.#isOpen(flow))) return false
     this.#flows.set(flow, this.clock.ms)

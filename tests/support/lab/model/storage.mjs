@@ -9,11 +9,16 @@ function later(action) {
   Promise.resolve().then(action)
 }
 
-/** The calls of IndexedDB that a table of values needs. */
+const measure = value => value.bytes?.length ?? JSON.stringify(value).length
+
+/** The calls of IndexedDB that the module needs. The tables of all databases differ in name. */
 class IndexedDB {
-  quota = Infinity // in bytes of the values' `bytes`
+  quota = Infinity // in bytes
   isStalled = false // no transaction ends
   tables = new Map()
+  /** Returns a promise for the time that a commit takes. A program that ends before it loses it. */
+  awaitDisk
+  #databases = new Set()
   #connections = new Set()
 
   /** As WebKit does when it suspends the application. */
@@ -21,7 +26,12 @@ class IndexedDB {
     this.#connections.clear()
   }
 
-  open() {
+  /** As the user does in the system's settings. */
+  clear() {
+    for (const table of this.tables.values()) table.clear()
+  }
+
+  open(database) {
     const result = {
       createObjectStore: name => this.tables.set(name, new Map()),
       close: () => this.#connections.delete(result),
@@ -33,45 +43,59 @@ class IndexedDB {
     this.#connections.add(result)
     const request = { result }
     later(() => {
-      if (this.tables.size === 0) request.onupgradeneeded()
+      if (!this.#databases.has(database)) request.onupgradeneeded()
+      this.#databases.add(database)
       request.onsuccess()
     })
     return request
   }
 
+  /** A transaction takes effect as a whole, or not at all. */
   #begin(mode) {
     const transaction = {}
+    const steps = []
+    const changes = new Map() // by key; `undefined` deletes it
+    let table
     const ask = (isWrite, action) => {
       if (isWrite && mode !== 'readwrite') throw new DOMException('It only reads.', 'ReadOnlyError')
       const request = {}
-      later(() => {
-        if (this.isStalled) return
-        try {
-          request.result = action()
-        } catch (error) {
-          transaction.error = error
-        }
-        transaction[transaction.error ? 'onabort' : 'oncomplete']?.()
-      })
+      steps.push(() => (request.result = action()))
       return request
     }
     transaction.objectStore = name => {
-      const table = this.tables.get(name)
+      table = this.tables.get(name)
       return {
         getAllKeys: () => ask(false, () => [...table.keys()].sort()),
         get: key => ask(false, () => structuredClone(table.get(key))),
-        delete: key => ask(true, () => void table.delete(key)),
-        put: (value, key) => ask(true, this.#put.bind(this, table, key, structuredClone(value)))
+        delete: key => ask(true, () => void changes.set(key, undefined)),
+        put: (value, key) => {
+          const copy = structuredClone(value)
+          return ask(true, () => changes.set(key, copy) && key)
+        }
       }
     }
+    const end = () => {
+      if (this.isStalled) return
+      for (const step of steps) step()
+      transaction.error = this.#commit(table, changes)
+      transaction[transaction.error ? 'onabort' : 'oncomplete']?.()
+    }
+    if (this.awaitDisk) this.awaitDisk().then(end)
+    else later(end)
     return transaction
   }
 
-  #put(table, key, value) {
-    const bytes = [...table.values(), value].reduce((sum, each) => sum + each.bytes.length, 0)
-    if (bytes > this.quota) throw new DOMException('The quota is exceeded.', 'QuotaExceededError')
-    table.set(key, value)
-    return key
+  #commit(table, changes) {
+    if (this.quota < Infinity && [...changes.values()].some(Boolean)) {
+      const values = [...new Map([...table, ...changes]).values()].filter(Boolean)
+      const bytes = values.reduce((sum, each) => sum + measure(each), 0)
+      if (bytes > this.quota) return new DOMException('The quota is exceeded.', 'QuotaExceededError')
+    }
+    for (const [key, value] of changes) {
+      if (value === undefined) table.delete(key)
+      else table.set(key, value)
+    }
+    return undefined
   }
 }
 
@@ -107,6 +131,12 @@ export class Storage {
     this.#characters -= this.#measure(key)
     this.#keys = undefined
     this.#items.delete(String(key))
+  }
+
+  /** The device forgets the application, with its IndexedDB. */
+  wipe() {
+    this.clear()
+    this.indexedDB?.clear()
   }
 
   clear() {

@@ -1,7 +1,5 @@
-// A table of large values in IndexedDB, which may be missing, forbidden, full or unresponsive.
+// A table in IndexedDB, which may be missing, forbidden, full or unresponsive.
 
-const DATABASE = 'srpOutbox'
-const TABLE = 'events'
 const DATABASE_TIMEOUT_MS = 20_000
 
 /**
@@ -12,10 +10,16 @@ const DATABASE_TIMEOUT_MS = 20_000
  */
 export class Database {
   #core
+  #names
 
-  /** @param {Core} core for its timers */
-  constructor(core) {
+  /**
+   * @param {Core} core for its timers
+   * @param {string} database
+   * @param {string} table its only one
+   */
+  constructor(core, database, table) {
     this.#core = core
+    this.#names = { database, table }
   }
 
   /** @returns {Promise<string[] | undefined>} */
@@ -38,9 +42,22 @@ export class Database {
     return this.#run('readwrite', table => table.delete(key))
   }
 
+  /** @type {(keys: string[]) => Promise<any[] | undefined>} */
+  readAll(keys) {
+    return this.#run('readonly', table => keys.map(key => table.get(key)))
+  }
+
+  /** @type {(writes: {key: string, value: unknown}[], removals: string[]) => Promise<unknown>} */
+  change(writes, removals) {
+    return this.#run('readwrite', table => [
+      ...removals.map(key => table.delete(key)),
+      ...writes.map(({ key, value }) => table.put(value, key))
+    ])
+  }
+
   /**
    * @param {IDBTransactionMode} mode
-   * @param {(table: IDBObjectStore) => IDBRequest} ask
+   * @param {(table: IDBObjectStore) => IDBRequest | IDBRequest[]} ask
    * @returns {Promise<any>}
    */
   async #run(mode, ask) {
@@ -49,7 +66,7 @@ export class Database {
       (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
     )
     try {
-      return await Promise.race([transact(mode, ask), timeout])
+      return await Promise.race([transact(this.#names, mode, ask), timeout])
     } catch {
       return undefined
     } finally {
@@ -59,27 +76,28 @@ export class Database {
 }
 
 /**
+ * @param {{database: string, table: string}} names
  * @param {IDBTransactionMode} mode
- * @param {(table: IDBObjectStore) => IDBRequest} ask
+ * @param {(table: IDBObjectStore) => IDBRequest | IDBRequest[]} ask
  * @returns {Promise<any>}
  */
-async function transact(mode, ask) {
-  const connection = await openDatabase()
+async function transact({ database, table }, mode, ask) {
+  const connection = await openDatabase(database, table)
   try {
-    const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
-    const request = ask(transaction.objectStore(TABLE))
+    const transaction = connection.transaction(table, mode, { durability: 'strict' })
+    const asked = ask(transaction.objectStore(table))
     await awaitCommit(transaction)
-    return request.result ?? null
+    return Array.isArray(asked) ? asked.map(each => each.result) : (asked.result ?? null)
   } finally {
     connection.close()
   }
 }
 
-/** @returns {Promise<IDBDatabase>} */
-function openDatabase() {
+/** @type {(database: string, table: string) => Promise<IDBDatabase>} */
+function openDatabase(database, table) {
   return new Promise((resolve, reject) => {
-    const request = globalThis.indexedDB.open(DATABASE)
-    request.onupgradeneeded = () => request.result.createObjectStore(TABLE)
+    const request = globalThis.indexedDB.open(database)
+    request.onupgradeneeded = () => request.result.createObjectStore(table)
     request.onsuccess = () => resolve(request.result)
     request.onerror = () => reject(request.error)
   })

@@ -8,11 +8,13 @@
 //   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
 //   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
 //
-// The value is {rooms, lastS, owner, signer}: the times of visits.js, the newest of them, the
-// second of these keys, and the public signing key.
+// The value is {rooms, lastS, owner, signer, isInherited}: the times of visits.js, the newest of
+// them, the second of these keys, the public signing key, and whether the times continue those of a
+// start with another ID or key.
 //
 // Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
-// ID or key comes back, the program stores it, and the copy must not serve another user.
+// ID or key comes back, the program stores it. The copy must then serve no other user, and
+// inherited times were those of another user, so the reader begins with a first visit.
 
 import { Buffer } from 'socket:buffer'
 import { Encryption } from 'socket:network'
@@ -22,7 +24,7 @@ import { listKeys, readItem, removeItem, writeItem } from '../base/items.js'
 export const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READER_KEY = 'srpVisits '
 const COPY_KEY = `${READER_KEY}window `
-const READERS_MAX = 32
+export const READERS_MAX = 32
 const DRAWN_IDS_MAX = 1024
 
 /** @type {Map<string, boolean>} peer IDs and public signing keys */
@@ -47,21 +49,38 @@ function nameSigner(publicKey) {
   return Buffer.from(publicKey).toString('hex')
 }
 
+/** @type {(peerId: string) => number | undefined} its index, if the peer ID tells nothing */
+function findWindow(peerId) {
+  const index = globalThis.__args?.index
+  return drawnIds.has(peerId) && index >= 0 ? index : undefined
+}
+
+/** @type {(core: Core, signingKey: Uint8Array, user: string) => Writer} for shelf.js */
+export function nameWriter({ clusterId, peerId }, signingKey, user) {
+  const cluster = Buffer.from(clusterId ?? '').toString('hex')
+  const signer = nameSigner(signingKey)
+  const isSignerDrawn = drawnIds.has(signer)
+  return { cluster, user, window: findWindow(peerId), peerId, signer, isSignerDrawn }
+}
+
 /**
  * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
- * place of the last one in the start that drew the signing keys.
- * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
+ * place of the last one in the start that drew the signing keys, and that start has also written
+ * `laterKey`, in case another user draws keys before these come back.
+ * @type {(peerId: string, signingKey: Uint8Array, user: string) => Reader}
  */
-export function nameReader(peerId, signingKey, user = '') {
-  const index = globalThis.__args?.index
+export function nameReader(peerId, signingKey, user) {
+  const index = findWindow(peerId)
   const signer = nameSigner(signingKey)
   const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
   const owner = makeKey(peerId)
-  const needsCopy = drawnIds.has(peerId) && index >= 0
+  const needsCopy = index !== undefined
   const lasting = needsCopy ? `window ${index}` : peerId
   const keys = needsCopy ? [owner] : []
-  if (drawnIds.has(signer)) return { signer, owner, keys: [...keys, makeKey(lasting)] }
   const ofSigner = makeKey(`${lasting} ${signer}`)
+  if (drawnIds.has(signer)) {
+    return { signer, owner, keys: [...keys, makeKey(lasting)], laterKey: ofSigner }
+  }
   return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
 }
 
@@ -79,7 +98,11 @@ export function loadReader(reader) {
     const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
     if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
   }
-  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+  const found = keys.map(key => readers.find(each => each.key === key)).find(Boolean)
+  const isOfOther =
+    found?.owner !== reader.owner || (found.signer ?? reader.signer) !== reader.signer
+  reader.isInherited = Boolean(found?.rooms) && isOfOther
+  return found?.rooms
 }
 
 /**
@@ -88,24 +111,26 @@ export function loadReader(reader) {
  */
 function claimFirstVisits({ keys, signer, firstKey }) {
   const text = firstKey && readItem(firstKey)
-  if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
+  const first = text && parseReader(firstKey)
+  if (!first || (first.signer ?? signer) !== signer) return
   removeItem(firstKey)
-  if (!readItem(keys.at(-1))) writeItem(keys.at(-1), text)
+  if (!first.isInherited && !readItem(keys.at(-1))) writeItem(keys.at(-1), text)
 }
 
 /** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
 function parseReader(key) {
   try {
-    const { lastS, owner, signer, rooms } = JSON.parse(readItem(key))
-    return { key, lastS: Number(lastS) || 0, owner, signer, rooms }
+    const { lastS, owner, signer, isInherited, rooms } = JSON.parse(readItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, signer, isInherited, rooms }
   } catch {
     return { key, lastS: 0 } // a damaged value makes a first visit
   }
 }
 
 /** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-export function storeReader({ keys, owner, signer }, visits) {
-  const text = JSON.stringify({ ...visits, owner, signer })
+export function storeReader({ keys, laterKey, owner, signer, isInherited }, visits) {
+  const text = JSON.stringify({ ...visits, owner, signer, isInherited })
+  const written = isInherited ? keys.slice(-1) : [...keys, laterKey].filter(Boolean)
   // If the storage is full, the next start gets more events again.
-  for (const key of keys) writeItem(key, text)
+  for (const key of written) writeItem(key, text)
 }
