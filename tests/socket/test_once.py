@@ -88,7 +88,8 @@ def test_more_events_than_the_memory_holds_come_in_order_when_the_handler_does(m
       const value = open.apply(core.encryption, values)
       return Buffer.concat([value, Buffer.alloc(4e6)])
     }
-    if (start) after(4, () => room.on('line', value => note([start, value.toString('utf8', 0, 1)])))"""
+    const noteDigit = value => note([start, value.toString('utf8', 0, 1)])
+    if (start) after(4, () => room.on('line', noteDigit))"""
 
     assert list_heard(play_visits(model, EMIT_TEN, bob)) == {1: TEN}
 
@@ -213,7 +214,7 @@ def test_a_line_that_a_server_has_kept_is_not_taken_for_a_command(model):
 
 
 def test_the_last_release_reads_our_events(model):
-    bob = "for (const name of ['line', 'open']) room.on(name, (_, { verified }) => note([0, verified]))"
+    bob = "for (const name of ['line', 'open']) room.on(name, (_, it) => note([0, it.verified]))"
 
     run = play_visits(model, EMIT_TEN + COMMAND, bob, reader={"module": RELEASE})
 
@@ -380,12 +381,16 @@ def test_a_listing_with_a_time_of_zero_is_not_taken_for_a_retention(model, times
 
 def test_each_room_with_a_loss_gets_one_notice_that_has_the_room(model):
     open_rooms = """
-    const open = async name => peer.subcluster({ sharedKey: await Encryption.createSharedKey(name) })
+    const makeKey = name => Encryption.createSharedKey(name)
+    const open = async name => peer.subcluster({ sharedKey: await makeKey(name) })
     const names = ['one', 'two', 'late']"""
     ann = f"""{open_rooms}
     const rooms = await Promise.all(names.map(open))
     at(6, async () => {{
-      for (let n = 0; n < 180; n++) await rooms[n % 3].emit('line', `${{n}}`).then(() => sleep(0.05))
+      for (let n = 0; n < 180; n++) {{
+        await rooms[n % 3].emit('line', `${{n}}`)
+        await sleep(0.05)
+      }}
     }})"""
     bob = f"""{open_rooms}
     for (const name of names) after(name === 'late' ? 4 : 0, async () => {{

@@ -173,8 +173,9 @@ def test_a_reader_who_looks_while_the_sender_has_closed_amid_a_photo_gets_it_lat
 
 
 @pytest.mark.one_version
-@pytest.mark.parametrize("ann", [PHONE, SAMPLE], ids=["kept ID", "new ID"])
-def test_a_restarted_sender_gets_its_own_photo_without_downloading_it(model, ann):
+@pytest.mark.parametrize("login", ["", DRAW_ID], ids=["kept ID", "new ID"])
+def test_a_restarted_sender_gets_its_own_photo_without_downloading_it(model, login):
+    ann = replace(PHONE, start=login + "return connect(options, entries, { replay: true })")
     habit = """
     if (isSender && !isFirstStart) {
       await room.on('photo', value => note(makePhoto(1_000_000).equals(value)))
@@ -259,6 +260,7 @@ def test_too_many_unfinished_events_give_a_notice_and_cost_no_later_photo(model)
       for (let head = 0; head < 7; head++) {{
         await receive(head, 0, {{ indexes: 7800, size: 7_900_000, meta: {{}} }})
         for (let index = 1; index < 7800; index++) await receive(head, index, template.message)
+        await sleep(0.01)
       }}
     }}, 3000)
     at(8, () => emitPhoto(100_000))"""

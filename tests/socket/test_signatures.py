@@ -64,7 +64,7 @@ for (const vector of VECTORS) {
 }
 process.exit()
 """
-# It hands its handlers changed copies of its own event, as if they had come from a member.
+# It hands its peer changed copies of its own event, as if they had come from a member.
 FORGE = """
 const seal = text => Buffer.from(core.encryption.seal(Buffer.from(text), room.derivedKeys))
 const other = await peer.subcluster({ sharedKey: await Encryption.createSharedKey('other') })
@@ -81,13 +81,12 @@ const changes = {
   }
 }
 let report
-for (const each of [room, other]) {
-  for (const name of ['lock', 'unlock']) await each.on(name, (_, packet) => report?.(packet))
-}
-await new Promise(resolve => setTimeout(resolve))
+peer.on('#packet', packet => report?.(packet))
+await new Promise(resolve => setTimeout(resolve, 500))
 for (const [name, change] of Object.entries(changes)) {
   const delivery = new Promise(resolve => (report = resolve))
-  core.onPacket(Object.assign(Packet.from(genuine).copy(), change), 9, '127.0.0.1')
+  const fields = { ...change, hops: 16, packetId: Buffer.from(name.padEnd(32)) }
+  core._onPublish(Object.assign(Packet.from(genuine).copy(), fields), 9, '127.0.0.1')
   if ((await delivery).verified) console.log(name)
 }
 process.exit()

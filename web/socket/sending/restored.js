@@ -1,7 +1,7 @@
 // Keeps the datagrams of restored bulky events, so that their sender need not download them.
 //
-// A start without a saved state hands the program its own earlier events too. A walk takes each
-// packet from here when a server lists it (catchup.js), which is often after its confirmation.
+// A replay, or another window, hands the program such an event of its own too. A walk takes each
+// packet from here when a server lists it (walk.js), which is often after its confirmation.
 // These are the outbox's own datagrams, so they cost memory only from the confirmation on.
 
 import { steadyMs } from '../base/base.js'
