@@ -432,7 +432,7 @@ USES_DEBIAN  := $(if $(ARGS)$(SRPNODE_LONG),,$(IS_PRIVILEGED))
 REST_TESTS   := tests $(if $(USES_DEBIAN),$(DEBIAN_TESTS:%=--ignore=%))
 TEST_DEBIAN   = PATH="$(CURDIR)/$(DEBIAN_VENV)/bin:$$PATH" $(PYTEST) --numprocesses=auto $(or $(ARGS),$(DEBIAN_TESTS))
 
-test-debian: basic-tools test-tools nats proxies released $(STAMPS)/debian-venv
+test-debian: basic-tools test-tools nats proxies released $(STAMPS)/debian-venv $(if $(ARGS),,docs)
 	@$(MAKE) optimized
 	$(TEST_DEBIAN)
 
