@@ -249,7 +249,7 @@ def test_a_full_disk_leaves_the_old_file_and_the_node_alone(
         timeout=DEADLINE_S,
     )
     try:
-        node.write(top="keep_alive = 0.5")
+        node.write("[cache]", "on_disk = false", top="keep_alive = 0.5")  # no archive fits there
         node.start()
         raw.connect(first(node))
         wait(

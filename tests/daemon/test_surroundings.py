@@ -27,7 +27,7 @@ needs_root = needs.root("mounting")
 def test_a_node_starts_on_a_full_disk_and_saves_once_there_is_room(make_node):
     node = make_node()
     node.write()
-    mount = "cp -a state keys; mount -t tmpfs -o size=20m,mode=700 full state; cp keys/* state"
+    mount = "cp -a state keys; mount -t tmpfs -o size=80m,mode=700 full state; cp keys/* state"
     inside = with_mounts(node, f"{mount}; cp /dev/zero state/filler || true")
     expected = {"state_unsaved", "cache_unsaved", "disk_full"}
     eventually(lambda: active(node) == expected, "the conditions", nap_s=0.1)

@@ -9,8 +9,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.base.c_files import built
+from tests.support.base.waiting import eventually
 from tests.support.servers.command import EXECUTABLE, clean_environment
 from tests.support.servers.node import DEADLINE_S, Node
+from tests.support.servers.status import read_archive
 
 pytestmark = [pytest.mark.full, pytest.mark.long]  # the gate has test_kill.py
 
@@ -59,6 +61,8 @@ class Killed:
         self.at.write_text("0")
         self.node.start(environment=self.environment)
         assert len(self.node.query("info")) == 2
+        # The steps that open the archive must not count towards the next kill.
+        eventually(lambda: read_archive(self.node)["counters"]["commits"], "the first commit")
         self.check()
 
 
