@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.socket.scenes import SENDER, disrupt, list_notes, play
+from tests.socket.scenes import DRAW_ID, SENDER, disrupt, list_notes, play
+from tests.socket.visits import CONNECT
 from tests.support.lab.model.populations import PORT, Member
 from tests.support.lab.model.runner import RELEASE, Model
 from tests.support.wire.reference import VERSIONS
@@ -37,7 +38,9 @@ async function sendCopy(changes, hasHead) {
 }
 const steal = action => isStranger && setTimeout(action, 15_000)
 """
+# The stranger copies the position, which the receiver has not noted because it has no handler.
 POSE = """
+at(9, () => room.emit('position', 'here', { ttl: 900 }))
 at(10, () => room.emit('lock', 'door'))
 for (const name of ['lock', 'unlock']) room.on(name, () => note(`room ${name}`))
 room.on('#join', member => {
@@ -114,6 +117,49 @@ def test_a_member_is_known_to_sign_before_its_first_message(model):
 @pytest.mark.parametrize("receiver", [HOME, CLEAR], ids=["by default", "clear"])
 def test_a_sender_with_clear_signatures_reaches_the_listener_of_its_member(model, receiver):
     assert hear(model, POSE, CLEAR, receiver) == ["room lock", "member lock"]
+
+
+@pytest.mark.one_version
+def test_a_member_that_has_stopped_signing_is_heard_after_its_old_event(model):
+    """The receiver gets the signed event of the sender's first start when the two have met."""
+    start = """
+    options.signingKeys = device.keys ??= options.signingKeys
+    device.starts = (device.starts ?? 0) + 1
+    return connect(options, entries, { clearSignatures: device.starts > 1 })"""
+    habit = """
+    at(2, () => room.emit('lock', 'signed'))
+    if (isSender && !isFirstStart) setTimeout(() => room.emit('lock', 'clear'), 17_000)
+    room.on('#join', member => member.on('lock', value => note(String(value))))
+    if (!isSender) device.drops = data => [5, 7].includes(data[4]) && device.clock.ms < heldUntilMs
+    const heldUntilMs = device.clock.ms + 11_000"""
+
+    notes = hear(model, habit, replace(HOME, start=start), disruptions=[disrupt("restart", 4)])
+
+    assert notes == ["signed", "clear"]
+
+
+@pytest.mark.one_version
+def test_a_member_that_claims_the_key_of_a_signer_does_not_get_its_events(model):
+    """The claim is a direct message that does not open, so anybody can send it in that name."""
+    habit = """
+    if (isSender) Object.assign(device.world, { key: device.key, senderId: core.peerId })
+    if (isSender && !isFirstStart) setTimeout(() => room.emit('lock', 'door'), 17_000)
+    room.on('#join', member => {
+      member.on('lock', () => note(member.peerId === device.world.senderId ? 'sender' : 'other'))
+    })
+    steal(async () => {
+      const receiver = core.peers.find(each => each.address.startsWith('198.18.101.'))
+      const [usr3, usr4] = [receiver, core].map(each => Buffer.from(each.peerId, 'hex'))
+      const { clusterId } = core
+      const fields = { clusterId, subclusterId: room.subclusterId, usr2: device.world.key }
+      const packet = new Packet({ type: 6, ...fields, usr3, usr4, message: Buffer.alloc(200) })
+      core.send(await Packet.encode(packet), receiver.port, receiver.address)
+    })"""
+    start = DRAW_ID + "device.key = options.signingKeys.publicKey\n" + CONNECT
+
+    notes = hear(model, habit, replace(HOME, start=start), disruptions=[disrupt("restart", 3)])
+
+    assert notes == ["sender"]
 
 
 @pytest.mark.parametrize("size", [100, 3000])

@@ -49,7 +49,7 @@ export function readHello(core, packet) {
     const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
     const [sender, id, echo, asks, clock, signed] = text.split(' ')
     const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
-    const signs = signed === '1'
+    const signs = signed === undefined ? undefined : signed === '1'
     if (!isOwnName || !clock) return undefined
     if (signs && !isSigned(findRoomKey(core, packet), packet)) return undefined
     return { id, echo, asks: asks === '1', clockMs: Number(clock), signs }

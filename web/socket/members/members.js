@@ -172,6 +172,7 @@ export class Members {
     if (!arrival) return
     const presence = this.#present.get(peerId)
     noteSigner(presence, packet, hello.signs)
+    presence.maySign = hello.signs === undefined
     if (hello.id) presence.itsId = hello.id
     if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
     if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
@@ -224,15 +225,17 @@ export class Members {
 
   /**
    * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
+   * The event may be old, so it proves that a member signs only if its hello does not tell.
    * @type {Wrapper}
    */
   deliverEvent = (deliver, packet, port, address, isOwn) => {
     const callHandlers = () => deliver(packet, port, address, isOwn)
     const room = this.#findRoom(packet)
     const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
-    const sender = !isOwn && [...this.#present.values()].find(isSender)
+    const claimants = isOwn ? [] : [...this.#present.values()].filter(isSender)
+    const sender = claimants.find(each => each.signs) ?? claimants[0]
     if (!sender || isDisowned(sender, packet)) return callHandlers()
-    noteSigner(sender, packet, packet.verified)
+    if (sender.maySign) noteSigner(sender, packet, packet.verified)
     packet.streamFrom = sender.peerId
     return sender.arrivals.get(room).deliver(callHandlers)
   }
