@@ -1,9 +1,9 @@
 """Measures what Socket users in three rooms each cost a node: python -m bench.socket_users
 
 Scripted users (tests/support/core/socket_users.py) arrive, talk, and outlast a restart and a reboot
-of the node, in virtual time. The node has its default limits. The CPU share is that of both cores,
-without system calls. The bytes include IP and UDP headers, and those of a device are only its
-traffic with the node.
+of the node, in virtual time. The node has its default limits. The CPU share is that of both cores
+and the archive, without the network's system calls. The bytes include IP and UDP headers, and those
+of a device are only its traffic with the node.
 """
 
 import argparse
@@ -73,11 +73,8 @@ def measure(users: Users, phase: str, seconds: int) -> None:
 def describe_cache(users: Users) -> str:
     """Each user emits one event a minute."""
     packets = users.count_cached()
-    if not users.count()["cache_ejected"]:
-        return f"The cache held {packets} events, and had evicted none."
-    return (
-        f"The cache held {packets} events, so it kept one for {packets / len(users.users):.1f} min."
-    )
+    minutes = packets / len(users.users)
+    return f"The archive held {packets} events, which is {minutes:.1f} min of them."
 
 
 def measure_memory(users: Users) -> int:
