@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.archive.linking import cut, linked, mend, post, regular
+from tests.support.core.linking import cut, linked, mend, post, regular
 from tests.support.core.walker import tags
 
 

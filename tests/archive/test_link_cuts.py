@@ -4,7 +4,9 @@ import pytest
 
 from srpnode.config.schema import Application
 from srpnode.core import codec
-from tests.archive.linking import (
+from tests.support.core.linked import Network
+from tests.support.core.linked_reader import Reader
+from tests.support.core.linking import (
     DAY,
     HOUR,
     NOISE,
@@ -17,8 +19,6 @@ from tests.archive.linking import (
     post,
     regular,
 )
-from tests.support.core.linked import Network
-from tests.support.core.linked_reader import Reader
 from tests.support.core.walker import tags
 from tests.support.core.world import CLUSTER, SUB, named
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.archive.linking import DAY, OTHER, WEEK, among, linked
 from tests.support.core.linked import Network
+from tests.support.core.linking import DAY, OTHER, WEEK, among, linked
 
 
 def newcomer_gets(net, server, number=1, seconds=40):

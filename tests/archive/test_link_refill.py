@@ -6,9 +6,18 @@ import pytest
 
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
-from tests.archive.linking import DAY, HOUR, OTHER, SMALL_BYTES, WEEK, among, count_copies, linked
 from tests.support.core.linked import Network, without_news
 from tests.support.core.linked_reader import Reader
+from tests.support.core.linking import (
+    DAY,
+    HOUR,
+    OTHER,
+    SMALL_BYTES,
+    WEEK,
+    among,
+    count_copies,
+    linked,
+)
 from tests.support.core.walker import tags
 from tests.support.core.world import CLUSTER, MARK_RELAYS, named
 

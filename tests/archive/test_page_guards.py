@@ -8,8 +8,8 @@ from srpnode.config.schema import Access
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.rules import pack_rules
-from tests.core.private import PRIVATE, SHOP, Holder, configure, mint
 from tests.support.core.archived import DAY_S, HOUR_S, SWEEP_S, Server
+from tests.support.core.private import PRIVATE, SHOP, Holder, configure, mint
 from tests.support.core.walker import ALL, Walker, tags
 from tests.support.core.world import CLUSTER, PROGRAM, SUB, World, named, only
 

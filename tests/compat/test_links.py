@@ -5,11 +5,11 @@ from contextlib import closing
 import pytest
 
 from srpnode.core import codec
-from tests.archive.linking import DAY, NOISE, NOISY, SMALL_BYTES, cut, mend, post, regular
 from tests.compat.remote_core import RemoteCores
 from tests.support.clients.release import RELEASED
 from tests.support.core.linked import Network, Server
 from tests.support.core.linked_reader import Reader
+from tests.support.core.linking import DAY, NOISE, NOISY, SMALL_BYTES, cut, mend, post, regular
 from tests.support.core.walker import tags
 
 pytestmark = pytest.mark.full

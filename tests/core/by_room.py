@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from srpnode.core import codec
 from srpnode.core.access_settings import AccessSettings
-from tests.core.private import SHOP, Holder, configure, mint
 from tests.core.syncing import Reader
+from tests.support.core.private import SHOP, Holder, configure, mint
 from tests.support.core.shelf import Shelved
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, named, only
 from tests.support.wire import summaries

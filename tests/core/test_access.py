@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings, Issuer
-from tests.core.private import (
+from tests.support.core.private import (
     NEW,
     NOW_S,
     OLD,

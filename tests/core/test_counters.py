@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec, node
-from tests.core.private import REFUSED, intercepted, refusing
 from tests.support.core import inside
 from tests.support.core.applications import crowded, saturated
+from tests.support.core.private import REFUSED, intercepted, refusing
 from tests.support.core.shelf import LIST, Shelved
 from tests.support.core.world import (
     CLUSTER,

@@ -14,7 +14,7 @@ from srpnode.daemon.node import refusals
 from srpnode.daemon.node.monitor import Monitor
 from srpnode.daemon.node.refusals import Refusals, Refused
 from srpnode.process.journal import Journal
-from tests.core.private import NEW, NOW_S, Holder, knock, mint, private
+from tests.support.core.private import NEW, NOW_S, Holder, knock, mint, private
 from tests.support.core.world import KEEP_ALIVE
 
 STEP_S = 5

@@ -3,7 +3,7 @@
 import pytest
 
 from srpnode.core import codec
-from tests.core.private import Holder
+from tests.support.core.private import Holder
 from tests.support.core.world import KEEP_ALIVE, START_MS, World, only
 
 REQUEST, RESPONSE = b"\4", b"\5"

@@ -4,7 +4,7 @@ import pytest
 
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
-from tests.core.private import READS_VERDICTS, SERVER, Holder, mint, private, reported
+from tests.support.core.private import READS_VERDICTS, SERVER, Holder, mint, private, reported
 from tests.support.core.world import NODE_ADDRESS, SUB, Peer, World, only, with_cookie
 
 KNOWN, OTHER = NODE_ADDRESS, "203.0.113.99"

@@ -9,7 +9,7 @@ from srpnode.config.schema import Access
 from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.access import check
-from tests.core.private import (
+from tests.support.core.private import (
     NEW,
     NOW_S,
     OLD,

@@ -6,8 +6,18 @@ import pytest
 
 from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings, Issuer
-from tests.core.private import NEW, NOW_S, OLD, SERVER, SHOP, Holder, challenge, mint, private
 from tests.support.core import inside
+from tests.support.core.private import (
+    NEW,
+    NOW_S,
+    OLD,
+    SERVER,
+    SHOP,
+    Holder,
+    challenge,
+    mint,
+    private,
+)
 from tests.support.core.world import CLUSTER, START_MS, SUB, Peer, World, named, number, only
 
 pytestmark = pytest.mark.usefixtures("both_modes")

@@ -9,7 +9,7 @@ from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.applications import pack_settings
-from tests.core.private import SHOP, Holder, configure, mint
+from tests.support.core.private import SHOP, Holder, configure, mint
 from tests.support.core.shelf import Shelved
 from tests.support.core.world import CLUSTER, SUB, Peer, named, only
 

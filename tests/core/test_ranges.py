@@ -9,8 +9,8 @@ from srpnode.core import node
 from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.commands.causes import Setup, check_address
 from srpnode.daemon.node.rules import CORE_PREFIXES, pack_rules
-from tests.core.private import private
 from tests.support.base.replay import dice
+from tests.support.core.private import private
 from tests.support.core.world import Peer, World, named
 from tests.support.servers.lists import is_allowed, list_edges, long_list, random_access
 

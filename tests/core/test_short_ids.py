@@ -7,11 +7,11 @@ import pytest
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
-from tests.core.private import SHOP, Holder, mint, private, verdicts
 from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.applications import Host
 from tests.support.core.archived import ArchivedWorld
+from tests.support.core.private import SHOP, Holder, mint, private, verdicts
 from tests.support.core.shelf import core_of
 from tests.support.core.world import CLUSTER, START_MS, SUB, Peer, World, client, named, only
 

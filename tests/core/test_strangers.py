@@ -8,7 +8,7 @@ from srpnode.core import codec
 from tests.core.joins import introduced, passed_on
 from tests.core.meetings import CURRENT_TRAITS
 from tests.core.pair import Pair
-from tests.core.private import NEW, PRIVATE, SHOP, Holder, mint, private
+from tests.support.core.private import NEW, PRIVATE, SHOP, Holder, mint, private
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, World, named, only, with_cookie
 
 pytestmark = pytest.mark.usefixtures("strangers")

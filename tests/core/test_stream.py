@@ -8,7 +8,7 @@ import pytest
 
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
-from tests.core.private import OLD, SERVER, SHOP, Holder, private
+from tests.support.core.private import OLD, SERVER, SHOP, Holder, private
 from tests.support.core.world import KEEP_ALIVE, NODE_ID, Peer, World, client, named
 
 

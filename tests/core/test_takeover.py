@@ -6,7 +6,7 @@ from ipaddress import ip_network
 import pytest
 
 from srpnode.core import codec, node
-from tests.core.private import STRICT, Holder, mint, private, verdicts
+from tests.support.core.private import STRICT, Holder, mint, private, verdicts
 from tests.support.core.world import only
 from tests.support.lab.model.outcome import count
 from tests.support.lab.model.populations import SYMMETRIC, Member, Population

@@ -7,7 +7,7 @@ import pytest
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings, pack_token
 from tests.core.joins import stamped
-from tests.core.private import OLD, SERVER, VECTORS, mint, private, respond
+from tests.support.core.private import OLD, SERVER, VECTORS, mint, private, respond
 from tests.support.core.world import KEEP_ALIVE, SUB, Peer, World, client, named, only
 
 CLAIMS = mint().claims.encode()

@@ -9,7 +9,8 @@ from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings, pack_token
 from tests.core.behind import HUBS, Behind
 from tests.core.joins import stamped
-from tests.core.private import (
+from tests.support.core.applications import Host
+from tests.support.core.private import (
     BROWSERS,
     PRIVATE,
     SERVER,
@@ -23,7 +24,6 @@ from tests.core.private import (
     reported,
     verdicts,
 )
-from tests.support.core.applications import Host
 from tests.support.core.world import (
     CLUSTER,
     NODE_ID,

@@ -4,7 +4,7 @@ import pytest
 
 from srpnode.core import codec, node
 from srpnode.core.access_settings import AccessSettings
-from tests.core.private import PRIVATE, SERVER, SHOP, Holder, mint, private
+from tests.support.core.private import PRIVATE, SERVER, SHOP, Holder, mint, private
 from tests.support.core.world import CLUSTER, NODE_ADDRESS, Peer, World, only
 
 HEADER_BYTES = 28

@@ -21,7 +21,7 @@ from tests.support.core.world import (
     with_cookie,
 )
 
-VECTORS = json.loads((Path(__file__).parents[1] / "vectors/access.json").read_text())
+VECTORS = json.loads((Path(__file__).parents[2] / "vectors/access.json").read_text())
 SECRET, NOW_S = bytes.fromhex(VECTORS["secret"]), START_MS // 1000
 SHOP = Issuer("shop", SECRET)
 PRIVATE = AccessSettings(requires_token=True, issuers=(SHOP,))
