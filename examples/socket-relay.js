@@ -7905,11 +7905,11 @@ class Memory {
     return awaitsUser || steadyMs() < this.#load?.beganMs + LOAD_WAIT_MS
   }
 
-  /** @param {number} patienceMs */
-  async awaitLoad(patienceMs) {
+  /** A short ttl does not shorten this wait, because a stranger can put one on any old event. */
+  async awaitLoad() {
     this.followUser()
     const leftMs = this.#load?.beganMs + STORAGE_WAIT_MS - steadyMs()
-    if (leftMs > 0) await waitAtMost(this.#core, this.#load.done, Math.min(leftMs, patienceMs))
+    if (leftMs > 0) await waitAtMost(this.#core, this.#load.done, leftMs)
   }
 
   // --- events that come again on purpose ---
@@ -8275,6 +8275,7 @@ function findStale(labels) {
 //   sinceS     The next start lists the packets from there on. The server puts it some hours before
 //              the first unread one, for what other servers had sooner. 0 lists all.
 //   floorS     The ledger may have forgotten earlier packets, so no walk lists them again.
+//   heldS      Walks use this earlier floor instead, because we were fetching a large event.
 //   againS     During a replay, we have read the room again up to this time.
 //
 // A server's clock may have been ahead, or another server's may be behind. The next request would
@@ -8380,6 +8381,13 @@ function readTimeS(times, name, skewS) {
   const setBackS = Math.round((times.skewS ?? skewS) - skewS)
   const isMoved = times[name] !== 0 && setBackS > SKEW_SLACK_S
   return isMoved ? Math.max(times[name] - setBackS, 1) : times[name]
+}
+
+/** @type {(times: Times, skewS: number) => number} no walk lists earlier packets */
+function readFloorS(times, skewS) {
+  const names = /** @type {const} */ (['floorS', 'heldS'])
+  const given = names.filter(name => Number.isInteger(times[name]))
+  return Math.min(...given.map(name => readTimeS(times, name, skewS)))
 }
 
 /**
@@ -8792,6 +8800,17 @@ class Intake {
   /** @type {Wrapper} for `onPacket` */
   admitOnlyOurs = (decode, packet, ...rest) => this.#admitted.has(packet) && decode(packet, ...rest)
 
+  /** @type {Wrapper} for `onStream`; a stranger can send an event's payload as a direct message */
+  skipCopiesOfEvents = async (deliver, packet, ...rest) => {
+    if (!packet.verified && packet.message instanceof Uint8Array) {
+      const { ledger } = this.#memory
+      await this.#memory.awaitLoad()
+      const key = await makeEventKey(packet)
+      if (ledger.findRank(key) > 0 || ledger.findOwed(key)) return undefined
+    }
+    return deliver(packet, ...rest)
+  }
+
   /** @param {Decoded} packet the listener of `#packet` */
   noteDecoded = packet => {
     this.#decoded = packet
@@ -8806,7 +8825,7 @@ class Intake {
   async #read(arrived, own) {
     const { packet, isFetched } = arrived
     const { ledger } = this.#memory
-    await this.#memory.awaitLoad((arrived.atMs + arrived.ttl - steadyMs()) / 2)
+    await this.#memory.awaitLoad()
     if (own || packet.index < 0) return this.#readEvent(own ?? [packet], arrived)
     const id = shortenId(packet)
     const isRecalled = isFetched && ledger.findOwed(ledger.findKey(id))
@@ -8828,7 +8847,7 @@ class Intake {
       if (isLarge && this.#largeEvents.noteSpoilt(packets)) this.onSpoilt(head)
       return
     }
-    const key = (await sha256(whole.message)).slice(0, SHORT_ID_DIGITS)
+    const key = await makeEventKey(whole)
     const ids = packets.map(shortenId)
     const isFetchedAsIs = arrived.isFetched && !isVerified && ids[0] === key
     const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
@@ -8850,6 +8869,11 @@ class Intake {
     }
     return this.#decoded
   }
+}
+
+/** @type {(whole: Decoded) => Promise<string>} */
+async function makeEventKey({ message }) {
+  return (await sha256(message)).slice(0, SHORT_ID_DIGITS)
 }
 
 /** @type {(packet: Decoded, from: Endpoint) => Arrived} the peer changes hops and timestamp */
@@ -9541,17 +9565,20 @@ function rememberExpired(eviction) {
 //
 // A server takes two packets with one ID for different if their content differs. So if a page lists
 // an ID twice, we need both, until one has proved to be the true one.
+//
+// A stranger's packet that a server relays can look like one of a page. So we take only an ID that
+// we have requested, and leave a further packet with that ID to the inbox, like a live one.
 
 const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
 const FIELDS_AT = 23 // in a datagram, after the hops and the ttl
 
 class Page {
-  /** @type {Map<string, {copies: number, contents: Set<string>, held: Arrived[]}>} by short ID */
+  /** @type {Map<string, PageSlot>} by short ID */
   #lacked = new Map()
   /** @type {string[]} */
   #ids = []
-  /** @type {Set<string>} */
-  #doubled = new Set()
+  /** @type {Map<string, number>} how often the page lists each ID */
+  #counts = new Map()
   /** @type {Set<string>} the IDs that we still request */
   #gaps = new Set()
   #release
@@ -9567,12 +9594,17 @@ class Page {
 
   /** @returns {string[]} the IDs of the packets that have come */
   listFetched() {
-    return [...this.#lacked].filter(([, each]) => each.contents.size > 0).map(([id]) => id)
+    return [...this.#lacked].filter(([, each]) => each.contents.length > 0).map(([id]) => id)
   }
 
   /** @param {string} id */
   countCopies(id) {
     return this.#lacked.get(id)?.copies ?? 0
+  }
+
+  /** @param {string[]} ids of packets that we lack */
+  noteRequested(ids) {
+    for (const id of ids) this.#lacked.get(id).isRequested = true
   }
 
   /** @param {Listed[]} sent the packets that the server says it has sent */
@@ -9593,12 +9625,12 @@ class Page {
     for (const id of ids) counts.set(id, (counts.get(id) ?? 0) + 1)
     for (const id of this.#lacked.keys()) if (!counts.has(id)) this.#lacked.delete(id)
     this.#ids = ids
-    this.#doubled = new Set(ids.filter(id => counts.get(id) > 1))
-    const hasCome = id => this.#lacked.get(id)?.contents.size >= counts.get(id)
-    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, this.#doubled.has(id))
+    this.#counts = counts
+    const hasCome = id => this.#lacked.get(id)?.contents.length >= counts.get(id)
+    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, counts.get(id) > 1)
     const missing = ids.map((id, index) => ({ id, index })).filter(isMissing)
     for (const { id } of missing) {
-      if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: new Set(), held: [] })
+      if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: [], held: [] })
     }
     const lacking = missing.filter(({ id }) => this.countCopies(id) < COPIES_MAX)
     this.#gaps = new Set(lacking.map(each => each.id))
@@ -9610,11 +9642,13 @@ class Page {
   take(arrived, data) {
     const id = shortenId(arrived.packet)
     const slot = this.#lacked.get(id)
-    if (!slot) return false
-    const content = this.#doubled.has(id) ? describeContent(arrived.packet, data) : ''
-    if (!slot.contents.has(content)) slot.held.push({ ...arrived, isFetched: true })
-    slot.contents.add(content)
-    if (!this.#doubled.has(id)) this.#gaps.delete(id)
+    if (!slot?.isRequested) return false
+    const content = { index: arrived.packet.index, fields: data.subarray(FIELDS_AT) }
+    if (slot.contents.some(each => isSameContent(each, content))) return true
+    if (slot.contents.length >= this.#counts.get(id)) return false
+    slot.contents.push(content)
+    slot.held.push({ ...arrived, isFetched: true })
+    if (this.#counts.get(id) === 1) this.#gaps.delete(id)
     this.#releaseInOrder()
     return true
   }
@@ -9627,9 +9661,9 @@ class Page {
   }
 }
 
-/** @type {(packet: Decoded, data: Uint8Array) => string} */
-function describeContent({ index }, data) {
-  return `${index} ${Buffer.from(data).toString('base64', FIELDS_AT)}`
+/** @type {(one: PacketContent, other: PacketContent) => boolean} */
+function isSameContent(one, other) {
+  return one.index === other.index && Buffer.compare(one.fields, other.fields) === 0
 }
 
 // --- catchup/pages.js ---
@@ -9843,7 +9877,7 @@ class Progress {
     if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
     this.#places.set(source, place)
     this.#skewS = source.skewS
-    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
+    const floorS = readFloorS(this.#times, this.#skewS) - ROUNDING_S
     return {
       cursor: place.cursor,
       sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
@@ -9861,9 +9895,7 @@ class Progress {
    */
   judge(listing, unfinished, silentMs) {
     const { completeS, sinceS, reachS, hasMore } = listing
-    for (const event of unfinished) {
-      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
-    }
+    this.#noteUnfinished(unfinished)
     const question = this.#question
     this.#question = undefined
     if (completeS === 0) return question ? 'question' : undefined
@@ -9877,6 +9909,13 @@ class Progress {
     const isExcused = reachS <= this.#excusedS + ROUNDING_S
     if (isExcused || !this.#isOutOfReach(this.#times, reachS)) return undefined
     return this.#wasPresentAt(reachS, silentMs) ? this.#ask('gap') : 'gap'
+  }
+
+  /** @param {Unfinished[]} unfinished */
+  #noteUnfinished(unfinished) {
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
   }
 
   /** @type {(question: 'gap' | 'retention') => 'question'} */
@@ -9940,9 +9979,10 @@ class Progress {
     this.#hasRead ||= !hasMore
     this.#hasEvicted = false
     if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
-    const heldS = unfinished
-      .filter(each => !isTail(each))
-      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
+    this.#noteUnfinished(unfinished) // the inbox may have got to them after the listing
+    const awaited = unfinished.filter(each => !isTail(each))
+    this.#holdFloor(awaited, listing)
+    const heldS = awaited.map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
     const nextS = heldS.reduce(
       (one, other) => Math.min(one, other),
       Math.min(sinceS, this.#skippedS)
@@ -9953,6 +9993,20 @@ class Progress {
     this.#memory.visits.advance(this.#times, next, this.#skewS)
     this.#memory.planCommit()
     return !hasMore
+  }
+
+  /**
+   * The floor would cut off the head of a growing event. An idle one does not hold it, or each
+   * start would fetch all forgotten packets again. The next start holds it until it has caught up.
+   * @type {(awaited: Unfinished[], listing: Listing) => void}
+   */
+  #holdFloor(awaited, { hasMore, completeS }) {
+    const times = this.#times
+    const growing = awaited.filter(each => Date.now() - each.grownMs < IDLE_EVENT_MS)
+    const floorsS = growing.map(each => readFloorS(this.#timesBefore.get(each), this.#skewS))
+    const hasCaughtUp = !hasMore || completeS >= readTimeS(times, 'completeS', this.#skewS)
+    if (floorsS.length > 0) times.heldS = floorsS.reduce((one, other) => Math.min(one, other))
+    else if (hasCaughtUp) delete times.heldS
   }
 }
 
@@ -10180,7 +10234,11 @@ class Walk {
     const read = () => this.#page.read(ids, this.#isWanted)
     const found = read()
     const copies = this.#parts.outbox.restoredCopies.take(found.lacking.map(each => each.id))
-    for (const data of copies) this.#page.take(describeOwnCopy(data, this.#source.server), data)
+    for (const data of copies) {
+      const arrived = describeOwnCopy(data, this.#source.server)
+      this.#page.noteRequested([shortenId(arrived.packet)])
+      this.#page.take(arrived, data)
+    }
     return copies.length > 0 ? read() : found
   }
 
@@ -10198,6 +10256,7 @@ class Walk {
    */
   #requestBurst(lacking, ids) {
     this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
+    this.#page.noteRequested(this.#burst.map(each => each.id))
     const isLast = this.#burst.length === lacking.length
     const isRepeated = this.#burst.some(({ id }) => this.#page.countCopies(id) > 0)
     this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)
@@ -10498,7 +10557,8 @@ function listen(core) {
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        direct.js       Nothing repeats a lost direct message.
 // _onPublish, onPacket,  intake.js       A forged packet with an event's ID hides that event.
-//   _message2packets                     0.5.4 hands each part of its large event to its handlers.
+//   _message2packets,                    0.5.4 hands each part of its large event to its handlers.
+//   onStream                             A copy of an event can come as a direct message.
 // the listeners of       inbox.js,       A message without a handler is lost, and a copy of an old
 //   #packet and #stream, letters.js      event runs again. Nothing tells when a handler has ended.
 //   a room's _on
@@ -10703,7 +10763,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
-  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'onStream', ...decoders, intake.skipCopiesOfEvents, members.deliverMessage)
   replaceSocketsListener(peer, '#packet', intake.noteDecoded)
   replaceSocketsListener(peer, '#stream', parts.letters.take)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))

@@ -19,18 +19,19 @@ peer.on('#send', packet => packet.type === 5 && device.world.seen.set(packet.ind
 STRANGER = """
 const { Packet } = await import('socket:network')
 const noise = length => Buffer.from(Array.from({ length }, () => 256 * Math.random()))
+const toId = ({ peerId }) => Buffer.from(peerId, 'hex')
 const hash = name => sha256(name, { bytes: true })
-const forge = async (changes, index = -1) => {
+const forge = async (changes, index = -1, from = { address: '198.18.200.1', port: 4000 }) => {
   const data = await Packet.encode({ ...device.world.seen.get(index), hops: 16, ...changes })
-  device.sockets.get(core.socket.address().port)(data, { address: '198.18.200.1', port: 4000 })
+  device.sockets.get(core.socket.address().port)(data, from)
 }
 const report = name => (value, { verified }) => {
   note([start, `${name} ${value.length} ${verified ? 'verified' : 'unverified'}`])
 }
 for (const name of ['lock', 'unlock']) room.on(name, report(name))
 // The peer drops all events until it knows its NAT. The stranger is ahead of the first page.
-const beforeTheWalk = action => peer.on('#send', ({ type, usr1 }) => {
-  if (start === 1 && type === 7 && usr1[0] === 8 && core.natType) device.forged ??= action()
+const beforeTheWalk = (action, atStart = 1) => peer.on('#send', ({ type, usr1 }) => {
+  if (start === atStart && type === 7 && usr1[0] === 8 && core.natType) device.forged ??= action()
 })
 """
 LOCK = "at(8, () => room.emit('lock', 'door', OPTIONS))"
@@ -41,6 +42,7 @@ COPIES = {
     "no ttl": "{ usr3: Buffer.from([1]), ttl: 21_600_000 }",
     "a ttl": "{ usr3: Buffer.from([2]), ttl: 500 }",
     "an answer's mark": "{ usr3: noise(32) }",
+    "a direct message": "{ type: 6, usr3: toId(core), usr4: toId(core.peers[0]) }",
 }
 DECOYS = {
     "payload": "{ message: noise(200) }",
@@ -60,9 +62,10 @@ def model():
             yield model
 
 
-def play_stranger(model, ann, bob, starts_s=(20,), **changes):
+def play_stranger(model, ann, bob, starts_s=(20,), setup="", **changes):
     changes |= {"further": [disrupt("restart", 16, FOR_GOOD_S)]}
-    run = play_visits(model, RECORD + ann, STRANGER + bob, starts_s, DRAW_ID + CONNECT, **changes)
+    start = setup + DRAW_ID + CONNECT
+    run = play_visits(model, RECORD + ann, STRANGER + bob, starts_s, start, **changes)
     return list_heard(run)
 
 
@@ -82,6 +85,31 @@ def test_a_packet_with_the_id_of_a_missed_event_does_not_hide_it(model, decoy):
     bob = f"beforeTheWalk(async () => forge({decoy}))"
 
     heard = play_stranger(model, LOCK.replace("OPTIONS", "{}"), bob, (20, 30))
+
+    assert heard == {1: ["lock 4 verified"]}
+
+
+@pytest.mark.parametrize("decoy", [DECOYS["payload"], DECOYS["name"]], ids=["payload", "name"])
+@pytest.mark.parametrize("lines", [0, 60], ids=["requested", "not yet requested"])
+def test_a_packet_that_the_server_relays_does_not_pass_for_that_of_a_page(model, decoy, lines):
+    """A packet that has come with 15 hops leaves the server with 16, like a copy from a page."""
+    ann = f"""at(8, async () => {{
+      for (let n = 0; n < {lines}; n++) await room.emit('line', 'a')
+    }})
+    at(13, () => room.emit('lock', 'door'))"""
+    bob = f"""peer.on('#data', ({{ type, usr1 }}, port, address) => {{
+      if (!start || type !== 7 || usr1[0] !== 2 || !core.natType) return
+      device.forged ??= sleep(0.001).then(async () => forge({decoy}, -1, {{ address, port }}))
+    }})"""
+
+    assert play_stranger(model, ann, bob) == {1: ["lock 4 verified"]}
+
+
+def test_a_copy_with_no_time_left_waits_until_the_memory_has_loaded(model):
+    bob = "beforeTheWalk(() => forge({ ttl: 1 }), 2)"
+    slow = "if (device.starts === 2) device.storage.indexedDB.awaitDisk = () => sleep(0.95)\n"
+
+    heard = play_stranger(model, LOCK.replace("OPTIONS", "{}"), bob, (20, 30), slow)
 
     assert heard == {1: ["lock 4 verified"]}
 

@@ -48,7 +48,8 @@
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        direct.js       Nothing repeats a lost direct message.
 // _onPublish, onPacket,  intake.js       A forged packet with an event's ID hides that event.
-//   _message2packets                     0.5.4 hands each part of its large event to its handlers.
+//   _message2packets,                    0.5.4 hands each part of its large event to its handlers.
+//   onStream                             A copy of an event can come as a direct message.
 // the listeners of       inbox.js,       A message without a handler is lost, and a copy of an old
 //   #packet and #stream, letters.js      event runs again. Nothing tells when a handler has ended.
 //   a room's _on
@@ -321,7 +322,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
-  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'onStream', ...decoders, intake.skipCopiesOfEvents, members.deliverMessage)
   replaceSocketsListener(peer, '#packet', intake.noteDecoded)
   replaceSocketsListener(peer, '#stream', parts.letters.take)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))

@@ -5,6 +5,9 @@
 //
 // A server takes two packets with one ID for different if their content differs. So if a page lists
 // an ID twice, we need both, until one has proved to be the true one.
+//
+// A stranger's packet that a server relays can look like one of a page. So we take only an ID that
+// we have requested, and leave a further packet with that ID to the inbox, like a live one.
 
 import { Buffer } from 'socket:buffer'
 import { shortenId } from '../base/saved.js'
@@ -13,12 +16,12 @@ const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or
 const FIELDS_AT = 23 // in a datagram, after the hops and the ttl
 
 export class Page {
-  /** @type {Map<string, {copies: number, contents: Set<string>, held: Arrived[]}>} by short ID */
+  /** @type {Map<string, PageSlot>} by short ID */
   #lacked = new Map()
   /** @type {string[]} */
   #ids = []
-  /** @type {Set<string>} */
-  #doubled = new Set()
+  /** @type {Map<string, number>} how often the page lists each ID */
+  #counts = new Map()
   /** @type {Set<string>} the IDs that we still request */
   #gaps = new Set()
   #release
@@ -34,12 +37,17 @@ export class Page {
 
   /** @returns {string[]} the IDs of the packets that have come */
   listFetched() {
-    return [...this.#lacked].filter(([, each]) => each.contents.size > 0).map(([id]) => id)
+    return [...this.#lacked].filter(([, each]) => each.contents.length > 0).map(([id]) => id)
   }
 
   /** @param {string} id */
   countCopies(id) {
     return this.#lacked.get(id)?.copies ?? 0
+  }
+
+  /** @param {string[]} ids of packets that we lack */
+  noteRequested(ids) {
+    for (const id of ids) this.#lacked.get(id).isRequested = true
   }
 
   /** @param {Listed[]} sent the packets that the server says it has sent */
@@ -60,12 +68,12 @@ export class Page {
     for (const id of ids) counts.set(id, (counts.get(id) ?? 0) + 1)
     for (const id of this.#lacked.keys()) if (!counts.has(id)) this.#lacked.delete(id)
     this.#ids = ids
-    this.#doubled = new Set(ids.filter(id => counts.get(id) > 1))
-    const hasCome = id => this.#lacked.get(id)?.contents.size >= counts.get(id)
-    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, this.#doubled.has(id))
+    this.#counts = counts
+    const hasCome = id => this.#lacked.get(id)?.contents.length >= counts.get(id)
+    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, counts.get(id) > 1)
     const missing = ids.map((id, index) => ({ id, index })).filter(isMissing)
     for (const { id } of missing) {
-      if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: new Set(), held: [] })
+      if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: [], held: [] })
     }
     const lacking = missing.filter(({ id }) => this.countCopies(id) < COPIES_MAX)
     this.#gaps = new Set(lacking.map(each => each.id))
@@ -77,11 +85,13 @@ export class Page {
   take(arrived, data) {
     const id = shortenId(arrived.packet)
     const slot = this.#lacked.get(id)
-    if (!slot) return false
-    const content = this.#doubled.has(id) ? describeContent(arrived.packet, data) : ''
-    if (!slot.contents.has(content)) slot.held.push({ ...arrived, isFetched: true })
-    slot.contents.add(content)
-    if (!this.#doubled.has(id)) this.#gaps.delete(id)
+    if (!slot?.isRequested) return false
+    const content = { index: arrived.packet.index, fields: data.subarray(FIELDS_AT) }
+    if (slot.contents.some(each => isSameContent(each, content))) return true
+    if (slot.contents.length >= this.#counts.get(id)) return false
+    slot.contents.push(content)
+    slot.held.push({ ...arrived, isFetched: true })
+    if (this.#counts.get(id) === 1) this.#gaps.delete(id)
     this.#releaseInOrder()
     return true
   }
@@ -94,7 +104,7 @@ export class Page {
   }
 }
 
-/** @type {(packet: Decoded, data: Uint8Array) => string} */
-function describeContent({ index }, data) {
-  return `${index} ${Buffer.from(data).toString('base64', FIELDS_AT)}`
+/** @type {(one: PacketContent, other: PacketContent) => boolean} */
+function isSameContent(one, other) {
+  return one.index === other.index && Buffer.compare(one.fields, other.fields) === 0
 }

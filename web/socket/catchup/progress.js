@@ -24,7 +24,7 @@
 
 import { steadyMs } from '../base/base.js'
 import { FIRST_CURSOR, INCOMPLETE_S } from './pages.js'
-import { readTimeS, rewindTimes } from '../memory/visits.js'
+import { readFloorS, readTimeS, rewindTimes } from '../memory/visits.js'
 
 const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
@@ -83,7 +83,7 @@ export class Progress {
     if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
     this.#places.set(source, place)
     this.#skewS = source.skewS
-    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
+    const floorS = readFloorS(this.#times, this.#skewS) - ROUNDING_S
     return {
       cursor: place.cursor,
       sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
@@ -101,9 +101,7 @@ export class Progress {
    */
   judge(listing, unfinished, silentMs) {
     const { completeS, sinceS, reachS, hasMore } = listing
-    for (const event of unfinished) {
-      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
-    }
+    this.#noteUnfinished(unfinished)
     const question = this.#question
     this.#question = undefined
     if (completeS === 0) return question ? 'question' : undefined
@@ -117,6 +115,13 @@ export class Progress {
     const isExcused = reachS <= this.#excusedS + ROUNDING_S
     if (isExcused || !this.#isOutOfReach(this.#times, reachS)) return undefined
     return this.#wasPresentAt(reachS, silentMs) ? this.#ask('gap') : 'gap'
+  }
+
+  /** @param {Unfinished[]} unfinished */
+  #noteUnfinished(unfinished) {
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
   }
 
   /** @type {(question: 'gap' | 'retention') => 'question'} */
@@ -180,9 +185,10 @@ export class Progress {
     this.#hasRead ||= !hasMore
     this.#hasEvicted = false
     if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
-    const heldS = unfinished
-      .filter(each => !isTail(each))
-      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
+    this.#noteUnfinished(unfinished) // the inbox may have got to them after the listing
+    const awaited = unfinished.filter(each => !isTail(each))
+    this.#holdFloor(awaited, listing)
+    const heldS = awaited.map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
     const nextS = heldS.reduce(
       (one, other) => Math.min(one, other),
       Math.min(sinceS, this.#skippedS)
@@ -193,6 +199,20 @@ export class Progress {
     this.#memory.visits.advance(this.#times, next, this.#skewS)
     this.#memory.planCommit()
     return !hasMore
+  }
+
+  /**
+   * The floor would cut off the head of a growing event. An idle one does not hold it, or each
+   * start would fetch all forgotten packets again. The next start holds it until it has caught up.
+   * @type {(awaited: Unfinished[], listing: Listing) => void}
+   */
+  #holdFloor(awaited, { hasMore, completeS }) {
+    const times = this.#times
+    const growing = awaited.filter(each => Date.now() - each.grownMs < IDLE_EVENT_MS)
+    const floorsS = growing.map(each => readFloorS(this.#timesBefore.get(each), this.#skewS))
+    const hasCaughtUp = !hasMore || completeS >= readTimeS(times, 'completeS', this.#skewS)
+    if (floorsS.length > 0) times.heldS = floorsS.reduce((one, other) => Math.min(one, other))
+    else if (hasCaughtUp) delete times.heldS
   }
 }
 

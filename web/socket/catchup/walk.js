@@ -17,6 +17,7 @@
 import { randomBytes } from 'socket:crypto'
 import { Packet } from 'socket:network'
 import { findAt, isOnline, setNewest, steadyMs } from '../base/base.js'
+import { shortenId } from '../base/saved.js'
 import { describeArrival } from '../inbox/intake.js'
 import { PAGE_HOPS } from '../inbox/ttls.js'
 import { GOSSIPED_FRAGMENTS } from '../messages/reassembly.js'
@@ -217,7 +218,11 @@ export class Walk {
     const read = () => this.#page.read(ids, this.#isWanted)
     const found = read()
     const copies = this.#parts.outbox.restoredCopies.take(found.lacking.map(each => each.id))
-    for (const data of copies) this.#page.take(describeOwnCopy(data, this.#source.server), data)
+    for (const data of copies) {
+      const arrived = describeOwnCopy(data, this.#source.server)
+      this.#page.noteRequested([shortenId(arrived.packet)])
+      this.#page.take(arrived, data)
+    }
     return copies.length > 0 ? read() : found
   }
 
@@ -235,6 +240,7 @@ export class Walk {
    */
   #requestBurst(lacking, ids) {
     this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
+    this.#page.noteRequested(this.#burst.map(each => each.id))
     const isLast = this.#burst.length === lacking.length
     const isRepeated = this.#burst.some(({ id }) => this.#page.countCopies(id) > 0)
     this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)

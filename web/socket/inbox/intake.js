@@ -78,6 +78,17 @@ export class Intake {
   /** @type {Wrapper} for `onPacket` */
   admitOnlyOurs = (decode, packet, ...rest) => this.#admitted.has(packet) && decode(packet, ...rest)
 
+  /** @type {Wrapper} for `onStream`; a stranger can send an event's payload as a direct message */
+  skipCopiesOfEvents = async (deliver, packet, ...rest) => {
+    if (!packet.verified && packet.message instanceof Uint8Array) {
+      const { ledger } = this.#memory
+      await this.#memory.awaitLoad()
+      const key = await makeEventKey(packet)
+      if (ledger.findRank(key) > 0 || ledger.findOwed(key)) return undefined
+    }
+    return deliver(packet, ...rest)
+  }
+
   /** @param {Decoded} packet the listener of `#packet` */
   noteDecoded = packet => {
     this.#decoded = packet
@@ -92,7 +103,7 @@ export class Intake {
   async #read(arrived, own) {
     const { packet, isFetched } = arrived
     const { ledger } = this.#memory
-    await this.#memory.awaitLoad((arrived.atMs + arrived.ttl - steadyMs()) / 2)
+    await this.#memory.awaitLoad()
     if (own || packet.index < 0) return this.#readEvent(own ?? [packet], arrived)
     const id = shortenId(packet)
     const isRecalled = isFetched && ledger.findOwed(ledger.findKey(id))
@@ -114,7 +125,7 @@ export class Intake {
       if (isLarge && this.#largeEvents.noteSpoilt(packets)) this.onSpoilt(head)
       return
     }
-    const key = (await sha256(whole.message)).slice(0, SHORT_ID_DIGITS)
+    const key = await makeEventKey(whole)
     const ids = packets.map(shortenId)
     const isFetchedAsIs = arrived.isFetched && !isVerified && ids[0] === key
     const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
@@ -136,6 +147,11 @@ export class Intake {
     }
     return this.#decoded
   }
+}
+
+/** @type {(whole: Decoded) => Promise<string>} */
+async function makeEventKey({ message }) {
+  return (await sha256(message)).slice(0, SHORT_ID_DIGITS)
 }
 
 /** @type {(packet: Decoded, from: Endpoint) => Arrived} the peer changes hops and timestamp */

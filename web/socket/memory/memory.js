@@ -175,11 +175,11 @@ export class Memory {
     return awaitsUser || steadyMs() < this.#load?.beganMs + LOAD_WAIT_MS
   }
 
-  /** @param {number} patienceMs */
-  async awaitLoad(patienceMs) {
+  /** A short ttl does not shorten this wait, because a stranger can put one on any old event. */
+  async awaitLoad() {
     this.followUser()
     const leftMs = this.#load?.beganMs + STORAGE_WAIT_MS - steadyMs()
-    if (leftMs > 0) await waitAtMost(this.#core, this.#load.done, Math.min(leftMs, patienceMs))
+    if (leftMs > 0) await waitAtMost(this.#core, this.#load.done, leftMs)
   }
 
   // --- events that come again on purpose ---

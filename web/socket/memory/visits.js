@@ -6,6 +6,7 @@
 //   sinceS     The next start lists the packets from there on. The server puts it some hours before
 //              the first unread one, for what other servers had sooner. 0 lists all.
 //   floorS     The ledger may have forgotten earlier packets, so no walk lists them again.
+//   heldS      Walks use this earlier floor instead, because we were fetching a large event.
 //   againS     During a replay, we have read the room again up to this time.
 //
 // A server's clock may have been ahead, or another server's may be behind. The next request would
@@ -115,6 +116,13 @@ export function readTimeS(times, name, skewS) {
   const setBackS = Math.round((times.skewS ?? skewS) - skewS)
   const isMoved = times[name] !== 0 && setBackS > SKEW_SLACK_S
   return isMoved ? Math.max(times[name] - setBackS, 1) : times[name]
+}
+
+/** @type {(times: Times, skewS: number) => number} no walk lists earlier packets */
+export function readFloorS(times, skewS) {
+  const names = /** @type {const} */ (['floorS', 'heldS'])
+  const given = names.filter(name => Number.isInteger(times[name]))
+  return Math.min(...given.map(name => readTimeS(times, name, skewS)))
 }
 
 /**
