@@ -56,10 +56,7 @@ RELOAD_AND_QUIT = """
   room.on('line', async value => console.log(`got line ${value}`))
   await caughtUp(room)
   await sleep(500)
-  room.on('quit', () => {
-    console.log('got quit')
-    application.exit(0)
-  })"""
+  room.on('quit', () => application.exit(0))"""
 AWAIT_KILL = """
   room.on('kill', () => console.log('got kill'))"""
 
@@ -78,17 +75,15 @@ async def test_lines_wait_for_their_handler_and_each_command_runs_once(laborator
             if version != RUNTIME:
                 source = source.replace("import application from 'socket:application'", "")
             await device.run(version, source).wait_for(last_words)
-            if action is RELOAD_AND_QUIT:
-                await device.wait_until(lambda: device.has_ended, "the quit")
             device.stop()
             return list_events(device)
 
         await run(Device(scene), EMIT, "is confirmed", "0.5.4")
         bob = Device(scene)
 
-        first = await run(bob, RELOAD_AND_QUIT, "got quit")
+        first = await run(bob, RELOAD_AND_QUIT, "Exiting Window")
         second = await run(bob, AWAIT_KILL, "got kill")
         third = await run(bob, LISTEN_TO_ALL, "has caught up")
 
-    assert first == [*(f"got line {number}" for number in range(10)), "got quit"]
+    assert first == [f"got line {number}" for number in range(10)]
     assert (second, third) == (["got kill"], [])

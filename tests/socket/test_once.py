@@ -352,6 +352,27 @@ def test_a_replay_of_some_hours_brings_their_events_and_the_missed_ones(model, h
     assert list_heard(run) == {1: [*TEN, "recent"], 2: [*again, "missed"]}
 
 
+@pytest.mark.parametrize("value", ["true", "3_600_000"])
+def test_a_replay_does_not_end_at_a_listing_that_may_lack_events(model, value):
+    """For four seconds, the server seems to respond from its memory, which lacks the lines."""
+    bob = """
+    const { Packet } = await import('socket:network')
+    hear('line')
+    if (start === 2) noteCaughtUp()
+    const untilMs = Date.now() + 4000
+    device.drops = data => {
+      const { type, usr1, message } = Packet.decode(data)
+      if (start !== 2 || Date.now() > untilMs || type !== 7 || usr1[0] !== 2) return
+      const at = data.length - 3 - message.length
+      data.writeUInt16BE(30, at - 2)
+      data.fill(0, at + 8)
+    }"""
+
+    run = play_visits(model, EMIT_TEN, bob, (20, 30), replay(value))
+
+    assert list_heard(run) == {1: TEN, 2: [*TEN, "caught up"]}
+
+
 def test_a_wrong_replay_is_refused(model):
     start = "await connect(options, entries, { replay: '1h' }).catch(e => note([0, e.message]))\n"
 

@@ -41,10 +41,6 @@ class Desktop:
     def output(self):
         return self._log.read_text(errors="replace")
 
-    @property
-    def has_ended(self):
-        return self._process.poll() is not None
-
     def end_network_process(self):
         """A phone does this to free memory. WebKit starts another one."""
         descendants = list_descendants(self._process.pid)

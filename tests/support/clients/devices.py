@@ -104,11 +104,6 @@ class Device:
     def output(self):
         return self._running.output
 
-    @property
-    def has_ended(self):
-        """Only for the real runtime."""
-        return self._running.has_ended
-
     async def wait_for(self, text):
         await self.wait_until(lambda: text in self.output, text)
 
