@@ -93,7 +93,8 @@ def hear(model, habit, sender=HOME, receiver=HOME, **scene):
 def test_a_changed_copy_does_not_reach_the_listener_of_a_member(model, sender, receiver, forgery):
     notes = hear(model, POSE + forgery, sender, receiver)
 
-    assert notes == ["room lock", "member lock", "room unlock"]
+    # The ledger knows a copy of an event, so only a direct message reaches the room's handler.
+    assert notes == ["room lock", "member lock", *["room unlock"] * (forgery is AS_MESSAGE)]
 
 
 @pytest.mark.one_version
@@ -101,12 +102,12 @@ def test_a_member_is_known_to_sign_before_its_first_message(model):
     """The receiver restarts, and the genuine event has expired by then."""
     habit = """
     const usr1 = await sha256('unlock', { bytes: true })
-    at(5, () => room.emit('lock', 'door', { ttl: 2000 }))
+    at(7, () => room.emit('lock', 'door', { ttl: 2000 }))
     room.on('unlock', () => note('room'))
     room.on('#join', member => member.on('unlock', () => note('member')))
     steal(() => sendCopy({ usr1 }))"""
 
-    notes = hear(model, habit, disruptions=[disrupt("restart", 3, 6, member=1)])
+    notes = hear(model, habit, disruptions=[disrupt("restart", 1, 9, member=1)])
 
     assert notes == ["room"]
 

@@ -101,9 +101,7 @@ export class Progress {
    */
   judge(listing, unfinished, silentMs) {
     const { completeS, sinceS, reachS, hasMore } = listing
-    for (const event of unfinished) {
-      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
-    }
+    this.#noteUnfinished(unfinished)
     const question = this.#question
     this.#question = undefined
     if (completeS === 0) return question ? 'question' : undefined
@@ -116,7 +114,17 @@ export class Progress {
     if (broken.length > 0) return 'gap'
     const isExcused = reachS <= this.#excusedS + ROUNDING_S
     if (isExcused || !this.#isOutOfReach(this.#times, reachS)) return undefined
-    return this.#wasPresentAt(reachS, silentMs) ? this.#ask('gap') : 'gap'
+    if (this.#wasPresentAt(reachS, silentMs)) return this.#ask('gap')
+    // This notice also tells of the unfinished events that the loss has reached.
+    for (const event of unfinished) this.#judged.add(event)
+    return 'gap'
+  }
+
+  /** @param {Unfinished[]} unfinished */
+  #noteUnfinished(unfinished) {
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
   }
 
   /** @type {(question: 'gap' | 'retention') => 'question'} */
@@ -168,6 +176,7 @@ export class Progress {
    * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
    */
   finishPage(source, listing, unfinished) {
+    this.#noteUnfinished(unfinished)
     const place = this.#places.get(source)
     if (!place) return false // the pass has been rewound meanwhile
     const { cursor, hasMore, completeS, sinceS, reachS } = listing

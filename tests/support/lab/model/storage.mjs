@@ -33,7 +33,7 @@ class IndexedDB {
 
   open(database) {
     const result = {
-      createObjectStore: name => this.tables.set(name, new Map()),
+      createObjectStore: name => this.tables.set(name, this.tables.get(name) ?? new Map()),
       close: () => this.#connections.delete(result),
       transaction: (_name, mode) => {
         if (this.#connections.has(result)) return this.#begin(mode)
