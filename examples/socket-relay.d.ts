@@ -22,10 +22,10 @@ export type Token = string | (() => string | Promise<string>) | null | undefined
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token, replay?: boolean | number, clearSignatures?: boolean | 'accept'}} [settings]
- *   `token` is for a private server. `replay` also brings the events that earlier starts have had:
- *   all that the server still has, or those of so many milliseconds. Pass it whenever the program's
- *   own store is empty.
+ * @param {{token?: Token, replay?: boolean | number, clearSignatures?: boolean | 'accept'}}
+ *   [settings] `token` is for a private server. `replay` also brings the events that earlier starts
+ *   have had: all that the server still has, or those of so many milliseconds. Pass it whenever the
+ *   program's own store is empty.
  *   `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
  *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
