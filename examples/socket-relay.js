@@ -9908,7 +9908,10 @@ class Progress {
     if (broken.length > 0) return 'gap'
     const isExcused = reachS <= this.#excusedS + ROUNDING_S
     if (isExcused || !this.#isOutOfReach(this.#times, reachS)) return undefined
-    return this.#wasPresentAt(reachS, silentMs) ? this.#ask('gap') : 'gap'
+    if (this.#wasPresentAt(reachS, silentMs)) return this.#ask('gap')
+    // This notice also tells of the unfinished events that the loss has reached.
+    for (const event of unfinished) this.#judged.add(event)
+    return 'gap'
   }
 
   /** @param {Unfinished[]} unfinished */
@@ -9967,6 +9970,7 @@ class Progress {
    * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
    */
   finishPage(source, listing, unfinished) {
+    this.#noteUnfinished(unfinished)
     const place = this.#places.get(source)
     if (!place) return false // the pass has been rewound meanwhile
     const { cursor, hasMore, completeS, sinceS, reachS } = listing
@@ -9979,7 +9983,6 @@ class Progress {
     this.#hasRead ||= !hasMore
     this.#hasEvicted = false
     if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
-    this.#noteUnfinished(unfinished) // the inbox may have got to them after the listing
     const awaited = unfinished.filter(each => !isTail(each))
     this.#holdFloor(awaited, listing)
     const heldS = awaited.map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))

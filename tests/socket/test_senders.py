@@ -104,12 +104,12 @@ def test_a_member_is_known_to_sign_before_its_first_message(model):
     """The receiver restarts, and the genuine event has expired by then."""
     habit = """
     const usr1 = await sha256('unlock', { bytes: true })
-    at(5, () => room.emit('lock', 'door', { ttl: 2000 }))
+    at(7, () => room.emit('lock', 'door', { ttl: 2000 }))
     room.on('unlock', () => note('room'))
     room.on('#join', member => member.on('unlock', () => note('member')))
     steal(() => sendCopy({ usr1 }))"""
 
-    notes = hear(model, habit, disruptions=[disrupt("restart", 3, 6, member=1)])
+    notes = hear(model, habit, disruptions=[disrupt("restart", 1, 9, member=1)])
 
     assert notes == ["room"]
 
