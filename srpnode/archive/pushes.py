@@ -6,6 +6,9 @@ job, which sends one room after another, each from its oldest packet:
 * The core sends the current packets itself and first, so it skips those that its cache has.
 * The core applies `limits.sync_per_minute` and the access rules. The job waits while it refuses.
 * A job that is refused for long ends, and so does a restart. The peer's next join continues it.
+
+The answer to each join is the number of expired packets in the visit's rooms. Without it, the core
+would take them for packets that we lack (surplus.pxd), as would an identity that has sent none.
 """
 
 from dataclasses import dataclass, field
@@ -26,6 +29,7 @@ PAUSE_MS = 1000  # before the first step, for the peer's further joins; and afte
 STALLED_MS = 70_000
 CHECK_S = 30  # between two searches for late packets, however often a peer joins
 RELAYED_S = 60
+SWEEP_S = 70  # the cache can hold an expired packet for so long, and then counts it itself
 NO_ROOM = b"\0\1\0"  # as a field: its length, and one zero
 
 
@@ -55,7 +59,7 @@ class Pushes:
 
     # --- joins ---
 
-    def note_join(self, view: View, join: Question, now_ms: int) -> None:
+    def answer_join(self, view: View, join: Question, now_ms: int) -> cores.Answers:
         """A member of a room is also one of its cluster, which can have packets without a room."""
         known = self._open_visits(view)
         visit = known.note_join(view, join)
@@ -64,7 +68,11 @@ class Pushes:
         for each in dict.fromkeys([cluster_name, name]):
             if _open_pass(view, known, visit, each):
                 self._add_room(visit, each, join, now_ms)
+            if each in visit.deliveries:
+                _count_expired(view, visit.deliveries[each], each)
         known.save(view)
+        expired = sum(delivery.expired for delivery in visit.deliveries.values())
+        return [(cores.RETAINED, expired.to_bytes(4))]
 
     def _add_room(self, visit: Visit, name: bytes, join: Question, now_ms: int) -> None:
         job = self._jobs.get(visit.key)
@@ -111,6 +119,13 @@ def _open_pass(view: View, known: Visits, visit: Visit, name: bytes) -> bool:
         if newest > delivery.last_serial:
             delivery.place, delivery.after_serial = 0, delivery.last_serial
     return delivery.place != DONE
+
+
+def _count_expired(view: View, delivery: Delivery, name: bytes) -> None:
+    if view.now_s - delivery.counted_s >= CHECK_S:
+        before_s = view.now_s - view.store.settings.current_s - SWEEP_S
+        delivery.expired = view.count_older(view.find_room(name), before_s, HORIZON_PACKETS)
+        delivery.counted_s = view.now_s
 
 
 def _find_late_end(delivery: Delivery) -> int:

@@ -103,6 +103,16 @@ class View:
         ).fetchone()
         return serial or 0
 
+    def count_older(self, room: Room, before_s: int, looks: int) -> int:
+        """How many of a room's last packets before that time a reader may still get."""
+        (count,) = self.db.execute(
+            "SELECT count(*) FROM (SELECT deadline FROM packets"
+            " WHERE room = ? AND place >= ? AND place < ? ORDER BY place DESC LIMIT ?)"
+            " WHERE deadline NOT BETWEEN 1 AND ?",
+            (room.number, room.first_s * SECOND, before_s * SECOND, looks, self.now_s),
+        ).fetchone()
+        return int(count)
+
     def list_entries(
         self, room: Room, after: int, looks: int, limit: int, *, omits_bulk: bool
     ) -> tuple[list[Entry], int]:

@@ -23,7 +23,7 @@ ABSENT_MAX_S = 3600
 SEEN_STEP_S = 900  # the table has `seen` to this precision
 UNCOMMITTED_MAX = 64  # saves that wait for the writer
 DONE = 2**62  # as a place
-DELIVERY = struct.Struct(">69p4q")  # the room's name, and the fields below but `checked_s`
+DELIVERY = struct.Struct(">69p4q")  # the room's name, and the first four fields below
 
 Row = tuple[int, int, int, bytes]
 
@@ -41,6 +41,8 @@ class Delivery:
     after_serial: int = 0
     last_serial: int = 0  # the newest when the pass sent its first packet
     checked_s: int = 0  # when we last looked for the packets of a further pass
+    expired: int = 0  # how many of the room's packets have left the cache because of their age
+    counted_s: int = 0  # when we have last counted those
 
 
 @dataclass(slots=True)

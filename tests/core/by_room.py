@@ -2,9 +2,11 @@
 
 from dataclasses import replace
 
+from srpnode.config.schema import Application
 from srpnode.core import codec
 from srpnode.core.access_settings import AccessSettings
 from tests.core.syncing import Reader
+from tests.support.core.archived import ArchivedWorld
 from tests.support.core.private import SHOP, Holder, configure, mint
 from tests.support.core.shelf import Shelved
 from tests.support.core.world import CLUSTER, KEEP_ALIVE, SUB, Peer, named, only
@@ -105,6 +107,9 @@ class Scene:
         configure(self.world, AccessSettings(issuers=(shop,)))
         self.writer = Peer("192.0.2.1", subcluster=SUB)
 
+    def _commit(self):
+        self.world.shelf.commit()
+
     def restart(self, keeps_cache):
         """The device has to start again too."""
         old = self.world
@@ -117,7 +122,7 @@ class Scene:
         texts = [f"{name} {number}".encode() for number in range(count)]
         for text in texts:
             self.world.send(self.writer, self.writer.publish(text, subcluster_id=room))
-        self.world.shelf.commit()
+        self._commit()
         return [codec.sha256(text) for text in texts]
 
     def start(self):
@@ -141,7 +146,7 @@ class Scene:
 
     def leave(self, seconds):
         """The device is away, and the node forgets it."""
-        self.world.shelf.commit()
+        self._commit()
         self.device.alive = self.writer.alive = False
         self.world.advance(seconds)
         self.device.alive = self.writer.alive = True
@@ -154,7 +159,7 @@ class Scene:
             self.world.advance(STEP_S)
             while self.device.received:
                 self._read_input()
-                self.world.shelf.commit()
+                self._commit()
         return self.packets
 
     def _read_input(self):
@@ -177,3 +182,14 @@ class Scene:
         before = self.world.count("cache_inserted")
         self.run(seconds)
         return self.world.count("cache_inserted") - before
+
+
+class RetainingScene(Scene):
+    """With a real archive, and `cache_retention` for the cluster."""
+
+    def _boot(self):
+        self.world = ArchivedWorld(Application("cluster", cache_retention="7d"), **self._limits)
+        self.writer = Peer("192.0.2.1", subcluster=SUB)
+
+    def _commit(self):
+        self.world.save()

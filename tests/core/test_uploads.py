@@ -11,6 +11,7 @@ from tests.core.by_room import (
     OTHER,
     PLAIN,
     Device,
+    RetainingScene,
     Scene,
 )
 from tests.core.syncing import got
@@ -342,14 +343,47 @@ def test_a_small_surplus_at_an_almost_full_cache_ends_no_later_invitation():
     assert scene.count_new(2 * KEEP_ALIVE) == 40
 
 
-@pytest.mark.parametrize("unsent", [0, 1])
-def test_expired_packets_from_the_archive_do_not_come_back_and_hide_no_unsent_one(unsent):
-    scene = Scene(PLAIN, cached=0)
+def retaining(retained, **limits):
+    """The archive has `retained` expired packets of the room, with `cache_retention`."""
+    scene = RetainingScene(PLAIN, cached=0, **limits)
+    scene.retained = scene.publish("retained", retained)
     scene.leave(7 * HOUR)
-    scene.device.keep("from the archive", 5, hops=HOPS_MAX, ttl=60_000)
-    scene.device.keep("unsent", unsent)
+    return scene
 
-    assert scene.start().count_new(5) == unsent
+
+@pytest.mark.parametrize(("has_retained", "unsent"), [(True, 0), (True, 1), (False, 1)])
+def test_retained_packets_are_no_surplus_and_hide_none(has_retained, unsent):
+    scene = retaining(5)
+    scene.device.keep("unsent", unsent)
+    scene.device.losses = dict.fromkeys(scene.retained, int(not has_retained))
+
+    assert scene.start().count_new(2 * KEEP_ALIVE) == unsent
+    assert set(scene.retained) <= set(scene.packets)
+    assert bool(scene.invited) == bool(unsent)
+
+
+def test_a_long_push_of_retained_packets_brings_no_invitation():
+    scene = retaining(1500)
+
+    assert scene.start().run(4 * KEEP_ALIVE) == scene.retained
+    assert scene.invited == []
+
+
+def test_retained_packets_are_no_surplus_for_a_core_that_has_not_sent_them():
+    scene = retaining(5, on_disk=True)
+    scene.start().run(5)
+    scene.world.restart()
+
+    assert scene.start().run(KEEP_ALIVE) == scene.invited == []
+
+
+def test_retained_packets_block_no_unsent_event_at_a_cache_that_has_forgotten_ids():
+    scene = retaining(2 * SMALL_SURPLUS, cache_max_bytes=SMALL_CACHE)
+    for number in range(2 * FORGETTING):
+        scene.publish(f"further {number}", 1, named(str(number)))
+    scene.device.keep("unsent", 1)
+
+    assert scene.start().count_new(2 * KEEP_ALIVE) == 1
 
 
 def test_an_invitation_that_the_limit_on_summaries_interrupts_goes_on():
