@@ -53,6 +53,8 @@ bench: bench-tools
 	python bench/run.py $(ARGS)
 ifeq ($(ARGS),)
 	python -m bench.rooms
+	python -m bench.layout
+	python -m bench.turnover
 	python -m bench.access_lists
 	python -m bench.federation
 	python -m bench.reference
