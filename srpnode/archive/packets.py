@@ -89,7 +89,8 @@ def find_range(prefix: bytes) -> tuple[int, int]:
 
 def find_checksum(data: bytes, place: int) -> int:
     """SQLite returns a flipped bit without an error, so each row has this checksum."""
-    return zlib.crc32(data, place ^ place >> 32) - 2**31  # a signed number takes four bytes
+    seed = (place ^ place >> 32) % 2**32
+    return zlib.crc32(data, seed) - 2**31  # a signed number takes four bytes
 
 
 def is_sound(data: object, place: object, checksum: object) -> bool:
