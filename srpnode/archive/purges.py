@@ -1,10 +1,8 @@
 """Deletes the events that the operator or history has removed, and keeps them from returning."""
 
-from contextlib import closing
-from itertools import islice
 from typing import NamedTuple
 
-from srpnode.archive import packets
+from srpnode.archive import packets, room_search
 from srpnode.archive.clock import OVERLAP_S
 from srpnode.archive.packets import SECOND
 from srpnode.archive.store import Store
@@ -42,14 +40,13 @@ def delete_some(store: Store, purge: Purge, limit: int) -> int:
 
 
 def _find_rooms(store: Store, purge: Purge, limit: int) -> list[int]:
-    """There may be a million rooms, so SQLite sifts them first, in one pass over the table."""
-    rows = store.db.execute(
-        "SELECT room, name FROM rooms NOT INDEXED"
-        " WHERE cluster = ? AND oldest BETWEEN 1 AND ? AND instr(name, ?)",
-        (purge.cluster, purge.before_s - 1, purge.room.rstrip(b"\0")),
-    )
-    with closing(rows):
-        return list(islice((room for room, name in rows if purge.covers(name)), limit))
+    """One room comes from the index, so its purge takes no longer in a large archive."""
+    where, values = "cluster = ?", [purge.cluster]
+    if purge.room != ALL_ROOMS:
+        values = room_search.list_names(purge.cluster, purge.room)
+        where = f"name IN ({', '.join('?' * len(values))})"
+    sql = f"SELECT room FROM rooms WHERE {where} AND +oldest BETWEEN 1 AND ? LIMIT ?"
+    return [room for (room,) in store.db.execute(sql, (*values, purge.before_s - 1, limit))]
 
 
 def refuse(store: Store, packet_id: bytes, until_s: int) -> None:

@@ -2,7 +2,7 @@
 
 The writer opens the archive, and then makes one commit after the other. The reader sleeps until a
 core has a question. The daemon's own thread calls the public methods here. None of them waits for
-the disk without a limit, and only purge() and close() wait at all.
+the disk without a limit, and only close() waits at all.
 """
 
 import os
@@ -10,7 +10,8 @@ import queue
 import select
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,31 +21,26 @@ from srpnode.archive.cores import Core
 from srpnode.archive.follow import LinkReport
 from srpnode.archive.report import Report
 from srpnode.archive.settings import Settings
+from srpnode.archive.store import Store
 from srpnode.config.schema import Config
-from srpnode.daemon.node import archive_settings, archive_status
+from srpnode.daemon.node import archive_settings
 from srpnode.daemon.node.archive_thread import ArchiveThread, Failure
 from srpnode.daemon.node.federation import Remote, has_unfound_server
 from srpnode.daemon.node.worker import Worker
-from srpnode.errors import OperatorError
 from srpnode.net.clock import now_ns
 from srpnode.process import journal
 from srpnode.process.journal import Journal
 
 PAUSE_S = 0.02  # between two commits, so that waiting clients cause at most 50 a second
-PURGE_WAIT_S = 5  # the daemon's thread does nothing else meanwhile
 STOP_S = 1  # for the steps in progress, before the loops stop
 CLOSE_S = 7  # for the last commits; a container is killed 10 s after the signal
 SLEEP_MAX_MS = 1000  # of the reader, so that a longer step means that it hangs
 STALL_S = 10
-UNSAVED_PURGE = (
-    "the archive cannot delete the packets now ({}); the node withholds them and keeps trying, "
-    "but if it restarts first, purge again"
-)
 
 
-class Purged(NamedTuple):
-    packets: int
-    is_finished: bool  # else the archive withholds further packets, and deletes them by itself
+class Purging(NamedTuple):
+    cached: int  # the packets that a cache had
+    stored: Future[int]  # those in the archive, once they are deleted
 
 
 class ArchiveKeeper:
@@ -205,21 +201,19 @@ class ArchiveKeeper:
 
     # --- removing packets ---
 
-    def purge(self, cluster: bytes, room: bytes | None, age_s: int) -> Purged:
-        """Removes the packets of at least this age. Raises OperatorError."""
-        counts: queue.SimpleQueue[int] = queue.SimpleQueue()
+    def purge(self, cluster: bytes, room: bytes | None, age_s: int) -> Purging:
+        """Hides the packets of at least this age, and begins to delete them. Readers are told."""
+        stored: Future[int] = Future()
         cached = max(core.forget(cluster, room, age_s) for core in self._archive.cores)
-        self._archive.purge(cluster, room, age_s, counts.put)
-        try:
-            stored = counts.get(timeout=PURGE_WAIT_S)
-        except queue.Empty:
-            if reason := archive_status.explain_unsaved(self.report()):
-                raise OperatorError(UNSAVED_PURGE.format(reason)) from None
-            return Purged(cached, is_finished=False)
-        return Purged(max(cached, stored), is_finished=not self.report().is_importing)
+        self._archive.purge(cluster, room, age_s, stored.set_result, is_told=True)
+        return Purging(cached, stored)
+
+    def submit(self, job: Callable[[Store], object]) -> None:
+        """Runs a job within the next commit, and again if that fails."""
+        self._archive.submit(job)
 
     def expire(self, cluster: bytes, age_s: int) -> None:
-        """Like purge(), but does not wait. Raises OperatorError."""
+        """Like purge(), but readers get no notice. Raises OperatorError."""
         for core in self._archive.cores:
             core.forget(cluster, None, age_s)
         if cluster not in self._expiring:  # else requests would pile up while the disk fails
