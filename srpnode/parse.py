@@ -166,6 +166,13 @@ def hex_id(value: object, name: str = "") -> str:
     return value.strip().lower()
 
 
+def short_id(value: object) -> str:
+    """An ID or its first digits, as `status` and `peers` show them, in lower case."""
+    if not isinstance(value, str) or not re.fullmatch("[0-9A-Fa-f]{16,64}", value.strip()):
+        raise InputError("64 hexadecimal digits, or at least the first 16", value)
+    return value.strip().lower()
+
+
 def host(value: object, name: str = "") -> str:
     """An IP address in canonical form, or a host name in lower case. Does not query DNS."""
     text = str(value).strip().lower()

@@ -138,6 +138,11 @@ SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m afte
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
 HISTORY_ACTION = "usage (the default), purge, export, import, or accept (give up a missing history)"
 HISTORY_FILE = "the file to export to, or the export or backup to import; - is a pipe"
+SHORT_ID = reader(parse.short_id)
+PURGED_AGE = (
+    option("--older-than TIME", "purge only events of this age, such as 90d", reader(age)),
+    option("--include-values", "with --older-than, also purge the values of that age"),
+)
 ACTIONS: dict[str, Any] = {
     "choices": ("usage", "purge", "export", "import", "accept"),
     "default": "usage",
@@ -158,7 +163,7 @@ ROOM_ACTIONS = {
 }
 ROOM_ACTION = (
     "send, read or follow events; list the members, or call one; get, set or delete a value; "
-    "or id, which prints the ID for `history purge --room`"
+    "or id, which prints the ID for `purge --room`"
 )
 ROOM_WORDS = (
     ", ".join(f"`{action} {words}`" for action, (words, _) in ROOM_ACTIONS.items() if words)
@@ -222,9 +227,17 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             option("action ACTION", HISTORY_ACTION, **ACTIONS),
             option("file FILE", HISTORY_FILE, Path, nargs="?"),
             option("--application NAME", "name or cluster ID; usage then lists its largest rooms"),
-            option("--room ID", "purge or import only the room with this ID", reader(parse.hex_id)),
-            option("--older-than TIME", "purge only events of this age, such as 90d", reader(age)),
-            option("--include-values", "with --older-than, also purge the values of that age"),
+            option("--room ID", "purge or import only the room with this ID", SHORT_ID),
+            *PURGED_AGE,
+        ),
+    ),
+    "purge": (
+        "delete the events of a room or an application, from the node and from history",
+        (
+            *NODE,
+            option("--application NAME", "name, cluster ID, or its first 16 digits", required=True),
+            option("--room ID", "only the room with this ID, or these first 16 digits", SHORT_ID),
+            *PURGED_AGE,
         ),
     ),
     "backup": (
@@ -396,7 +409,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
 }
 
 GROUPS = {
-    "Run a server": ("run", "web", "http", "check", "reload", "info", "history"),
+    "Run a server": ("run", "web", "http", "check", "reload", "info", "history", "purge"),
     "Back it up": ("backup", "restore"),
     "Watch it": ("status", "top", "traffic", "peers", "doctor"),
     "Control access": ("token", "block", "unblock", "blocks"),
@@ -408,6 +421,7 @@ ROOM = "--cluster demo --via HOST"
 EXAMPLES = {
     "run": ("--demo", "--web", "--set advertise=203.0.113.9"),
     "history": ("export backup.srph", "purge --application chat"),
+    "purge": ("--application chat --room 5f3a9c01d2e47b68", "--application chat --older-than 90d"),
     "backup": ("/root/srpnode.tar", "/var/backups/srpnode/ --keep 7"),
     "restore": ("--check srpnode.tar", "srpnode.tar"),
     "peers": ("198.51.100.7", "198.51.100.7 4447ce4c4447ce4c", "--busiest"),

@@ -1,4 +1,4 @@
-"""srpnode history: usage, purge, export, import and accept.
+"""srpnode history: usage, purge, export, import and accept. Also srpnode purge.
 
 It uses the engine beside the service.
 """
@@ -33,7 +33,7 @@ from srpnode.history.purge import Purge
 from srpnode.process import state_dir
 from srpnode.process.journal import Journal
 from srpnode.process.units import amount
-from srpnode.recovery import exports, imports, store
+from srpnode.recovery import exports, imports, short_ids, store
 
 LARGEST_ROOMS = 20  # of an application
 OVERVIEW_ROOMS = 3
@@ -46,12 +46,19 @@ COPIES_STAY = "devices keep their copies, and each linked server needs the same 
 Result = tuple[Any, RenderableType]  # for --json, and for people
 
 
+def purge(options: argparse.Namespace) -> int:
+    """The same as `history purge`."""
+    return history(argparse.Namespace(**vars(options), action="purge", file=None))
+
+
 def history(options: argparse.Namespace) -> int:
     """Runs one action."""
     if (options.action in ("export", "import")) != bool(options.file):
         raise OperatorError("export and import need a FILE; usage and purge take --application")
     if options.room is not None and options.action not in ("purge", "import"):
         raise OperatorError("only purge and import take --room")
+    if options.action == "import" and options.room and short_ids.is_short(options.room):
+        raise OperatorError("import needs all 64 digits of the room's ID")
     if options.older_than is not None and options.action != "purge":
         raise OperatorError("only purge takes --older-than")
     if options.include_values and options.action != "purge":
@@ -75,6 +82,7 @@ def history(options: argparse.Namespace) -> int:
 async def _run(config: Config, options: argparse.Namespace) -> Result:
     known = histories.KnownHistories(config.state_dir, Journal("error"))
     if options.action == "purge" and _is_relay_only(config, known):
+        await _complete_ids(None, config, options)
         return _purge_only_cache(config, options)
     if options.action != "import":
         store.require_file(config, known)
@@ -103,6 +111,8 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
         usage = await engine.usage()
         if not options.application:
             return await _list_applications(engine, config, usage)
+        if options.action == "purge":
+            await _complete_ids(engine, config, options)
         wanted = store.resolve(config, options.application)
         if options.action == "purge" and not any(store.is_cluster(at, wanted) for at in usage):
             return _purge_only_cache(config, options)
@@ -152,7 +162,7 @@ async def _list_applications(engine: Engine, config: Config, usage: dict[bytes, 
 
 
 def _show_rooms(rows: list[tuple[str, str, str, str, str]]) -> RenderableType:
-    """A purge needs the whole ID, so a narrow terminal gets a second line for each room."""
+    """An import needs the whole ID, so a narrow terminal gets a second line for each room."""
     grid = table("largest rooms", ">stored", ">limit", "application", "kind", rows=rows)
     if len(grid.columns) == len(rows[0]):
         return grid
@@ -184,6 +194,15 @@ async def _add_kinds(engine: Engine, cluster: bytes, rooms: list[dict[str, Any]]
 
 
 # --- purge ---
+
+
+async def _complete_ids(engine: Engine | None, config: Config, options: argparse.Namespace) -> None:
+    """Replaces the short IDs in the options."""
+    cluster = store.resolve(config, options.application)
+    if short_ids.is_short(cluster):
+        cluster = options.application = await short_ids.complete_cluster(engine, config, cluster)
+    if options.room and short_ids.is_short(options.room) and short_ids.is_whole(cluster):
+        options.room = await short_ids.complete_room(engine, config, cluster, options.room)
 
 
 async def _purge(
@@ -238,7 +257,7 @@ def _purge_only_cache(config: Config, options: argparse.Namespace) -> Result:
     except parse.InputError:
         raise OperatorError(
             f"{options.application} has no history, and is not in the configuration; "
-            "to purge its cached events, give the 64 digits of its cluster ID"
+            "to purge its cached events, give its cluster ID, as `srpnode peers` shows it"
         ) from None
     try:
         packets, warning = _purge_cache(config, cluster, options, 0)
@@ -261,12 +280,15 @@ def _purge_cache(
     """Returns the number of packets, and a further line if needed. Raises OperatorError."""
     request = {"cluster": cluster, "room": options.room, "age_s": options.older_than}
     answer = control.ask(config, "purge", bytes=history_bytes, **request)
+    while ticket := answer.get("ticket"):
+        time.sleep(control.POLL_S)
+        answer = control.ask(config, "follow_purge", ticket=ticket)
     warning = ""
     if problem := answer["unsaved"]:
         warning = f"\nthe node cannot remember all purged packets ({problem}); "
         warning += "if it restarts while they would still be cached, purge again"
     if answer.get("continues"):
-        warning = "\nthe node withholds all further packets, and deletes them in the background"
+        warning = "\nthe node is still importing older files, and purges their packets as well"
     return answer["packets"], warning
 
 

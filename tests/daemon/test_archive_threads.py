@@ -34,9 +34,9 @@ Archive.{method} = fail
 STALLING = """
 import os, threading
 from srpnode.archive.archive import Archive
-from srpnode.daemon.node import archive_keeper
+from srpnode.daemon.node import archive_keeper, purges
 from srpnode.process import disk_thread
-archive_keeper.PURGE_WAIT_S = archive_keeper.CLOSE_S = disk_thread.WAIT_S = 1
+purges.WAIT_S = archive_keeper.CLOSE_S = disk_thread.WAIT_S = 1
 def stall(function):
     def run(*arguments):
         if os.path.exists("{fault}"):

@@ -65,7 +65,7 @@ def test_a_relay_without_history_purges_a_room_or_an_application(node):
     eventually(lambda: not any(count_saved(node, text) for text in purged), "the files")
     assert count_saved(node, b"a greeting")
     assert "has no packet of that room" in purge(node, "chat", "--room", GAME.hex()).stderr
-    assert "64 digits" in purge(node, "game").stderr
+    assert "give its cluster ID" in purge(node, "game").stderr
 
 
 @pytest.mark.full

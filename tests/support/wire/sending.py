@@ -49,9 +49,17 @@ class Sender:
     def await_confirmation(self, packet_id):
         eventually(lambda: self.ask(packet_id) == CONFIRMED, "the confirmation", nap_s=0.005)
 
-    def list_room(self):
+    def _get_cookie(self):
         self._peer.ping(self._entry)
-        cookie = self._peer.arrivals(datagram.PONG)[-1].packet.clock
+        return self._peer.arrivals(datagram.PONG)[-1].packet.clock
+
+    def read_reach_s(self):
+        """A returning reader gets `events_missed` if its last visit was before this date."""
+        request = os.urandom(8) + bytes(8) + struct.pack(">QIIB", 0, self._get_cookie(), 1, 0)
+        return int.from_bytes(self._request(PAGE, request, LISTING, 8)[-4:])
+
+    def list_room(self):
+        cookie = self._get_cookie()
         listed, cursor, has_more = [], bytes(8), True
         while has_more:
             request = os.urandom(8) + cursor + struct.pack(">QIIB", 0, cookie, 0, 0)
@@ -83,3 +91,9 @@ def list_room(node):
     """The first eight bytes of each packet ID that a reader is offered."""
     with connect(node) as reader:
         return reader.list_room()
+
+
+def is_told_of_loss(node, visited_s):
+    """Whether a member that was last here at this date gets `events_missed`."""
+    with connect(node) as reader:
+        return visited_s < reader.read_reach_s()
