@@ -12,7 +12,7 @@ const META_BYTES = 940 // the rest of the first fragment holds the size and the 
  * @type {Wrapper}
  */
 export function makeHeadsUnique(split, type, message, fields) {
-  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  const isLarge = message?.byteLength > FRAGMENT_BYTES // the answer to a query may be no buffer
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
@@ -45,23 +45,5 @@ export function unescapeJson(value) {
     return Array.isArray(content) ? content : { ...added, ...content }
   } catch {
     return value // anybody can send such a field
-  }
-}
-
-/**
- * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @type {(core: Core) => Wrapper}
- */
-export function composeOwnEvents(core) {
-  let parts
-  return async (onPacket, packet, ...rest) => {
-    if (packet.index < 0) return onPacket(packet, ...rest)
-    // compose() changes the head's `meta`, which mcast() is still encoding.
-    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
-    if (packet.index === 0) parts = new Map()
-    parts.set(packet.packetId.toString('hex'), { ...packet, message })
-    const [head] = parts.values()
-    if (packet.index < head.message.indexes) return
-    onPacket(await core.cache.compose(packet, parts), ...rest)
   }
 }
