@@ -29,9 +29,17 @@ from srpnode.history.engines import create_engine, database_path, engine_name
 from srpnode.history.engines.sqlite import LOW_BYTES
 from srpnode.process import state_dir
 from srpnode.process.units import amount
-from srpnode.recovery import exports, remedies, store
+from srpnode.recovery import events, exports, remedies, store
 
 PARTIAL = ".srpnode-partial-"
+
+
+class Wanted(NamedTuple):
+    """What goes into a backup besides the server's files and its purges."""
+
+    history: bool
+    events: bool  # that wait in the archive, if the node is stopped
+    show_progress: events.ShowProgress
 
 
 class Outcome(NamedTuple):
@@ -40,11 +48,11 @@ class Outcome(NamedTuple):
     removed: list[Path]  # the earlier backups that it has replaced
 
 
-def back_up(loaded: Loaded, target: str, has_history: bool, keep: int) -> Outcome:
+def back_up(loaded: Loaded, target: str, wanted: Wanted, keep: int) -> Outcome:
     """Raises OperatorError if the backup is incomplete, but still writes what there is."""
     is_folder = os.path.isdir(target) or target.endswith("/")
     path = _choose_path(Path(target), is_folder)
-    made, repair = _make(loaded, path, has_history)
+    made, repair = _make(loaded, path, wanted)
     removed = backups.prune(path, made, keep) if is_folder else []
     if made.about.problem:
         raise OperatorError(f"wrote {path}, but it is incomplete: {made.about.problem}{repair}")
@@ -64,10 +72,10 @@ def _choose_path(given: Path, is_folder: bool) -> Path:
     return path
 
 
-def _make(loaded: Loaded, path: Path, has_history: bool) -> tuple[Backup, str]:
+def _make(loaded: Loaded, path: Path, wanted: Wanted) -> tuple[Backup, str]:
     """Also returns how to repair any damage. After an error, `path` is as it was."""
     with _open_partial(path.parent, loaded.config) as (file, partial):
-        damage = _write(loaded, tarball.Writer(file), has_history)
+        damage = _write(loaded, file, wanted)
         repair = remedies.for_damage(loaded, path, damage.damaged_room) if damage else ""
         os.fsync(file.fileno())
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # read from the disk
@@ -85,9 +93,10 @@ def _make(loaded: Loaded, path: Path, has_history: bool) -> tuple[Backup, str]:
     return made, repair
 
 
-def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> Export | None:
+def _write(loaded: Loaded, file: BinaryIO, wanted: Wanted) -> Export | None:
     """Returns the export if it has found damage."""
     config = loaded.config
+    writer = tarball.Writer(file)
     places = server_files.locate_configuration([*loaded.files]) | server_files.locate(config)
     lent = _find_credentials([place.path for place in places.values()])
     files = {}
@@ -103,9 +112,15 @@ def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> Export 
     if not (peer_ids := server_files.find_peer_ids(config, files)):
         remedy = "start the server once, or name its configuration with -c in its folder"
         raise OperatorError(f"{config.state_dir} has no key of a server; {remedy}")
-    problem, damage = _add_history(config, writer, lent) if has_history else ("", None)
-    if problem:
-        problems.append(problem)
+    carried, lack = events.add(
+        config,
+        writer,
+        _find_room_bytes(file.fileno(), config),
+        wanted.show_progress,
+        has_packets=wanted.events and not events.is_node_running(config.state_dir),
+    )
+    problem, damage = _add_history(config, writer, lent) if wanted.history else ("", None)
+    problems += filter(None, (problem, lack))
     path = loaded.files[0] if loaded.files else ""
     about = About(
         time=int(time.time()),
@@ -116,7 +131,7 @@ def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> Export 
         peer_ids=peer_ids,
         problem="; ".join(problems),
     )
-    writer.finish(about)
+    writer.finish(about, carried)
     return damage
 
 
@@ -161,7 +176,7 @@ def _add_history(
             _require_writable(directory)
         if not has_store:
             return store.describe_missing(config, known, []), None
-        with writer.add_history() as file:
+        with writer.add_stream(tarball.HISTORY) as file:
             return asyncio.run(fill(Export(file)))
 
 
@@ -172,30 +187,40 @@ def _require_writable(directory: str) -> None:
         raise OperatorError(f"{directory} is read-only; {remedy}")
 
 
-class _SparingFile(io.FileIO):
-    """Stops before history would lack space.
+def _find_spare_bytes(descriptor: int, config: Config) -> int:
+    """What a file may still take before history would lack space.
 
-    Subvolumes share space without sharing a device number. So it does not ask whether the two
+    Subvolumes share space without sharing a device number. So this does not ask whether the two
     disks are one, but whether both are nearly full.
     """
+    disks = [os.fstatvfs(descriptor)]
+    # Where NATS keeps its files is unknown, so any disk may be that of history.
+    if engine_name(config) == "sqlite":
+        with contextlib.suppress(OSError):  # the node's user can reach only its folder
+            disks.append(os.statvfs(database_path(config).parent))
+    return max(each.f_bavail * each.f_frsize for each in disks) - LOW_BYTES
+
+
+def _find_room_bytes(descriptor: int, config: Config) -> int:
+    """What a _SparingFile can still take."""
+    own = os.fstatvfs(descriptor)
+    allowed_bytes = max(_find_spare_bytes(descriptor, config), CHUNK_BYTES)
+    return min(allowed_bytes, own.f_bavail * own.f_frsize)
+
+
+class _SparingFile(io.FileIO):
+    """Stops before history would lack space."""
 
     def __init__(self, descriptor: int, config: Config) -> None:
         super().__init__(descriptor, "r+")
-        # Where NATS keeps its files is unknown, so any disk may be that of history.
-        self._database = database_path(config) if engine_name(config) == "sqlite" else None
+        self._config = config
 
     def write(self, data: Any) -> int:
         is_small = self.tell() + len(data) <= CHUNK_BYTES  # keys and configuration may always go
-        if not is_small and self._find_free_bytes() - len(data) < LOW_BYTES:
+        if not is_small and len(data) > _find_spare_bytes(self.fileno(), self._config):
             reason = f"the backup would leave less than {amount(LOW_BYTES, 'B')} for history"
             raise OSError(errno.ENOSPC, reason)
         return super().write(data)
-
-    def _find_free_bytes(self) -> int:
-        disks = [os.fstatvfs(self.fileno())]
-        if self._database and os.path.exists(self._database):
-            disks.append(os.statvfs(self._database))
-        return max(each.f_bavail * each.f_frsize for each in disks)
 
 
 @contextlib.contextmanager

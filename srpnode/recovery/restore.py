@@ -1,4 +1,4 @@
-"""Puts back the files and the history of a backup.
+"""Puts back the files, the history, the purges and the waiting events of a backup.
 
 It checks the whole backup, plans every change, and only then writes. It can be repeated after an
 interruption. A backup may be forged, so own_places.py limits where it writes.
@@ -28,12 +28,16 @@ from srpnode.history.backup import tarball
 from srpnode.history.backup.tarball import Backup
 from srpnode.history.engines import create_engine, database_path, engine_name
 from srpnode.process import gateway, service, state_dir
-from srpnode.recovery import imports, store, unpacking
+from srpnode.recovery import events, imports, store, unpacking
 
 RUNNING = "the server is running; stop it first, with the packages by `systemctl stop srpnode`"
 NOT_IMPORTED = (
     "the history was not imported, because the NATS servers may still have it; "
     "if they have lost it, run this again with --with-history"
+)
+NO_MOVE = (
+    "nothing was restored, because --move needs a complete backup with the waiting events; "
+    "stop the old server and back it up again, or restore this file without --move"
 )
 TIMER_NOTE = f"nightly backups are off; once the server runs, {backup.TURN_ON}"
 ADDRESS_NOTE = "the configuration names an address; change it if this machine has another"
@@ -59,6 +63,9 @@ class Choices(NamedTuple):
     replace: bool
     with_history: bool
     allow: list[str]
+    move: bool
+    no_events: bool
+    over_limit: bool
 
 
 class Checked(NamedTuple):
@@ -122,9 +129,13 @@ def _interpret(made: Backup, path: str | None) -> tuple[Config, dict[str, Place]
     return config, {name: place for name, place in places.items() if name in made.files}
 
 
-def put_back(checked: Checked, options: Choices) -> tuple[dict[str, Any], list[str]]:
+def put_back(
+    checked: Checked, options: Choices, show_progress: events.ShowProgress
+) -> tuple[dict[str, Any], list[str]]:
     """Returns what it has done, for --json and for people."""
     file, made, config, _ = checked
+    if options.move and (made.events.packets is None or made.about.problem or options.no_events):
+        raise OperatorError(NO_MOVE)
     path = _choose_path(made, options)
     present = _load_present(options.config)
     with contextlib.ExitStack() as locks:
@@ -135,6 +146,8 @@ def put_back(checked: Checked, options: Choices) -> tuple[dict[str, Any], list[s
         _refuse_foreign(plan.targets, path, present, options.allow)
         if not options.replace:
             _refuse_used(plan.changes, config)
+        if not options.no_events:
+            events.check_fit(config, file, made, may_evict=options.over_limit)
         if locations.is_default(path):
             _make_state_dirs(config, plan.targets)
         if not present or os.path.realpath(present.state_dir) != os.path.realpath(config.state_dir):
@@ -147,6 +160,7 @@ def put_back(checked: Checked, options: Choices) -> tuple[dict[str, Any], list[s
             lines.append(text)
         elif made.history:
             lines.append(NOT_IMPORTED)
+        figures["restored_packets"] = _add_events(checked, options, show_progress, lines)
     return figures, [*lines, *_report_next_steps(config, path, plan)]
 
 
@@ -322,6 +336,28 @@ def _import(
         remedy = "run this again once that is solved"
         failure = f"the files are restored, but not the history: {error}; {remedy}"
         raise OperatorError("\n".join([*lines, failure])) from None
+
+
+def _add_events(
+    checked: Checked, options: Choices, show_progress: events.ShowProgress, lines: list[str]
+) -> int:
+    """Extends `lines`, which say what has been restored so far. Returns the number of packets."""
+    file, made, config, _ = checked
+    try:
+        added, report = events.restore(
+            config,
+            file,
+            made,
+            show_progress,
+            is_move=options.move,
+            has_packets=not options.no_events,
+        )
+    except OperatorError as error:
+        cause = f"the files are restored, but not the purges and waiting events: {error}"
+        failure = f"{cause}; run this again once that is solved"
+        raise OperatorError("\n".join([*lines, failure])) from None
+    lines += report
+    return added
 
 
 # --- reporting ---

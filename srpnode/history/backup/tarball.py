@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import islice
-from typing import BinaryIO, NamedTuple, cast
+from typing import Any, BinaryIO, NamedTuple, cast
 
 from srpnode import __version__
 from srpnode.core.logwire import LogError
@@ -25,11 +25,12 @@ FORMAT = "FORMAT"
 MAGIC = b"srpnode backup "
 FIRST_LINE = MAGIC + b"1\n"
 HISTORY = "history.srph"
+EVENTS = "events.srpe"
 ABOUT = "about.json"
 SUMS = "SHA256SUMS"
 END = bytes(2 * tarfile.BLOCKSIZE)
 MEMBERS_MAX = 4_096
-FILES_BYTES_MAX = 8_000_000  # of all members but the history, because they are parsed in memory
+FILES_BYTES_MAX = 8_000_000  # of all but history and events, because they are parsed in memory
 ABOUT_BYTES_MAX = 1_000_000  # parsed JSON can take 25 times its size
 HEADERS_BYTES_MAX = MEMBERS_MAX * 4_096
 HEADER_BYTES_MAX = 1_000_000  # below 1 MiB, because a newer tarfile reads in pieces of that size
@@ -59,11 +60,21 @@ class About(NamedTuple):
     problem: str  # what the backup lacks; empty if it is complete
 
 
+class Events(NamedTuple):
+    """What a backup has of the node's archive."""
+
+    packets: int | None = None  # None: it omits the waiting events
+    purged: int = 0  # IDs of packets that must not return
+    archive_bytes: int = 0  # that the packets took in the archive
+
+
 class Backup(NamedTuple):
     about: About
     files: dict[str, bytes]  # by member name
     history: Summary | None
     history_offset: int  # where the export starts in the file
+    events: Events
+    events_span: range  # where that member is in the file; empty if there is none
 
 
 class Writer:
@@ -80,19 +91,20 @@ class Writer:
         self._digests[name] = hashlib.sha256(content).hexdigest()
 
     @contextmanager
-    def add_history(self) -> Iterator[BinaryIO]:
-        """The header is written again when the size is known, so the export needs no copy."""
+    def add_stream(self, name: str) -> Iterator[BinaryIO]:
+        """The header is written again when the size is known, so the content needs no copy."""
         header = self._file.tell()
-        start = header + self._file.write(_make_header(HISTORY, 0))
+        start = header + self._file.write(_make_header(name, 0))
         yield self._file
         size = self._file.tell() - start
         self._pad()
         self._file.flush()
-        os.pwrite(self._file.fileno(), _make_header(HISTORY, size), header)
-        self._digests[HISTORY] = _digest(self._file, start, size)
+        os.pwrite(self._file.fileno(), _make_header(name, size), header)
+        self._digests[name] = _digest(self._file, start, size)
 
-    def finish(self, about: About) -> None:
-        self.add(ABOUT, json.dumps(about._asdict(), indent=2).encode() + b"\n")
+    def finish(self, about: About, events: Events) -> None:
+        fields = about._asdict() | {"events": events._asdict()}
+        self.add(ABOUT, json.dumps(fields, indent=2).encode() + b"\n")
         self.add(SUMS, _list_digests(self._digests))
         self._file.write(END)
         self._file.flush()
@@ -130,7 +142,7 @@ def is_backup(file: BinaryIO) -> bool:
 
 
 def read(file: BinaryIO, *, checks_history: bool = True) -> Backup:
-    """Checks the whole file, or else all but its history. Raises OperatorError."""
+    """Checks the whole file, or else all but its history and events. Raises OperatorError."""
     if not is_backup(file):
         raise OperatorError(NO_BACKUP)
     try:
@@ -174,24 +186,31 @@ def _order(release: str) -> tuple[int, ...]:
 def _read(file: BinaryIO, checks_history: bool) -> Backup:
     members = _list_members(file)
     export = members.get(HISTORY)
-    small = [member for member in members.values() if member is not export]
+    small = [member for member in members.values() if member.name not in (HISTORY, EVENTS)]
     if sum(each.size for each in small) > FILES_BYTES_MAX or members[ABOUT].size > ABOUT_BYTES_MAX:
         raise OperatorError(TOO_LARGE)
     files = {each.name: os.pread(file.fileno(), each.size, each.offset_data) for each in small}
     sums = files.pop(SUMS)
     digests = {name: hashlib.sha256(content).hexdigest() for name, content in files.items()}
+    for name in members.keys() & {HISTORY, EVENTS}:
+        if checks_history:
+            digests[name] = _digest(file, members[name].offset_data, members[name].size)
+        else:
+            digests[name] = sums.partition(f"  {name}\n".encode())[0][-64:].decode()
     summary = None
     if export and checks_history:
-        digests[HISTORY] = _digest(file, export.offset_data, export.size)
         _, summary = archive.check(file, export.offset_data)
     elif export:
-        digests[HISTORY] = sums.partition(f"  {HISTORY}\n".encode())[0][-64:].decode()
         summary = archive.read_summary(file, export.offset_data + export.size)
     if sums != _list_digests(digests) or (export and not summary):
         raise ValueError("a checksum differs")
     del files[FORMAT]
-    about = _to_about(files.pop(ABOUT))
-    return Backup(about, files, summary, export.offset_data if export else 0)
+    fields = json.loads(files.pop(ABOUT))
+    span = range(0)
+    if stream := members.get(EVENTS):
+        span = range(stream.offset_data, stream.offset_data + stream.size)
+    offset = export.offset_data if export else 0
+    return Backup(_to_about(fields), files, summary, offset, _to_events(fields), span)
 
 
 def _list_members(file: BinaryIO) -> dict[str, tarfile.TarInfo]:
@@ -207,14 +226,24 @@ def _list_members(file: BinaryIO) -> dict[str, tarfile.TarInfo]:
     return by_name
 
 
-def _to_about(content: bytes) -> About:
-    fields = json.loads(content)
+def _to_about(fields: dict[str, Any]) -> About:
     about = About(*(fields[name] for name in About._fields))
     texts = [about.host, about.release, about.configuration, about.problem]
     texts += about.settings + about.peer_ids
     if not all(isinstance(text, str) for text in texts) or not 0 <= about.time < 2**33:
         raise ValueError(about)
     return about
+
+
+def _to_events(fields: dict[str, Any]) -> Events:
+    """Backups of 0.20.0 and earlier say nothing about events, and have none."""
+    if "events" not in fields:
+        return Events()
+    events = Events(*(fields["events"][name] for name in Events._fields))
+    numbers = events.packets or 0, events.purged, events.archive_bytes
+    if not all(isinstance(each, int) and 0 <= each < 2**63 for each in numbers):
+        raise ValueError(events)
+    return events
 
 
 def _make_header(name: str, size: int) -> bytes:

@@ -23,8 +23,8 @@ class Sender:
 
     def _send(self, kind, **fields):
         fields = {"cluster_id": CLUSTER, "subcluster_id": ROOM, **fields}
-        packet = datagram.Packet(kind, packet_id=(packet_id := os.urandom(32)), **fields)
-        self._peer.send(packet, self._entry)
+        packet_id = fields.setdefault("packet_id", os.urandom(32))
+        self._peer.send(datagram.Packet(kind, **fields), self._entry)
         return packet_id
 
     def _request(self, label, message, response_label, echoed):
