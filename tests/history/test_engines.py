@@ -233,6 +233,17 @@ async def test_an_application_that_leaves_the_configuration_stays_until_it_is_pu
     assert (await stage.command())[0]["bytes"] == 0
 
 
+@staged
+async def test_a_purge_finds_a_room_by_its_short_id(sqlite):
+    room = await sqlite.room()
+    await room.fill(2)
+    (row,) = await sqlite.command("usage", "--application=chat")
+
+    await sqlite.command("purge", "--application=chat", "--room", row["room"][:16])
+
+    assert await room.read_all() == []
+
+
 @on_nats
 @pytest.mark.parametrize("direction", [1, -1], ids=["to_nats", "to_sqlite"])
 @staged

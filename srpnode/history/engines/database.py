@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from srpnode.history.engine import EngineError
+from srpnode.remnants import Scrubber
 
 APPLICATION_ID = 0x5352504C
 VERSION = 1
@@ -101,6 +102,7 @@ class Database:
         self._search_thread = ThreadPoolExecutor(1, "history search")
         self._queue: list[Write] = []
         self._flusher: asyncio.Task[None] | None = None
+        self._scrubber = Scrubber(path)
         self._damage = ""
         self._failures = 0  # of commits
 
@@ -130,6 +132,7 @@ class Database:
         self._search_thread.shutdown()
         while self._connections:
             self._connections.pop().close()
+        self._scrubber.close()
 
     def select(self, query: str, *values: object) -> Iterator[Any]:
         self._check_usable()
@@ -167,6 +170,18 @@ class Database:
         self._check_usable()
         writer = self._connections[WRITER]
         return await self._run(lambda: self._truncate_wal(writer))
+
+    async def clean_pages(self, last_page: int) -> int:
+        """Overwrites stale copies of rows in some pages. Returns the next page, or 0 at the end."""
+        self._check_usable()
+        writer = self._connections[WRITER]
+
+        def clean() -> int:
+            self._check_place()
+            with self._exclude_others():
+                return self._scrubber.step(writer, last_page)
+
+        return await self._run(clean)
 
     async def audit(self, is_consistent: Callable[[sqlite3.Connection], bool]) -> None:
         """Compares every index with its table, then asks `is_consistent`. Raises DamageError."""
@@ -207,6 +222,7 @@ class Database:
             # The write-ahead log may have stayed behind. It belongs into the file that has left.
             with closing(reader), closing(writer), suppress(sqlite3.Error, EngineError):
                 self._truncate_wal(writer)
+            self._scrubber.close()
 
         await self._run(close)
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from sqlite3 import Connection
 
+from srpnode import remnants
 from srpnode.core import stamps
 from srpnode.core.logwire import PAGE_BYTES, LogError, position
 from srpnode.core.stamps import Stamps
@@ -48,6 +49,9 @@ ROOMS_AT_ONCE = 256
 CHUNKS_AT_ONCE = 32
 SWEEP_S = 3_600
 SCRUB_S = 10  # deleted rows stay in the write-ahead log so long
+# Between two passes over the file, which overwrite stale copies of deleted rows.
+FIRST_PASS_S = 3_600
+PASS_S = 86_400
 ROOM = f"(SELECT key FROM rooms WHERE {IS_ROOM})"
 IDENTITIES = "SELECT CAST(id AS BLOB) FROM identities WHERE id NOT NULL ORDER BY key"
 STAMPS = "SELECT CAST(run AS BLOB), CAST(time_ms AS INTEGER) FROM stamps WHERE run NOT NULL"
@@ -75,6 +79,8 @@ class SqliteEngine:
         self._sweep_due_s = 0.0
         self._scrub_due_s = time.monotonic() + SCRUB_S  # a crash may have prevented the last one
         self._has_deleted = False
+        self._pass_due_s = time.monotonic() + FIRST_PASS_S
+        self._pass_page = remnants.FROM_END
         self._polled: object = None  # the file's version; None after a change without a notice
 
     async def prepare(self, clusters: list[bytes]) -> None:
@@ -82,6 +88,8 @@ class SqliteEngine:
         if new := {(each,) for each in clusters} - {*self._select("SELECT id FROM clusters")}:
             query = "INSERT OR IGNORE INTO clusters VALUES (NULL, ?, 0)"
             await self._database.write(lambda db: db.executemany(query, new).close())
+        if time.monotonic() >= self._pass_due_s:
+            await self._continue_pass()
         if time.monotonic() >= self._scrub_due_s:
             await self._scrub()
 
@@ -278,6 +286,15 @@ class SqliteEngine:
         finally:
             self._has_deleted = True
             self._scrub_due_s = min(self._scrub_due_s, time.monotonic() + SCRUB_S)
+
+    async def _continue_pass(self) -> None:
+        """It is regular, because we do not learn what a command has deleted beside the service."""
+        with suppress(EngineError):
+            self._pass_page = await self._database.clean_pages(self._pass_page)
+        if not self._pass_page:
+            self._pass_page = remnants.FROM_END
+            self._pass_due_s = time.monotonic() + PASS_S
+            self._scrub_due_s = 0.0
 
     async def _scrub(self) -> None:
         """Takes deleted rows out of the write-ahead log, or plans another attempt."""
