@@ -28,6 +28,7 @@ class Meta:
     overaged_s: int = 0  # a start with that clock may have added so much to each age
     serial: int = 0  # no later packet may have it, even if its own packet is gone
     runs: dict[str, int] = field(default_factory=dict)  # the first serial of each recent run
+    scrub_page: int = 0  # the next one that scrubbing.py cleans; 0: none
     is_closed: bool = True  # the last process has saved all that it had
 
     def pack(self) -> bytes:

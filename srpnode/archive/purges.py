@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from srpnode import remnants
 from srpnode.archive import packets, room_search
 from srpnode.archive.clock import OVERLAP_S
 from srpnode.archive.packets import SECOND
@@ -36,6 +37,8 @@ def delete_some(store: Store, purge: Purge, limit: int) -> int:
         store.db.executemany("REPLACE INTO purged VALUES (?, ?, ?)", refused)  # in their space
         if count == limit:
             break
+    if count and purge.is_told:
+        store.meta.scrub_page = remnants.FROM_END
     return count
 
 
