@@ -92,8 +92,8 @@ START = """systemd-run $AS --unit=node srpnode run --web
 until [ -e /dev/shm/srpnode-http.json -a -e /dev/shm/srpnode-web.json ]; do sleep 0.2; done"""
 
 
-def follow_manual(machine, heading):
-    script = textwrap.dedent(blocks("docs/server/backup.md", "sh", heading)[0])
+def follow_manual(machine, heading, block=0):
+    script = textwrap.dedent(blocks("docs/server/backup.md", "sh", heading)[block])
     return machine.run("sh", "-ec", script).stdout
 
 
@@ -370,7 +370,7 @@ def test_running_clients_lose_and_repeat_nothing_in_a_move(tmp_path):
 
         follow_manual(old, "Move to a new server")
         shutil.copy(old.path("/root/srpnode.tar"), new.path("/root"))
-        follow_manual(new, "Restore a server")
+        follow_manual(new, "Move to a new server", block=1)
         hosts.write_text(f"10.0.0.2 {NAME}\n")
 
         await_new_events(clients)
