@@ -4,6 +4,9 @@ When SQLite moves rows to another page, their old bytes can stay in the unalloca
 first page, and so outlast the rows' deletion. Only VACUUM would remove them, which needs a second
 copy of the database and stops all writes. But by https://www.sqlite.org/fileformat2.html that space
 has no meaning. So we can fill it with zeros in the file itself, and a crash meanwhile does no harm.
+
+Only a table's leaf begins with the byte 13. Page 1 begins with "S", a pointer map with 0 to 5, and
+an overflow page or a trunk of the free list with a page number. A free leaf has no meaning at all.
 """
 
 import os
@@ -19,10 +22,14 @@ HEADER = struct.Struct(">3xHHx")  # of a leaf: the number of cells, and where th
 
 
 class Scrubber:
-    """Close it after the connections, because closing a file drops all our locks on it."""
+    """Make it when SQLite has just opened the file. Raises OSError.
+
+    Close it after the connections, because closing a file drops all our locks on it.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._status = path.stat()
         self._descriptor: int | None = None
 
     def step(self, writer: sqlite3.Connection, last_page: int) -> int:
@@ -52,6 +59,9 @@ class Scrubber:
             return 0
         if self._descriptor is None:
             self._descriptor = os.open(self._path, os.O_RDWR | os.O_CLOEXEC)
+        if not os.path.samestat(os.fstat(self._descriptor), self._status):
+            self.close()  # SQLite's lock does not cover that file
+            raise OSError("the file was replaced")
         end = min(last_page, pages) * page_bytes
         start = max(end - STEP_BYTES, 0)
         _clean(self._descriptor, start, end, page_bytes)

@@ -56,7 +56,8 @@ def refuse(store: Store, packet_id: bytes, until_s: int) -> None:
     """Adopts a purged ID from another file. A member may have sent the packet again meanwhile."""
     short_id = packets.find_range(packet_id)[0]
     store.db.execute("REPLACE INTO purged VALUES (?, ?, ?)", (short_id, until_s, packet_id))
-    store.remove("id = ?", short_id, is_loss=False)
+    if store.remove("id = ?", short_id, is_loss=False).packets:
+        store.meta.scrub_page = remnants.FROM_END
 
 
 def list_refused(store: Store, limit: int) -> list[bytes]:

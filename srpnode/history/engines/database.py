@@ -102,7 +102,7 @@ class Database:
         self._search_thread = ThreadPoolExecutor(1, "history search")
         self._queue: list[Write] = []
         self._flusher: asyncio.Task[None] | None = None
-        self._scrubber = Scrubber(path)
+        self._scrubber: Scrubber | None = None  # of the open file
         self._damage = ""
         self._failures = 0  # of commits
 
@@ -132,7 +132,8 @@ class Database:
         self._search_thread.shutdown()
         while self._connections:
             self._connections.pop().close()
-        self._scrubber.close()
+        if self._scrubber:
+            self._scrubber.close()
 
     def select(self, query: str, *values: object) -> Iterator[Any]:
         self._check_usable()
@@ -179,7 +180,7 @@ class Database:
         def clean() -> int:
             self._check_place()
             with self._exclude_others():
-                return self._scrubber.step(writer, last_page)
+                return self._scrubber.step(writer, last_page) if self._scrubber else 0
 
         return await self._run(clean)
 
@@ -222,7 +223,8 @@ class Database:
             # The write-ahead log may have stayed behind. It belongs into the file that has left.
             with closing(reader), closing(writer), suppress(sqlite3.Error, EngineError):
                 self._truncate_wal(writer)
-            self._scrubber.close()
+            if self._scrubber:
+                self._scrubber.close()
 
         await self._run(close)
 
@@ -303,6 +305,7 @@ class Database:
         )
         self._real_path = self.path.resolve()
         self._inodes = self._find_inodes()
+        self._scrubber = Scrubber(self.path)
         searcher = self._connect("rw")
         # The first read opens the write-ahead log by its name, so it must precede a move.
         searcher.executescript("PRAGMA temp_store = MEMORY; SELECT 1 FROM sqlite_master")
