@@ -29,6 +29,7 @@ class Meta:
     serial: int = 0  # no later packet may have it, even if its own packet is gone
     runs: dict[str, int] = field(default_factory=dict)  # the first serial of each recent run
     scrub_page: int = 0  # the next one that scrubbing.py cleans; 0: none
+    is_restored: bool = False  # so another server may confirm packets until our next start
     is_closed: bool = True  # the last process has saved all that it had
 
     def pack(self) -> bytes:

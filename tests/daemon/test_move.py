@@ -131,6 +131,42 @@ def test_a_restore_keeps_later_events_adds_none_twice_and_gives_the_notice(node,
     assert not is_told_of_loss(node, int(time.time()) + 2)
 
 
+def test_the_notice_covers_what_the_old_server_confirms_until_the_new_one_starts(node, file):
+    run(node, "backup", file)
+    replace_machine(node)
+    run(node, "restore", file)
+    visited_s = visit()
+
+    start_and_list(node)
+
+    assert is_told_of_loss(node, visited_s)
+
+
+def test_a_restore_notes_the_loss_on_a_machine_that_has_never_run(node, file):
+    """Otherwise only returning members would get the notice, and no newcomer."""
+    run(node, "backup", file)
+    node.end()
+    shutil.rmtree(node.directory / "state")
+
+    assert "events_missed" in run(node, "restore", file)
+
+    node.start()
+    assert read_archive(node)["reach_s"] < 60
+
+
+def test_a_move_gives_the_notice_if_the_old_archive_was_deleted(node, file):
+    node.end()
+    files.delete_all(node.directory / "state")
+    run(node, "backup", file)
+    replace_machine(node)
+    visited_s = visit()
+
+    run(node, "restore", "--move", file)
+
+    start_and_list(node)
+    assert is_told_of_loss(node, visited_s)
+
+
 @pytest.mark.parametrize("is_running", [True, False])
 def test_the_backup_of_a_running_node_or_of_the_timer_omits_the_events(node, file, is_running):
     send_confirmed(node, 3, text=SECRET)

@@ -124,6 +124,7 @@ class Folder:
             str(path.relative_to(self.path)): path.read_bytes()
             for path in paths
             if path.parent.name != "http" and path.name not in ("lock", "backup.json")
+            if not path.name.startswith("archive.sqlite")
         }
 
 
