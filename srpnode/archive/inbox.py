@@ -35,7 +35,7 @@ class PurgeRequest:
 
 
 class Inbox:
-    """Any thread may add to its public attributes. Only the writer calls its other methods."""
+    """Any thread may add to its public attributes, and list purges. The writer does the rest."""
 
     def __init__(self) -> None:
         self.damage: Exception | None = None  # that needs a new file
@@ -46,6 +46,7 @@ class Inbox:
         # By slot, and whether it had a ttl: the uptime of the newest dropped packet, and its ttl.
         self._dropped: dict[tuple[int, bool], tuple[int, int]] = {}
         self._lock = threading.Lock()  # for `_dropped`
+        self._saved: list[Purge] = []  # as of the last transaction's beginning
         self._is_resuming = False  # a saved purge has more to delete
         self._forget_transaction()
 
@@ -58,6 +59,14 @@ class Inbox:
     @property
     def is_purging(self) -> bool:
         return self._is_resuming or bool(self.purges)
+
+    def read_saved_purges(self, store: Store) -> None:
+        self._saved = purges.list_saved(store)
+        store.has_saved_purges = bool(self._saved)
+
+    def list_purges(self, now_s: int, now_ms: int) -> list[Purge]:
+        """For the reader, which must withhold what they have yet to delete."""
+        return [request.date(now_s, now_ms) for request in self.purges.copy()] + self._saved
 
     def note_dropped(self, slot: int, arrived_uptime_s: int, ttl_ms: int) -> None:
         """A cache has evicted a packet that the archive had not taken yet."""
@@ -107,9 +116,8 @@ class Inbox:
         if not store.has_saved_purges:
             return False
         requested = {(each.cluster, each.room) for each in self.purges}
-        saved = purges.list_saved(store)
-        store.has_saved_purges = bool(saved)
-        for purge in saved:
+        self.read_saved_purges(store)
+        for purge in self._saved:
             if (purge.cluster, purge.room) in requested:
                 continue
             if purges.delete_some(store, purge, limit) == limit:

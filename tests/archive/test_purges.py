@@ -2,7 +2,7 @@
 
 import pytest
 
-from srpnode.archive import inbox
+from srpnode.archive import inbox, purges, room_search
 from srpnode.config.schema import Application
 from srpnode.core import codec
 from tests.support.core import inside
@@ -136,6 +136,22 @@ def test_a_purge_that_a_kill_has_interrupted_brings_nothing_back_to_the_cache(se
     assert list(inside.packets(server.node)) == server.list_stored() == kept
 
 
+def test_no_reader_gets_the_rest_of_a_purge_that_a_kill_has_interrupted(server, monkeypatch):
+    monkeypatch.setattr(inbox, "PURGED_AT_ONCE", 2)
+    server.publish(10)
+    kept = server.publish(1, OTHER)
+    server.save()
+    server.archive.purge(CLUSTER, SUB, 0, lambda _: None)
+    server.archive.write()
+    monkeypatch.setattr(server, "save", lambda: server.archive.write())  # one commit at a time
+    monkeypatch.setattr(purges, "delete_some", lambda store, purge, limit: limit)
+
+    server.restart(is_killed=True)
+
+    assert len(server.list_stored()) == 9
+    assert (server.read(), server.read(OTHER)) == ([], tags(kept))
+
+
 def test_a_purge_tells_apart_rooms_whose_ids_contain_each_other(server, monkeypatch):
     monkeypatch.setattr(inbox, "PURGED_AT_ONCE", 1)
     kept = server.publish(2, b"room 12")
@@ -143,3 +159,14 @@ def test_a_purge_tells_apart_rooms_whose_ids_contain_each_other(server, monkeypa
 
     assert server.purge(CLUSTER, b"room 1".ljust(32, b"\0")) == 2
     assert server.list_stored() == kept
+
+
+def test_the_spellings_of_one_room_do_not_hide_another_with_the_same_short_id(server):
+    for zeros in range(room_search.MATCHES_MAX):
+        server.publish(1, b"12345678" + bytes(zeros))
+    server.publish(1, b"12345678" * 4)
+    server.save()
+
+    found = room_search.complete(server.archive.store.db, b"12345678".hex(), CLUSTER)
+
+    assert sorted(map(bytes.fromhex, found)) == [b"12345678" + bytes(24), b"12345678" * 4]
