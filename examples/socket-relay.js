@@ -8488,7 +8488,8 @@ function watchHandlers(emitter, watched, onHandler) {
 // * Events of one name come oldest first, so recalled ones precede those that wait.
 // * No event waits for the promise of an earlier one.
 // * An event with a ttl is marked as delivered before its handlers run. Its copy waits no longer
-//   than its ttl, and only a server can tell whether the event lasts longer than that copy.
+//   than its ttl, and only a server can tell whether the event lasts longer than that copy. The
+//   copy of an event older than six hours does not show the ttl, so it waits only a second.
 // * An event with a ttl under a second waits for no handler and for no commit.
 // * A copy is dropped if we have had one of the same rank or a higher one.
 
@@ -8497,6 +8498,7 @@ const EVENT_OVERHEAD_BYTES = 2000
 const RUNNING_EVENTS = 131_072 // whose promises have not settled
 const RECALL_WAIT_MS = 5000 // without a recalled event
 const OVERSLEPT_MS = 1000
+const OLD_COPY_WAIT_MS = 1000
 
 class Inbox {
   queue = new Queue()
@@ -8608,6 +8610,7 @@ class Inbox {
 
   /** @type {(event: InboxEvent, tray: Tray) => void} */
   #keep(event, tray) {
+    if (event.ttl?.mayEndSooner) event.staleMs = steadyMs() + OLD_COPY_WAIT_MS
     this.#waiting.set(event.key, event)
     this.#waitingBytes += measureEvent(event)
     tray.waitingNames.add(event.name)
@@ -8720,8 +8723,8 @@ function nameTopic({ id }, name) {
 }
 
 /** @param {InboxEvent} event */
-function isOverdue({ ttl }) {
-  return steadyMs() > ttl?.endMs
+function isOverdue({ ttl, staleMs }) {
+  return steadyMs() > ttl?.endMs || steadyMs() > staleMs
 }
 
 /** @param {InboxEvent} event it has its payload sealed and open */
@@ -9057,7 +9060,8 @@ function readTtl({ usr3 }, { ttl, hops, atMs }) {
   return {
     endMs: atMs + ttl,
     latestEndMs: isGuessed ? 0 : Date.now() + (isOld ? RETAINED_MS : ttl),
-    isBrief: ttl < BRIEF_TTL_MS && !isCopy
+    isBrief: ttl < BRIEF_TTL_MS && !isCopy,
+    mayEndSooner: isOld
   }
 }
 
@@ -9076,12 +9080,9 @@ function readTtl({ usr3 }, { ttl, hops, atMs }) {
 const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
 const LIVE_PACKETS = 16 // each identity of a server sends its own copy
 const LISTED_AFTER_MS = 1500 // a server counts whole seconds
-const SILENCE_MS = 35_000 // longer than a heartbeat
 
 class CatchUp {
   window = new RequestWindow()
-  /** When the last silence of all servers began, as by `Date.now()`. */
-  silentMs = 0
   #core
   #parts
   /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
@@ -9217,8 +9218,6 @@ class CatchUp {
     )
 
     const servers = this.#core.peers.filter(each => each.indexed)
-    const heardMs = Math.max(...servers.map(each => each.lastUpdate))
-    if (!isOnline() || Date.now() - heardMs > SILENCE_MS) this.silentMs = heardMs
     const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
     if (lacksPages) this.#release([...this.#waiters], 'unsupported')
   }
@@ -9808,22 +9807,18 @@ class Preview {
 //   the cursor, and the next walk reads it all again.
 // * Once a packet has failed to arrive, the next start begins no later than it would have then.
 // * A start without a saved state has lost the fragments of an unfinished event. So the next start
-//   begins no later than it would have when we first saw that event.
+//   begins no later than it would have when we first saw that event. If a full ledger forbids that,
+//   and the event has stopped growing, the program gets the notice.
 //
 // Each listing also tells how far back the server reaches. If the room has lost a packet that had
-// arrived after our last page, we may lack it, and the program gets the notice. Two things that a
-// listing says have a harmless cause too, so we ask again with another flag before we believe them:
+// arrived after our last page, we may lack it, and the program gets the notice.
 //
-// * The server begins after our last page, but a first visit would lack nothing. It has restarted
-//   without its cache. If we were in contact until then, we have had its events, or the members
-//   upload them again.
-// * The next start shall list everything, but so would one with a saved state. That is no
-//   `cache_retention`, but a linked server that has never been read.
+// A listing may say that the next start shall list everything. If it also says so to a reader with
+// a saved state, that is no `cache_retention`, but a linked server that has never been read. So we
+// ask again as such a reader before we believe it.
 
 const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
-const PRESENT_S = 180 // between two walks of an idle room
-const HEARTBEAT_S = 35
 const IDLE_EVENT_MS = 60_000 // an event without a new fragment
 const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
 
@@ -9839,12 +9834,10 @@ class Progress {
   #timesBefore = new WeakMap()
   /** @type {WeakSet<Unfinished>} */
   #judged = new WeakSet()
+  /** @type {WeakSet<Unfinished>} those that we have reported, because the floor has passed them */
+  #cutOff = new WeakSet()
   #skippedS = Infinity // the room's `sinceS` when a packet failed to arrive
-  /** @type {'gap' | 'retention' | undefined} what the next request asks about */
-  #question
-  #excusedS = 0 // a reach that a restart explains
-  #hasRead = false // a last page, in this start
-  #hasEvicted = false // the answer, until the next finished page
+  #asksAsSaver = false // in the next request
   #isLinkUnread = false
 
   /**
@@ -9881,8 +9874,8 @@ class Progress {
     return {
       cursor: place.cursor,
       sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
-      hasState: this.#memory.visits.hasState || this.#question === 'retention',
-      isFirstVisit: this.#times.completeS === 0 || this.#question === 'gap'
+      hasState: this.#memory.visits.hasState || this.#asksAsSaver,
+      isFirstVisit: this.#times.completeS === 0
     }
   }
 
@@ -9890,25 +9883,27 @@ class Progress {
    * Returns what a listing means. With `question`, the walk must request the page again.
    * @param {Listing} listing
    * @param {Unfinished[]} unfinished
-   * @param {number} silentMs when the last silence of all servers began, as by `Date.now()`
    * @returns {'gap' | 'retention' | 'question' | undefined}
    */
-  judge(listing, unfinished, silentMs) {
+  judge(listing, unfinished) {
     const { completeS, sinceS, reachS, hasMore } = listing
     this.#noteUnfinished(unfinished)
-    const question = this.#question
-    this.#question = undefined
-    if (completeS === 0) return question ? 'question' : undefined
-    if (question) return this.#readAnswer(question, listing)
+    const isAnswer = this.#asksAsSaver
+    this.#asksAsSaver = false
+    if (completeS === 0) return isAnswer ? 'question' : undefined
+    if (isAnswer) {
+      this.#isLinkUnread = sinceS === 0
+      return this.#isLinkUnread ? 'question' : 'retention'
+    }
 
     this.#isLinkUnread &&= sinceS === 0
     const isNews = !this.#isLinkUnread && !this.#memory.isRetained && !this.#memory.visits.hasState
-    if (sinceS === 0 && isNews) return this.#ask('retention')
+    this.#asksAsSaver = sinceS === 0 && isNews
+    if (this.#asksAsSaver) return 'question'
     const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
-    if (broken.length > 0) return 'gap'
-    const isExcused = reachS <= this.#excusedS + ROUNDING_S
-    if (isExcused || !this.#isOutOfReach(this.#times, reachS)) return undefined
-    if (this.#wasPresentAt(reachS, silentMs)) return this.#ask('gap')
+    const cutOff = hasMore ? [] : unfinished.filter(each => this.#judgeCutOff(each))
+    if (broken.length + cutOff.length > 0) return 'gap'
+    if (!this.#isOutOfReach(this.#times, reachS)) return undefined
     // This notice also tells of the unfinished events that the loss has reached.
     for (const event of unfinished) this.#judged.add(event)
     return 'gap'
@@ -9921,38 +9916,32 @@ class Progress {
     }
   }
 
-  /** @type {(question: 'gap' | 'retention') => 'question'} */
-  #ask(question) {
-    this.#question = question
-    return 'question'
-  }
-
-  /** @type {(question: string, listing: Listing) => 'retention' | 'question'} */
-  #readAnswer(question, { sinceS, reachS }) {
-    if (question === 'retention') this.#isLinkUnread = sinceS === 0
-    else if (reachS === INCOMPLETE_S) this.#hasEvicted = true
-    else this.#excusedS = reachS
-    return question === 'retention' && sinceS !== 0 ? 'retention' : 'question'
-  }
-
-  /** @type {(atS: number, silentMs: number) => boolean} */
-  #wasPresentAt(atS, silentMs) {
-    const readS = readTimeS(this.#times, 'completeS', this.#skewS)
-    const silentS = silentMs / 1000 + this.#skewS
-    const wasCutOff = silentS > readS - HEARTBEAT_S && silentS < atS - HEARTBEAT_S
-    return this.#hasRead && !this.#hasEvicted && !wasCutOff && atS - readS <= PRESENT_S
-  }
-
   /**
    * Returns true once for an event whose fragments the server may have evicted.
    * @type {(event: Unfinished, reachS: number) => boolean}
    */
   #judgeLost(event, reachS) {
-    if (this.#judged.has(event) || Date.now() - event.grownMs < IDLE_EVENT_MS) return false
+    if (this.#judged.has(event) || !isIdle(event)) return false
     const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
     // Without a head, these are otherwise the last fragments of an event from an earlier visit.
     if (isLost || !hasHead(event)) this.#judged.add(event)
     return isLost
+  }
+
+  /** @param {Unfinished} event returns true once if the next start may not find its head */
+  #judgeCutOff(event) {
+    if (!isIdle(event) || !this.#needsFloor(event) || isTail(event)) return false
+    const before = this.#timesBefore.get(event)
+    const earliestS = readTimeS(before, 'sinceS', this.#skewS)
+    const floorS = readTimeS(this.#times, 'floorS', this.#skewS)
+    const isCutOff = floorS > Math.max(earliestS, readFloorS(before, this.#skewS))
+    if (isCutOff) this.#cutOff.add(event)
+    return isCutOff
+  }
+
+  /** @param {Unfinished} event a saved state has its fragments */
+  #needsFloor(event) {
+    return !isIdle(event) || !(this.#memory.visits.hasState || this.#cutOff.has(event))
   }
 
   /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
@@ -9980,8 +9969,6 @@ class Progress {
       if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
       return false
     }
-    this.#hasRead ||= !hasMore
-    this.#hasEvicted = false
     if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
     const awaited = unfinished.filter(each => !isTail(each))
     this.#holdFloor(awaited, listing)
@@ -9999,18 +9986,24 @@ class Progress {
   }
 
   /**
-   * The floor would cut off the head of a growing event. An idle one does not hold it, or each
-   * start would fetch all forgotten packets again. The next start holds it until it has caught up.
+   * The floor would cut off the head of an unfinished event. An idle one holds it only until the
+   * notice, or each start would fetch all forgotten packets again. The next start holds it until it
+   * has caught up.
    * @type {(awaited: Unfinished[], listing: Listing) => void}
    */
   #holdFloor(awaited, { hasMore, completeS }) {
     const times = this.#times
-    const growing = awaited.filter(each => Date.now() - each.grownMs < IDLE_EVENT_MS)
-    const floorsS = growing.map(each => readFloorS(this.#timesBefore.get(each), this.#skewS))
+    const holders = awaited.filter(each => this.#needsFloor(each))
+    const floorsS = holders.map(each => readFloorS(this.#timesBefore.get(each), this.#skewS))
     const hasCaughtUp = !hasMore || completeS >= readTimeS(times, 'completeS', this.#skewS)
     if (floorsS.length > 0) times.heldS = floorsS.reduce((one, other) => Math.min(one, other))
     else if (hasCaughtUp) delete times.heldS
   }
+}
+
+/** @type {(event: Unfinished) => boolean} */
+function isIdle({ grownMs }) {
+  return Date.now() - grownMs >= IDLE_EVENT_MS
 }
 
 /** @type {(event: Unfinished) => boolean} */
@@ -10218,7 +10211,7 @@ class Walk {
   /** @type {(listing: Listing) => boolean} whether we can go on with this listing */
   #believe(listing) {
     const unfinished = this.#parts.largeEvents.listUnfinished(this.room)
-    const verdict = this.#progress.judge(listing, unfinished, this.#catchUp.silentMs)
+    const verdict = this.#progress.judge(listing, unfinished)
     if (verdict === 'gap') this.#tell(OUT_OF_REACH)
     if (verdict === 'retention') this.#parts.memory.noteRetention()
     if (verdict !== 'retention' && verdict !== 'question') return true

@@ -52,10 +52,12 @@ const countWaiting = () => core.config.srpOutbox.length
 class Servers(Cores):
     """changes: at each second, the new settings of all servers, RESTART or NEW_KEYS
     first: the settings of the first server, if they differ
+    keeps_cache: whether they have a disk; without one, a restart causes `events_missed`
     """
 
-    def __init__(self, access=PRIVATE, changes=None, first=None):
+    def __init__(self, access=PRIVATE, changes=None, first=None, keeps_cache=False):
         super().__init__({"checks_access": 1})
+        self.keeps_cache = keeps_cache
         self._access = access
         self._first = first
         self._changes = sorted((changes or {}).items())

@@ -49,7 +49,7 @@ def move(nat, at_s=20, member=0):
 
 
 def restart_server(at_s):
-    return Servers(AccessSettings(), {at_s: RESTART})
+    return Servers(AccessSettings(), {at_s: RESTART}, keeps_cache=True)
 
 
 MISHAPS = {

@@ -51,6 +51,8 @@ COPIES = [pytest.param(True, id="now"), RELEASE]
 class Reinstalled(Cores):
     """The first server gets new keys at these seconds. The other restarts, to learn them."""
 
+    keeps_cache = True
+
     def __init__(self, *seconds):
         super().__init__({})
         self._seconds = list(seconds)

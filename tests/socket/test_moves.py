@@ -99,7 +99,7 @@ def test_a_conversation_goes_on_within_five_seconds_of_a_move(
     is_private = access == "private"
     members = [Member(nat, token=ANN * is_private), Member(other_nat, token=BOB * is_private)]
     changes = {RESTART_S: RESTART} if has_restarted else {}
-    cores = Servers(PRIVATE if is_private else AccessSettings(), changes)
+    cores = Servers(PRIVATE if is_private else AccessSettings(), changes, keeps_cache=has_restarted)
     scene = {"members": members, "disruptions": [move(new_nat)], "every_s": 1, "length_s": 45}
 
     run = play(model, ROLES[role], cores=cores, **scene)

@@ -57,13 +57,15 @@ def test_members_start_and_talk_with_each_form_of_nodes(model, nodes):
 
 @pytest.mark.parametrize("form", FORMS)
 def test_a_pair_follows_two_moves_within_a_minute_and_loses_no_event(model, form):
+    """The server has no disk, so each move causes a notice."""
     moves = [Move(0, 20, "203.0.113.1", NAME), Move(0, 130, "203.0.113.2", NAME)]
 
     run = connect_to(model, FORMS[form], moves=moves, length_s=200)
 
     assert 1000 < max(list_delays_ms(run)) < 60_000
     assert count([run]).lost_publishes == 0
-    assert (run.errors, list_codes(run)) == ([], [[], []])
+    assert list_codes(run) == [["events_missed"] * 2] * 2
+    assert [text for text in run.errors if "events may be missing" not in text] == []
 
 
 @pytest.mark.one_version

@@ -9,6 +9,7 @@ from tests.socket.scenes import (
     FROM_SAVED_STATE,
     MODULE,
     PRIVATE,
+    RESTART,
     disrupt,
     list_notes,
 )
@@ -22,8 +23,8 @@ from tests.socket.visits import (
     list_heard,
     play_visits,
 )
-from tests.support.lab.model.populations import Leap, Outage
-from tests.support.lab.model.runner import RELEASE
+from tests.support.lab.model.populations import PORT, Leap, Outage
+from tests.support.lab.model.runner import RELEASE, Model
 
 pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
@@ -106,6 +107,18 @@ def test_a_command_waits_for_its_handler_only_until_its_ttl_ends(model):
     })"""
 
     assert list_heard(play_visits(model, ann, bob, (), length_s=25)) == {0: ["in time"]}
+
+
+def test_a_command_older_than_six_hours_waits_no_longer_than_its_ttl(model):
+    """Bob's handler comes 20 s after his start, when the first command has just ended."""
+    ann = """
+    at(8, () => room.emit('open', 'ended', { ttl: 86_400_000 + 25_000 }))
+    at(8, () => room.emit('open', 'in time', { ttl: 86_400_000 + 50_000 }))"""
+    bob = "if (start) after(20, () => hear('open'))"
+
+    run = play_visits(model, ann, bob, leaps=[Leap(18, DAY_S)], further=ANN_QUITS, length_s=50)
+
+    assert list_heard(run) == {1: ["in time"]}
 
 
 def test_a_direct_message_waits_a_minute_and_holds_up_no_other(model):
@@ -451,6 +464,18 @@ def test_a_member_that_is_there_is_told_of_an_evicted_event_that_it_lacks(model,
     assert heard.count("notice") == 1
 
 
+def test_a_member_that_is_there_is_told_of_a_line_that_a_restart_without_a_disk_has_lost(model):
+    bob = """hear('line')
+    after(7, () => (device.drops = data => data[4] === 5))
+    after(14, () => (device.drops = null))"""
+    cores = AgedServers(AccessSettings(), {60 + 12: RESTART})
+    changes = {"cores": cores, "further": [disrupt("restart", 11, FOR_GOOD_S)], "length_s": 100}
+
+    run = play_visits(model, "at(9, () => room.emit('line', 'a'))", bob, (), **changes)
+
+    assert list_heard(run) == {0: ["notice"]}
+
+
 def test_a_packet_that_never_arrives_brings_the_notice_before_caught_up_resolves(model):
     ann = "at(7, () => room.emit('line', 'x'.repeat(800)))\n" + EMIT_TEN
     bob = """
@@ -473,6 +498,27 @@ def test_missed_events_keep_their_order_on_a_lossy_line(model):
     run = play_visits(model, ann, bob, (30,), length_s=120, further=[disrupt("restart", 28, 999)])
 
     assert run.journals[1].received == [f"line {number}" for number in range(300)]
+
+
+def test_missed_values_keep_their_order_beside_a_member_that_has_them():
+    """Only rc.8 compares caches with each new partner. Bob's first listings are lost."""
+    ann = "for (const [n, value] of ['17', '19', '21'].entries())\n"
+    ann += "at(8 + n, () => room.emit('heat', value))"
+    bob = """
+    const { Packet } = await import('socket:network')
+    const isListing = ({ type, usr1 }) => type === 7 && usr1.length === 1 && usr1[0] === 2
+    hear('heat')
+    if (start) {
+      device.drops = data => isListing(Packet.decode(data))
+      room.on('#join', () => note([start, 'met']))
+      after(6, () => (device.drops = null))
+    }"""
+    homes = {"sender": {"nat": PORT}, "reader": {"nat": PORT}}
+
+    with Model("0.6.0-rc.8") as model:
+        run = play_visits(model, ann, bob, length_s=45, **homes)
+
+    assert list_heard(run) == {1: ["met", "17", "19", "21"]}
 
 
 def test_a_command_behind_a_gap_in_its_page_does_not_run_after_its_ttl(model):

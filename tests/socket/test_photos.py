@@ -4,9 +4,12 @@ Ann is the first member. Her photos count their bytes in a cycle, so a misplaced
 """
 
 from dataclasses import replace
+from ipaddress import IPv4Address
 
 import pytest
 
+from srpnode.archive.cores import Arrival
+from srpnode.core import codec
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.days import AgedServers
 from tests.socket.scenes import (
@@ -21,6 +24,7 @@ from tests.socket.scenes import (
 )
 from tests.support.lab.model.populations import PORT, Leap, Member
 from tests.support.lab.model.runner import RELEASE, Cores
+from tests.support.lab.model.watched import read_type
 
 pytestmark = pytest.mark.full
 
@@ -141,6 +145,64 @@ def test_missed_lines_do_not_wait_behind_the_photos_before_them(model, away_s):
     assert list_photos(run) == [1_000_000, 1_000_001, "caught up"]
     assert reader.notes[0][0] - reader.received_ms[-1] > 6000
     assert reader.received_bytes < 1.5 * 2_000_000 + 73 * LINE_BYTES
+
+
+class Album(Cores):
+    """Stores Ann's photo another 100 times, under other IDs, before her first line."""
+
+    keeps_cache = True
+
+    def __init__(self):
+        super().__init__({"cache_max_bytes": 64_000_000})
+        self.photo = {}  # the datagrams, by index
+        self.stored_bytes = 0
+
+    def step(self, identity, mono_us, wall_ms, datagram):
+        if datagram and read_type(datagram[0]) == codec.PUBLISH and not self.stored_bytes:
+            data = bytes.fromhex(datagram[0])
+            index = codec.decode(data)["index"]
+            if index >= 0:
+                self.photo[index] = data
+            else:
+                self._store_copies(datagram[1])
+        return super().step(identity, mono_us, wall_ms, datagram)
+
+    def _store_copies(self, address):
+        archive = self._disks[0].archive
+        archive.settings = replace(archive.settings, max_bytes=1_000_000_000)
+        packets = [(data, codec.decode(data)) for _, data in sorted(self.photo.items())]
+        for number in range(1, 101):
+            copies = [Arrival(0, int(IPv4Address(address)), rename(*it, number)) for it in packets]
+            archive.submit(lambda store, new=copies: store.add(new, store.clock.now_s()))
+            archive.write()
+        self.stored_bytes = sum(map(len, self._disks[0].list_packets()))
+
+
+def rename(data, packet, number):
+    ids = {packet[name] for name in ("packet_id", "previous_id", "next_id")}
+    for old in (each for each in ids if len(each) == 32):
+        data = data.replace(old, bytes([old[0] ^ number]) + old[1:])
+    return data
+
+
+@pytest.mark.long
+@pytest.mark.one_version
+def test_the_lines_behind_100_mb_of_photos_arrive_within_seconds_of_a_first_visit(model):
+    """Bob comes after 30 s and a day. The photos would take him a quarter of an hour."""
+    bob = replace(PHONE, start="device.storage.wipe()\nreturn connect(options, entries)")
+    habit = """
+    if (!isSender) device.limitRate(1_000_000)
+    at(5, () => emitPhoto(1_000_000))
+    at(20, () => emitMany('line', 20))"""
+    closings = [disrupt("restart", 26, FOR_GOOD_S), disrupt("restart", 3, 27, member=1)]
+    changes = {"cores": Album(), "disruptions": closings, "leaps": [Leap(28, DAY_S)]}
+
+    run = play_photos(model, habit, members=[PHONE, bob], length_s=60, **changes)
+
+    reader = run.journals[1]
+    assert changes["cores"].stored_bytes > 100_000_000
+    assert (reader.received, run.errors) == ([f"line {n}" for n in range(20)], [])
+    assert (reader.received_ms[-1] - run.start_ms) / 1000 - DAY_S - 30 < 10
 
 
 @pytest.mark.parametrize(

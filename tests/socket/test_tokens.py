@@ -152,7 +152,9 @@ def test_a_refusal_by_one_of_two_servers_causes_a_warning_and_ever_fewer_calls(m
     ids=["restarts", "new keys", "a lost server"],
 )
 def test_members_talk_again_without_an_error(model, changes, settings):
-    run = talk(model, [ANN, BOB], Servers(changes=changes), length_s=140, **settings)
+    cores = Servers(changes=changes, keeps_cache=True)
+
+    run = talk(model, [ANN, BOB], cores, length_s=140, **settings)
 
     run.counts_from_ms = run.start_ms + 90_000
     assert_no_loss(run)

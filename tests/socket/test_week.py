@@ -464,13 +464,23 @@ def test_a_program_gets_the_notice_if_a_full_cache_has_evicted_its_events(model)
     assert list_codes(run)[1] == [NOTICE]
 
 
-def test_a_program_that_is_there_gets_no_notice_of_evictions_or_a_lost_cache(model):
+def test_a_program_that_is_there_gets_no_notice_of_evictions(model):
     talk = Population([PHONE] * 2, every_s=0.5, turns_per_publish=1, arrival_s=1, length_s=100)
-    cores = AgedServers(AccessSettings(), {127: RESTART}, 16_384)
+    cores = AgedServers(AccessSettings(), {}, 16_384)
 
     run = model.run(talk, 1, module=MODULE, habit=AS_ADVISED, cores=cores)
 
     assert list_codes(run) == [[], []]
+
+
+@pytest.mark.parametrize(("has_disk", "codes"), [(True, []), (False, [NOTICE])])
+def test_a_program_that_is_there_is_told_of_a_restart_only_without_a_disk(model, has_disk, codes):
+    talk = Population([PHONE] * 2, every_s=5, turns_per_publish=1, arrival_s=1, length_s=100)
+    cores = AgedServers(AccessSettings(), {20: RESTART}, keeps_cache=has_disk)
+
+    run = model.run(talk, 1, module=MODULE, habit=AS_ADVISED, cores=cores)
+
+    assert list_codes(run) == [codes, codes]
 
 
 def test_a_first_visit_gets_no_notice_of_events_that_are_older_than_the_week(model):

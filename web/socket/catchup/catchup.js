@@ -10,7 +10,7 @@
 // user often closes the program, and a run of live packets, which a small cache may soon evict.
 
 import { Buffer } from 'socket:buffer'
-import { PUBLISH, TICK_MS, findAt, isOnline, steadyMs } from '../base/base.js'
+import { PUBLISH, TICK_MS, findAt, steadyMs } from '../base/base.js'
 import { shortenId, shortenRoom } from '../base/saved.js'
 import { describeArrival } from '../inbox/intake.js'
 import { PAGE_HOPS } from '../inbox/ttls.js'
@@ -23,12 +23,9 @@ import { RequestWindow } from './window.js'
 const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
 const LIVE_PACKETS = 16 // each identity of a server sends its own copy
 const LISTED_AFTER_MS = 1500 // a server counts whole seconds
-const SILENCE_MS = 35_000 // longer than a heartbeat
 
 export class CatchUp {
   window = new RequestWindow()
-  /** When the last silence of all servers began, as by `Date.now()`. */
-  silentMs = 0
   #core
   #parts
   /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
@@ -164,8 +161,6 @@ export class CatchUp {
     )
 
     const servers = this.#core.peers.filter(each => each.indexed)
-    const heardMs = Math.max(...servers.map(each => each.lastUpdate))
-    if (!isOnline() || Date.now() - heardMs > SILENCE_MS) this.silentMs = heardMs
     const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
     if (lacksPages) this.#release([...this.#waiters], 'unsupported')
   }

@@ -199,7 +199,7 @@ export class Walk {
   /** @type {(listing: Listing) => boolean} whether we can go on with this listing */
   #believe(listing) {
     const unfinished = this.#parts.largeEvents.listUnfinished(this.room)
-    const verdict = this.#progress.judge(listing, unfinished, this.#catchUp.silentMs)
+    const verdict = this.#progress.judge(listing, unfinished)
     if (verdict === 'gap') this.#tell(OUT_OF_REACH)
     if (verdict === 'retention') this.#parts.memory.noteRetention()
     if (verdict !== 'retention' && verdict !== 'question') return true

@@ -8,7 +8,8 @@
 // * Events of one name come oldest first, so recalled ones precede those that wait.
 // * No event waits for the promise of an earlier one.
 // * An event with a ttl is marked as delivered before its handlers run. Its copy waits no longer
-//   than its ttl, and only a server can tell whether the event lasts longer than that copy.
+//   than its ttl, and only a server can tell whether the event lasts longer than that copy. The
+//   copy of an event older than six hours does not show the ttl, so it waits only a second.
 // * An event with a ttl under a second waits for no handler and for no commit.
 // * A copy is dropped if we have had one of the same rank or a higher one.
 
@@ -23,6 +24,7 @@ const EVENT_OVERHEAD_BYTES = 2000
 const RUNNING_EVENTS = 131_072 // whose promises have not settled
 const RECALL_WAIT_MS = 5000 // without a recalled event
 const OVERSLEPT_MS = 1000
+const OLD_COPY_WAIT_MS = 1000
 
 export class Inbox {
   queue = new Queue()
@@ -134,6 +136,7 @@ export class Inbox {
 
   /** @type {(event: InboxEvent, tray: Tray) => void} */
   #keep(event, tray) {
+    if (event.ttl?.mayEndSooner) event.staleMs = steadyMs() + OLD_COPY_WAIT_MS
     this.#waiting.set(event.key, event)
     this.#waitingBytes += measureEvent(event)
     tray.waitingNames.add(event.name)
@@ -246,8 +249,8 @@ export function nameTopic({ id }, name) {
 }
 
 /** @param {InboxEvent} event */
-function isOverdue({ ttl }) {
-  return steadyMs() > ttl?.endMs
+function isOverdue({ ttl, staleMs }) {
+  return steadyMs() > ttl?.endMs || steadyMs() > staleMs
 }
 
 /** @param {InboxEvent} event it has its payload sealed and open */

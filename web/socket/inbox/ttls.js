@@ -34,6 +34,7 @@ export function readTtl({ usr3 }, { ttl, hops, atMs }) {
   return {
     endMs: atMs + ttl,
     latestEndMs: isGuessed ? 0 : Date.now() + (isOld ? RETAINED_MS : ttl),
-    isBrief: ttl < BRIEF_TTL_MS && !isCopy
+    isBrief: ttl < BRIEF_TTL_MS && !isCopy,
+    mayEndSooner: isOld
   }
 }
