@@ -5,7 +5,6 @@ Nothing here depends on how fast the machine is.
 
 import json
 import os
-import select
 import signal
 import socket
 import subprocess
@@ -18,6 +17,7 @@ from bench.support import servers
 from bench.support.measure import figure, paired
 from bench.support.rows import ROWS
 from tests.bench.sending import COUNT, ENDPOINTS, send
+from tests.support.base.liveness import alive
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import DEADLINE_S, eventually
 
@@ -150,11 +150,9 @@ def test_an_interrupted_bench_leaves_no_process(built, tmp_path, number):
             names = [Path(f"/proc/{pid}/comm").read_text() for pid in pids[1:]]
             return names == [built["load"].name[:15] + "\n"] and pids
 
-        server, load = (os.pidfd_open(int(pid)) for pid in eventually(find_both, "the load"))
+        pids = [int(pid) for pid in eventually(find_both, "the load")]
 
         run.send_signal(number)
 
-    for child in server, load:
-        assert select.select([child], [], [], DEADLINE_S)[0]
-        os.close(child)
+    eventually(lambda: not any(map(alive, pids)), "the end of the server and the load")
     assert number == signal.SIGKILL or not list(tmp_path.iterdir())

@@ -1,7 +1,6 @@
 """Nothing of a world is visible outside, nothing inside reaches outside, and nothing survives."""
 
 import os
-import select
 import signal
 import socket
 import subprocess
@@ -10,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.liveness import alive
+from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.lab.nat import NatKind
 from tests.support.lab.requirements import ROOT
 from tests.support.lab.world import INTRODUCERS, World
@@ -21,14 +21,6 @@ pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 def interfaces() -> set[str]:
     """The network interfaces of the namespace that the tests run in."""
     return {name for _, name in socket.if_nameindex()}
-
-
-def alive(pid: int) -> bool:
-    """Whether a process exists and is no zombie."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
-        return False
 
 
 def answered(probe: socket.socket) -> bool:
@@ -123,19 +115,9 @@ def test_nothing_survives_a_killed_runner(how: signal.Signals) -> None:
                 len(pids) == 5
             )  # keepers of internet, introducers, router and host, and the program
             assert all(map(alive, pids))
-            handles = [os.pidfd_open(pid) for pid in pids]
         finally:
             runner.send_signal(how)
-        for pid, handle in zip(pids, handles, strict=True):
-            assert ended(handle), f"process {pid} survived"
-            os.close(handle)
-
-
-def ended(handle: int) -> bool:
-    """Wait until the process behind a pidfd has ended; False after ten seconds."""
-    poll = select.poll()
-    poll.register(handle, select.POLLIN)
-    return bool(poll.poll(10_000))
+        eventually(lambda: not any(map(alive, pids)), "the end of all processes")
 
 
 def test_the_two_introducer_addresses_are_reachable_from_every_site() -> None:

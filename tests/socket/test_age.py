@@ -9,7 +9,7 @@ import pytest
 from srpnode.core import codec
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.days import AgedServers, judge_age, shrink_cache
-from tests.socket.scenes import FROM_SAVED_STATE, MODULE, RESTART, disrupt, play
+from tests.socket.scenes import DRAW_ID, FROM_SAVED_STATE, MODULE, RESTART, disrupt, play
 from tests.support.core.world import Peer, named
 from tests.support.lab.model.habits import WATCH_MEMBERS
 from tests.support.lab.model.outcome import count
@@ -143,6 +143,9 @@ def test_members_who_each_list_one_of_two_linked_servers_stay_calm(model):
     assert_calm(run)
 
 
+REPLAYING = DRAW_ID + "return connect(options, entries, { replay: true })"
+
+
 def count_incomplete_starts(model, seed):
     """Four programs talk for a minute, and then start anew. Each line loses 5 %.
 
@@ -153,7 +156,7 @@ def count_incomplete_starts(model, seed):
         model,
         "peer.once('#ready', () => note('ready'))",
         seed=seed,
-        members=[Member(PORT)] * len(starts_s),
+        members=[Member(PORT, start=REPLAYING)] * len(starts_s),
         disruptions=[disrupt("restart", at_s, member=n) for n, at_s in enumerate(starts_s)],
         every_s=5,
         turns_per_publish=1,
