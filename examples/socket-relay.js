@@ -263,6 +263,17 @@ function wrap(owner, name, ...wrappers) {
   owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
 }
 
+/**
+ * Wraps a callback that the program may set or replace at any time.
+ * @type {<T>(owner: T, name: keyof T, wrapper: Wrapper) => void}
+ */
+function wrapCallback(owner, name, wrapper) {
+  let wrapped
+  const set = callback => (wrapped = callback && wrapper.bind(null, callback.bind(owner)))
+  set(owner[name])
+  Object.defineProperty(owner, name, { get: () => wrapped, set, configurable: true })
+}
+
 /** @type {(core: Core) => Promise<void>} */
 function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
@@ -9240,8 +9251,8 @@ class CatchUp {
       return
     }
     this.#pageless.delete(server)
-    if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    const news = { cookie: pong.clock, skewS: readSkewS(pong) }
+    if (!this.#sources.has(server)) this.#sources.set(server, makeSource(server))
+    const news = { cookie: pong.clock, aheadMs: readClockMs(pong) - steadyMs() }
     Object.assign(this.#sources.get(server), news)
   }
 
@@ -9263,6 +9274,20 @@ class CatchUp {
 
   countWalks() {
     return [...this.#walks.values()].filter(each => each.isUnderWay).length
+  }
+}
+
+/**
+ * If the device's clock is set back, all skews change at once. With a stale one, a server would
+ * look as if its own clock had been set back.
+ * @type {(server: Partner) => Source}
+ */
+function makeSource(server) {
+  return {
+    server,
+    get skewS() {
+      return Math.round((this.aheadMs + steadyMs() - Date.now()) / 1000)
+    }
   }
 }
 
@@ -9688,9 +9713,9 @@ function servesPages(pong) {
   return Boolean(readTrailer(pong).traits & SERVES_PAGES)
 }
 
-/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
-function readSkewS({ packetId }) {
-  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
+/** @type {(pong: Decoded) => number} the time of its server's wall clock */
+function readClockMs({ packetId }) {
+  return parseInt(packetId.toString('hex', CLOCK_AT), 16)
 }
 
 /** @type {(packet: Decoded) => boolean} of a sync packet */
@@ -10719,7 +10744,7 @@ function wrapMethods(parts) {
   wrap(core.cache, 'insert', evictFirst(eviction))
   const carry = carryFreshEvents(outbox, core, gossip, eviction)
   wrap(core, '_onPublish', carry, parts.intake.takePackets, skipEvicted(eviction))
-  if (core.firewall) wrap(core, 'firewall', catchUp.noteRefusals)
+  wrapCallback(core, 'firewall', catchUp.noteRefusals)
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
   wrap(core, 'sync', offerInOutage(core, gossip))

@@ -120,7 +120,8 @@ class Talk:
             for number, journal in enumerate(journals)
             for _, peer_id in self._list_notes(journal, "start")
         }
-        for pair in itertools.permutations(range(len(journals)), 2):
+        # A program that has drawn a new peer ID may take its own last start for a member.
+        for pair in itertools.product(range(len(journals)), repeat=2):
             self.messages[pair] = []
         for number in range(len(journals)):
             self._read_sender(number)

@@ -502,8 +502,7 @@ def test_missed_events_keep_their_order_on_a_lossy_line(model):
 
 def test_missed_values_keep_their_order_beside_a_member_that_has_them():
     """Only rc.8 compares caches with each new partner. Bob's first listings are lost."""
-    ann = "for (const [n, value] of ['17', '19', '21'].entries())\n"
-    ann += "at(8 + n, () => room.emit('heat', value))"
+    ann = "for (let n = 0; n < 10; n++) at(8 + n, () => room.emit('heat', `${17 + 2 * n}`))"
     bob = """
     const { Packet } = await import('socket:network')
     const isListing = ({ type, usr1 }) => type === 7 && usr1.length === 1 && usr1[0] === 2
@@ -518,7 +517,7 @@ def test_missed_values_keep_their_order_beside_a_member_that_has_them():
     with Model("0.6.0-rc.8") as model:
         run = play_visits(model, ann, bob, length_s=45, **homes)
 
-    assert list_heard(run) == {1: ["met", "17", "19", "21"]}
+    assert list_heard(run) == {1: ["met", *map(str, range(17, 37, 2))]}
 
 
 def test_a_command_behind_a_gap_in_its_page_does_not_run_after_its_ttl(model):

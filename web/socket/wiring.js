@@ -108,7 +108,16 @@
 
 import { askAboutQuota, rejoinWhenAdmitted, reportRefusals } from './access/admission.js'
 import { Clones } from './access/clones.js'
-import { JOIN, PONG, PUBLISH, STREAM, findAt, runEachTick, wrap } from './base/base.js'
+import {
+  JOIN,
+  PONG,
+  PUBLISH,
+  STREAM,
+  findAt,
+  runEachTick,
+  wrap,
+  wrapCallback
+} from './base/base.js'
 import { CatchUp, takeListings } from './catchup/catchup.js'
 import { compareInOutage, offerInOutage, withholdRetained } from './catchup/comparisons.js'
 import { Confirmations, takeConfirmations } from './sending/confirmations.js'
@@ -282,7 +291,7 @@ function wrapMethods(parts) {
   wrap(core.cache, 'insert', evictFirst(eviction))
   const carry = carryFreshEvents(outbox, core, gossip, eviction)
   wrap(core, '_onPublish', carry, parts.intake.takePackets, skipEvicted(eviction))
-  if (core.firewall) wrap(core, 'firewall', catchUp.noteRefusals)
+  wrapCallback(core, 'firewall', catchUp.noteRefusals)
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
   wrap(core, 'sync', offerInOutage(core, gossip))

@@ -80,6 +80,17 @@ export function wrap(owner, name, ...wrappers) {
   owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
 }
 
+/**
+ * Wraps a callback that the program may set or replace at any time.
+ * @type {<T>(owner: T, name: keyof T, wrapper: Wrapper) => void}
+ */
+export function wrapCallback(owner, name, wrapper) {
+  let wrapped
+  const set = callback => (wrapped = callback && wrapper.bind(null, callback.bind(owner)))
+  set(owner[name])
+  Object.defineProperty(owner, name, { get: () => wrapped, set, configurable: true })
+}
+
 /** @type {(core: Core) => Promise<void>} */
 export function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))

@@ -16,7 +16,7 @@ import { describeArrival } from '../inbox/intake.js'
 import { PAGE_HOPS } from '../inbox/ttls.js'
 import { liftRateLimit } from '../messages/reassembly.js'
 import { isLost } from '../servers/servers.js'
-import { decodeListing, isListing, readSkewS, servesPages } from './pages.js'
+import { decodeListing, isListing, readClockMs, servesPages } from './pages.js'
 import { Walk } from './walk.js'
 import { RequestWindow } from './window.js'
 
@@ -183,8 +183,8 @@ export class CatchUp {
       return
     }
     this.#pageless.delete(server)
-    if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    const news = { cookie: pong.clock, skewS: readSkewS(pong) }
+    if (!this.#sources.has(server)) this.#sources.set(server, makeSource(server))
+    const news = { cookie: pong.clock, aheadMs: readClockMs(pong) - steadyMs() }
     Object.assign(this.#sources.get(server), news)
   }
 
@@ -206,6 +206,20 @@ export class CatchUp {
 
   countWalks() {
     return [...this.#walks.values()].filter(each => each.isUnderWay).length
+  }
+}
+
+/**
+ * If the device's clock is set back, all skews change at once. With a stale one, a server would
+ * look as if its own clock had been set back.
+ * @type {(server: Partner) => Source}
+ */
+function makeSource(server) {
+  return {
+    server,
+    get skewS() {
+      return Math.round((this.aheadMs + steadyMs() - Date.now()) / 1000)
+    }
   }
 }
 

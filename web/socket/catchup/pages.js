@@ -26,9 +26,9 @@ export function servesPages(pong) {
   return Boolean(readTrailer(pong).traits & SERVES_PAGES)
 }
 
-/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
-export function readSkewS({ packetId }) {
-  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
+/** @type {(pong: Decoded) => number} the time of its server's wall clock */
+export function readClockMs({ packetId }) {
+  return parseInt(packetId.toString('hex', CLOCK_AT), 16)
 }
 
 /** @type {(packet: Decoded) => boolean} of a sync packet */
