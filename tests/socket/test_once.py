@@ -23,8 +23,9 @@ from tests.socket.visits import (
     list_heard,
     play_visits,
 )
-from tests.support.lab.model.populations import PORT, Leap, Outage
+from tests.support.lab.model.populations import Leap, Outage
 from tests.support.lab.model.runner import RELEASE, Model
+from tests.support.lab.nat import NatKind
 
 pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
@@ -509,13 +510,13 @@ def test_missed_values_keep_their_order_beside_a_member_that_has_them():
     hear('heat')
     if (start) {
       device.drops = data => isListing(Packet.decode(data))
-      room.on('#join', () => note([start, 'met']))
+      room.on('#join', () => (device.hasMet ??= note([start, 'met'])))
       after(6, () => (device.drops = null))
     }"""
-    homes = {"sender": {"nat": PORT}, "reader": {"nat": PORT}}
+    homes = {"sender": {"nat": NatKind.FULL_CONE}, "reader": {"nat": NatKind.FULL_CONE}}
 
     with Model("0.6.0-rc.8") as model:
-        run = play_visits(model, ann, bob, length_s=45, **homes)
+        run = play_visits(model, ann, bob, start=SAMPLE, length_s=45, **homes)
 
     assert list_heard(run) == {1: ["met", *map(str, range(17, 37, 2))]}
 
