@@ -1,5 +1,6 @@
 /* Preloaded into a program, this shifts its wall clock by SKEW_S seconds, and the time since the
  * boot by BOOT_SKEW_S. */
+#include <semaphore.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -21,4 +22,11 @@ int clock_gettime(clockid_t clock, struct timespec *time)
     if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += skew_s;
     if (result == 0 && clock == CLOCK_BOOTTIME) time->tv_sec += boot_skew_s;
     return result;
+}
+
+/* Its deadline is on the wall clock. Some builds of Python use it for every lock with a timeout. */
+int sem_timedwait(sem_t *semaphore, const struct timespec *deadline)
+{
+    struct timespec real = {deadline->tv_sec - skew_s, deadline->tv_nsec};
+    return sem_clockwait(semaphore, CLOCK_REALTIME, &real);
 }
