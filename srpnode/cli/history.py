@@ -14,7 +14,7 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from srpnode import parse
+from srpnode import disk, parse
 from srpnode.cli.formatting import show, table
 from srpnode.config import load as configuration
 from srpnode.config import locations
@@ -245,7 +245,7 @@ async def _purge(
 
 def _is_relay_only(config: Config, known: histories.KnownHistories) -> bool:
     """Whether the server neither has a store of history, nor misses one."""
-    if engine_name(config) != "sqlite" or database_path(config).exists():
+    if engine_name(config) != "sqlite" or disk.exists(database_path(config)):
         return False
     return not store.describe_missing(config, known, [])
 

@@ -172,7 +172,7 @@ def _add_history(
     with contextlib.nullcontext() if is_lent else acting_as_owner(directory):
         if engine_name(config) == "nats":
             has_store = bool(known.locations) or configuration.has_history(config)
-        elif has_store := database_path(config).exists():
+        elif has_store := disk.exists(database_path(config)):
             _require_writable(directory)
         if not has_store:
             return store.describe_missing(config, known, []), None

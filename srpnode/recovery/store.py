@@ -78,7 +78,7 @@ def read_known(config: Config) -> histories.KnownHistories:
 def require_file(config: Config, known: histories.KnownHistories) -> None:
     """Only the service and an import create the database."""
     path = database_path(config)
-    if engine_name(config) == "sqlite" and not path.exists():
+    if engine_name(config) == "sqlite" and not disk.exists(path):
         remedy = describe_missing(config, known, []) or 'set history = "7d" in an [[application]]'
         raise OperatorError(f"{path} does not exist; {remedy}")
 

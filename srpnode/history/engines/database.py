@@ -25,6 +25,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, TypeVar
 
+from srpnode import disk
 from srpnode.history.engine import EngineError
 from srpnode.remnants import Scrubber
 
@@ -285,7 +286,7 @@ class Database:
             yield
 
     def _open(self) -> None:
-        if not self.path.exists():
+        if not disk.exists(self.path):
             self.path.touch(0o600)
             if os.geteuid() == 0:  # `srpnode history import` creates it for the service
                 owner = self.path.parent.stat()
