@@ -95,7 +95,7 @@ make version    Set the version to VERSION.
 make release    Test, build and tag the release VERSION.
 make clean      Remove what was built.
 
-CONTRIBUTING.md has the details.
+CONTRIBUTING.md and tests/README.md have the details.
 endef
 
 help:

@@ -34,6 +34,7 @@ INCLUDED = {
     "README.md": "index.md",
     "CHANGELOG.md": "reference/changes.md",
     "CONTRIBUTING.md": "internals/contributing.md",
+    "tests/README.md": "internals/testing.md",
     "packaging/README.md": "internals/releasing.md",
     "srpnode/gateway/README.md": "internals/gateway.md",
 }

@@ -17,9 +17,10 @@ pytestmark = pytest.mark.full
 
 ROOT = Path(__file__).parents[2]
 SITE = ROOT / "build/docs"
+READMES = ROOT / "packaging/README.md", ROOT / "tests/README.md"
 DOCUMENTS = {
     str(path.relative_to(ROOT)): path.read_text()
-    for path in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "packaging/README.md"]
+    for path in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *READMES]
     if path.name != "CHANGELOG.md"
 }
 URL = "http://127.0.0.1:3516"
