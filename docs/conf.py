@@ -34,7 +34,7 @@ INCLUDED = {
     "README.md": "index.md",
     "CHANGELOG.md": "reference/changes.md",
     "CONTRIBUTING.md": "internals/contributing.md",
-    "tests/README.md": "internals/testing.md",
+    "tests/README.md": "internals/tests.md",
     "packaging/README.md": "internals/releasing.md",
     "srpnode/gateway/README.md": "internals/gateway.md",
 }
