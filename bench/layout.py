@@ -2,8 +2,8 @@
 
 It fills a store, turns half of it over, and then measures commits of 1, 4 and 60 packets, as at 1,
 200 and 3000 packets a second. Half of the packets are lines in 5000 rooms, and half are fragments
-of photos. No network is involved. The store has an ext4 file system of its own, on a loop device
-that counts the bytes written. This needs root.
+of photos, unless --only chooses one kind. No network is involved. The store has an ext4 file system
+of its own, on a loop device that counts the bytes written. This needs root.
 """
 
 import argparse
@@ -29,7 +29,7 @@ MEASURED_PACKETS = 9000
 MOUNT = 'mount -o loop "$0" "$1"; shift; exec "$@"'
 
 
-def make_datagrams(chance: random.Random) -> Iterator[tuple[int, bytes]]:
+def make_datagrams(chance: random.Random, only: str = "both") -> Iterator[tuple[int, bytes]]:
     """Yields each with its payer."""
     rooms = [chance.randbytes(32) for _ in range(ROOMS)]
     fields = {"cluster_id": bytes(range(32)), "usr1": bytes(32), "usr2": bytes(32)}
@@ -37,6 +37,8 @@ def make_datagrams(chance: random.Random) -> Iterator[tuple[int, bytes]]:
         if number % (2 * PHOTO_PACKETS) == 0:
             photo_room, head = chance.randrange(ROOMS), chance.randbytes(32)
         index = number // 2 % PHOTO_PACKETS if number % 2 else -1
+        if only == ("lines" if index >= 0 else "photos"):
+            continue
         room = photo_room if index >= 0 else chance.randrange(ROOMS)
         size = 1024 if index >= 0 else SEAL_BYTES + chance.randint(*LINE_BYTES)
         ids = {"packet_id": head if index == 0 else chance.randbytes(32)}
@@ -52,7 +54,7 @@ def count_written_bytes(folder: Path) -> int:
     return 512 * int(figures.split()[6])
 
 
-def measure(folder: Path, megabytes: int) -> None:
+def measure(folder: Path, megabytes: int, only: str) -> None:
     """The modules of the archive read the page size when they are imported."""
     from srpnode.archive.archive import Archive
     from srpnode.archive.cores import Arrival
@@ -66,7 +68,7 @@ def measure(folder: Path, megabytes: int) -> None:
         return core.run_command(kind, answer), bytes(answer)
 
     archive = Archive(folder, Settings(megabytes * 10**6), [ask], lambda: (now_ms, now_ms), 0)
-    datagrams = make_datagrams(random.Random(1))
+    datagrams = make_datagrams(random.Random(1), only)
 
     def commit(count: int, step_ms: int) -> float:
         """Returns the CPU time."""
@@ -79,10 +81,12 @@ def measure(folder: Path, megabytes: int) -> None:
             pass
         return time.process_time() - began_s
 
-    for _ in range(megabytes * 11 // 10):  # a commit takes about 1.4 MB
+    commits = megabytes * (15 if only == "lines" else 11) // 10  # each takes 1 to 1.8 MB
+    for _ in range(commits):
         commit(1000, 86_400_000 // megabytes)
     report = archive.report()
     cells = [f"{report.used_bytes / report.usage[b''].bytes:.2f}"]
+    cells.append(str(report.packets // megabytes))
     for count, rate in RATES.items():
         written_bytes = count_written_bytes(folder)
         cpu_s = sum(commit(count, 1000 * count // rate) for _ in range(MEASURED_PACKETS // count))
@@ -92,7 +96,7 @@ def measure(folder: Path, megabytes: int) -> None:
     print(f"| {schema.PAGE_BYTES} | {' | '.join(cells)} |", flush=True)
 
 
-def measure_on_new_disk(page_bytes: int, megabytes: int) -> None:
+def measure_on_new_disk(page_bytes: int, megabytes: int, only: str) -> None:
     """The image is in memory, so a sync costs no waiting."""
     with tempfile.TemporaryDirectory(dir="/dev/shm") as name:
         image, folder = Path(name, "image"), Path(name, "disk")
@@ -101,7 +105,7 @@ def measure_on_new_disk(page_bytes: int, megabytes: int) -> None:
         size = f"{2 * megabytes + 300}M"
         subprocess.run(["mkfs.ext4", *options, image, size], check=True, capture_output=True)
         words = f"--megabytes={megabytes}", f"--pages={page_bytes}", f"--in={folder}"
-        program = sys.executable, "-m", "bench.layout", *words
+        program = sys.executable, "-m", "bench.layout", *words, f"--only={only}"
         mount = "unshare", "--mount", "sh", "-ec", MOUNT, image, folder
         subprocess.run([*mount, *program], check=True)
 
@@ -110,16 +114,17 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--megabytes", type=int, default=100, help="of the store")
     parser.add_argument("--pages", type=int, nargs="+", default=[512, 1024, 4096])
+    parser.add_argument("--only", choices=["both", "lines", "photos"], default="both")
     parser.add_argument("--in", dest="folder", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.folder:
         (schema.PAGE_BYTES,) = options.pages
-        measure(options.folder, options.megabytes)
+        measure(options.folder, options.megabytes, options.only)
         return
-    print("| page | disk ÷ datagrams | 1 a second | 200 | 3000 |")
-    print("|---:|---:|---|---|---|", flush=True)
+    print("| page | disk ÷ datagrams | packets in a MB | 1 a second | 200 | 3000 |")
+    print("|---:|---:|---:|---|---|---|", flush=True)
     for page_bytes in options.pages:
-        measure_on_new_disk(page_bytes, options.megabytes)
+        measure_on_new_disk(page_bytes, options.megabytes, options.only)
 
 
 if __name__ == "__main__":
