@@ -92,8 +92,8 @@ START = """systemd-run $AS --unit=node srpnode run --web
 until [ -e /dev/shm/srpnode-http.json -a -e /dev/shm/srpnode-web.json ]; do sleep 0.2; done"""
 
 
-def follow_manual(machine, heading, block=0):
-    script = textwrap.dedent(blocks("docs/server/backup.md", "sh", heading)[block])
+def follow_manual(machine, heading, block=0, page="backup.md"):
+    script = textwrap.dedent(blocks(f"docs/server/{page}", "sh", heading)[block])
     return machine.run("sh", "-ec", script).stdout
 
 
@@ -368,9 +368,9 @@ def test_running_clients_lose_and_repeat_nothing_in_a_move(tmp_path):
         ]
         await_new_events(clients)
 
-        follow_manual(old, "Move to a new server")
+        follow_manual(old, "With a backup", page="move.md")
         shutil.copy(old.path("/root/srpnode.tar"), new.path("/root"))
-        follow_manual(new, "Move to a new server", block=1)
+        follow_manual(new, "With a backup", block=1, page="move.md")
         hosts.write_text(f"10.0.0.2 {NAME}\n")
 
         await_new_events(clients)

@@ -27,7 +27,7 @@ STEADY_MESSAGES = 5
 PAGE = "docs/server/relay.md"
 (ISSUER,) = blocks(PAGE, "toml", "Serve only your own users")
 PRIVATE = f"[access]\nrequire_token = true\n{textwrap.dedent(ISSUER)}"
-LINK = textwrap.dedent(*blocks(PAGE, "toml", "Survive the loss of a server"))
+LINK = textwrap.dedent(*blocks("docs/server/second-relay.md", "toml"))
 PROGRAM = """
 import { Encryption, sha256 } from 'socket:network'
 import * as relay from './socket-relay.js'
