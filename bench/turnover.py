@@ -17,13 +17,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from tests.support.servers.status import first_entry, read_archive
-
 from bench.layout import make_datagrams
 from srpnode.archive import packets
 from tests.support.base.cgroups import enter_groups, limit_memory, remove_group
 from tests.support.base.waiting import eventually
 from tests.support.servers.node import Node
+from tests.support.servers.status import first_entry, read_archive
 from tests.support.wire.raw import RawPeer
 from tests.support.wire.sending import LACKING, Sender
 
