@@ -186,6 +186,20 @@ def test_several_threads_may_post() -> None:
         assert failures == []
 
 
+def test_the_loop_looks_at_its_sockets_between_the_slices_of_a_sweep():
+    """On a shared processor, the woken poster runs first, and its next command is already there."""
+    processors = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(processors)})
+    try:
+        with running(start=False) as at:
+            at.loop.start(prepare=lambda: os.setpriority(os.PRIO_PROCESS, 0, 10))
+            for _ in range(200):
+                at.finish_turn()
+            assert at.count("turns") >= at.count("commands") == 200
+    finally:
+        os.sched_setaffinity(0, processors)
+
+
 def test_without_a_running_loop_nobody_waits() -> None:
     at = Running(start=False)
     try:
