@@ -203,6 +203,7 @@ cdef inline bint send(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
             or (part != URGENT and fairness.allow_share(s, bucket, p, data, size)):
         return queue(s, &p.endpoint, data, size)
     state.drop(s, counters.DROP_ADDRESS_BANDWIDTH)
+    s.counter[counters.STREAMS_DROPPED] += data[srp.TYPE_OFFSET] == srp.STREAM
     return False
 
 cdef inline void prefetch_receiver(State *s, const srp.Peer *p) noexcept nogil:
@@ -212,14 +213,10 @@ cdef inline void prefetch_receiver(State *s, const srp.Peer *p) noexcept nogil:
         srp.prefetch(<const uint8_t *>p + CACHE_LINE * line)
     srp.buckets_prefetch(&s.networks, p.address_hash)
 
-cdef inline bint has_spare_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
-    """Whether send() would accept a BULK datagram even of the heaviest user."""
-    cdef srp.Bucket copy = srp.bucket_at(&s.networks, p.address_hash)[0]
-    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, size, rate.HALF)
-
 cdef inline bint has_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
     """Whether send() would accept BULK payload. A datagram that can wait is then no drop."""
-    return has_spare_bandwidth(s, p, size) \
+    cdef srp.Bucket copy = srp.bucket_at(&s.networks, p.address_hash)[0]
+    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, size, rate.HALF) \
         or fairness.has_share(s, srp.bucket_at(&s.networks, p.address_hash)[0], p, size)
 
 cdef inline bint send_paced(State *s, srp.Peer *p, uint8_t *data, uint32_t size) noexcept nogil:
@@ -262,9 +259,8 @@ cdef enum:
     STORED = 1                  # a packet from the cache
     FOREIGN = 2                 # a packet of a room that the receiver is not in
 
-cdef inline bint send_replicated(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
-                                 uint32_t share) noexcept nogil:
-    """Sends a publish or join, within the limit that the receiver has for one endpoint.
+cdef inline bint allow_replicated(State *s, srp.Peer *p, uint32_t share) noexcept nogil:
+    """Whether a publish or join is within the receiver's limit for one endpoint (counted if not).
 
     A reference peer drops packets above 1024 a minute, except live ones of its own subclusters.
     The peer of an application has a small line: all peers share what a node gives to each.
@@ -280,8 +276,21 @@ cdef inline bint send_replicated(State *s, srp.Peer *p, uint8_t *data, uint32_t 
         allowed = rate.take(s, &p.sent, limit, 1, part)
     if not allowed:
         state.drop(s, counters.DROP_SYNC_SHARE if share == STORED else counters.DROP_FOREIGN_SHARE)
-        return False
-    return send(s, p, data, size, URGENT if share == LIVE else BULK)
+    return allowed
+
+cdef inline bint send_replicated(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
+                                 uint32_t share) noexcept nogil:
+    return allow_replicated(s, p, share) \
+        and send(s, p, data, size, URGENT if share == LIVE else BULK)
+
+cdef inline bint send_to_server(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
+                                uint32_t share) noexcept nogil:
+    """Sends a sibling or a link its one copy of a packet, beyond the limit of its address.
+
+    That address takes the packets of all our users. Whatever others can direct at it, such as
+    streams and the responses to forged queries, goes through send().
+    """
+    return allow_replicated(s, p, share) and queue(s, &p.endpoint, data, size)
 
 cdef inline bint send_join(State *s, srp.Peer *p, const uint8_t *data, uint32_t size,
                            uint32_t share) noexcept nogil:

@@ -54,7 +54,8 @@ publish   GOSSIP, which does not count a recent duplicate
           cache.max_bytes, or application.cache_bytes         cache_ejected
           the same, for packets that wait for the archive     cache_dropped
           fan_out_packets_per_second                          fan_outs_narrowed
-          SEND for members, CARRY for copies to other rooms
+          SEND for members, CARRY for copies to other rooms,
+            and only QUEUE for a sibling or a [[peer]]
           introducer_per_minute for a copy to a [[peer]], if  drop_sync_share
             a busy /24 publishes to a room without members
 
@@ -81,7 +82,8 @@ sync      CONTROL
           only SEND for a page, and for the room of a join
             with our cookie; REPLY for a keep-alive
           copies for a linked server wait for half of
-            introducer_per_minute and of both bandwidths
+            introducer_per_minute and of the node's bandwidth,
+            then QUEUE
 
 intro     CONTROL; a node then ignores it                     drop_intro_ignored
 
