@@ -7,10 +7,12 @@ import typing
 import pytest
 
 from srpnode.config.schema import Config
-from srpnode.daemon.health.reached_limits import SETTINGS, Ceilings
-from tests.support.core.world import Peer, World
+from srpnode.daemon.health.reached_limits import RETRIED, SETTINGS, Ceilings
+from tests.support.core.socket_users import Users
+from tests.support.core.world import SUB, Peer, World
 
 RELAY = {"identities": [], "uptime": 1000, "web": None, "http": None}
+LASTING = {uptime_s: uptime_s for uptime_s in range(1000, 1121, 30)}  # a counter's totals
 NOT_NAMED = {
     "It is no limit.": "history.replicas http.servers limits.volume_warn_percent",
     "history_full reports it.": "application.history_bytes application.history_room_bytes",
@@ -19,7 +21,7 @@ NOT_NAMED = {
     "A healthy node reaches it, and refuses nobody.": (
         "cache.ttl cache.retention limits.gate_entries limits.saved_peers limits.introductions "
         "limits.room_members limits.reference_members limits.publish_fan_out "
-        "limits.cross_cluster_per_minute"
+        "limits.cross_cluster_per_minute limits.fan_out_packets_per_second"
     ),
     "It paces synchronisation.": "limits.sync_per_minute limits.sync_summaries_per_minute",
     "It bounds what forged packets cause, and honest peers ask again.": (
@@ -109,30 +111,84 @@ def test_the_advice_mentions_a_restart_exactly_if_the_key_needs_one(counter):
         find_key(name).restart for name in re.findall(r"\w+\.\w+", SETTINGS[counter])
     )
 
-    found = list(Ceilings().observe(RELAY | {"identities": [{"counters": {counter: 1}}]}))
+    found = observe(counter, LASTING)[-1]
+    assert found
 
     assert ("restart" in str(found)) == needs_restart
 
 
-def follow(counter, totals):
-    """Returns whether a limit is reported at each uptime of `totals`."""
+def observe(counter, totals):
+    """Returns the conditions at each uptime of `totals`."""
     ceilings = Ceilings()
     statuses = (
         RELAY | {"uptime": uptime_s, "identities": [{"counters": {counter: total}}]}
         for uptime_s, total in totals.items()
     )
-    return [bool(list(ceilings.observe(status))) for status in statuses]
+    return [list(ceilings.observe(status)) for status in statuses]
 
 
-@pytest.mark.parametrize("counter", ["drop_rate_unvalidated", "drop_deferred_peer"])
+def follow(counter, totals):
+    return [bool(found) for found in observe(counter, totals)]
+
+
+@pytest.mark.parametrize("counter", RETRIED)
 def test_the_return_of_the_clients_after_a_start_causes_no_advice(counter):
-    assert follow(counter, {1: 500, 31: 9000, 95: 9100, 130: 9100}) == [False] * 4
+    assert follow(counter, {1: 500, 31: 9000, 61: 9050, 95: 9100, 130: 9100}) == [False] * 5
 
 
-@pytest.mark.parametrize("counter", ["drop_rate_unvalidated", "drop_deferred_peer"])
-def test_an_overload_that_outlasts_the_return_of_the_clients_is_reported(counter):
-    assert follow(counter, {1: 500, 115: 9000, 125: 9500}) == [False, False, True]
+@pytest.mark.parametrize("counter", RETRIED)
+def test_a_burst_each_minute_causes_no_advice(counter):
+    assert not any(follow(counter, {60 * minute: 500 * minute for minute in range(1, 20)}))
+
+
+@pytest.mark.parametrize("counter", RETRIED)
+def test_an_overload_of_two_minutes_is_reported_for_five_more(counter):
+    totals = LASTING | {1419: 1120, 1421: 1120}
+
+    assert follow(counter, totals) == [False, False, False, False, True, True, False]
 
 
 def test_other_limits_are_reported_from_the_start():
     assert follow("drop_peers_full", {1: 1}) == [True]
+
+
+def list_warnings(counters):
+    return [
+        text for _, text, *_ in Ceilings().observe(RELAY | {"identities": [{"counters": counters}]})
+    ]
+
+
+def test_a_photo_of_1_mb_for_an_office_causes_no_advice():
+    world = World(cache_max_bytes=16_000_000)
+    sender = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    for port in range(9000, 9012):
+        world.connect(Peer("198.51.101.7", port, subcluster=SUB))
+
+    for index in range(1, 1001):
+        world.send(sender, sender.publish(index.to_bytes(1000), index=index))
+
+    assert world.count("fan_outs_narrowed") > 0
+    assert world.count("drop_address_bandwidth") > 0
+    assert list_warnings(world.counters()) == []
+
+
+@pytest.mark.full
+def test_2000_users_who_return_in_three_seconds_cause_no_advice():
+    users = Users(2000, module=True)
+
+    users.arrive(users.users, within_s=3)
+    users.run(5)
+
+    assert users.count()["drop_deferred_full"] > 0
+    assert list_warnings(users.count()) == []
+
+
+def test_a_dropped_direct_message_is_reported_at_once():
+    world = World(address_out_bytes_per_second=10_000)
+    sender, receiver = world.connect_many(2)
+
+    for number in range(20):
+        world.send(sender, sender.stream(receiver.peer_id, number.to_bytes(1000)))
+
+    warning = "limits.address_out_bytes_per_second was reached (streams_dropped)"
+    assert list_warnings(world.counters()) == [warning]

@@ -1,4 +1,7 @@
-"""Notices when the node refuses work at a limit that an honest application can reach."""
+"""Notices when a limit that an honest application can reach has cost a user something."""
+
+import math
+from dataclasses import dataclass
 
 from srpnode.config.load import all_keys
 from srpnode.config.schema import Config
@@ -7,9 +10,18 @@ from srpnode.daemon.health.history import Found
 from srpnode.daemon.status import Facts
 
 HOLD_S = 300  # a limit stays reported so long after it was last reached
-# After a start, all clients return unvalidated, and one identity knows each before the other does.
-RETURN_S = 120  # longer than the keep-alive of any client
-RETURN_COUNTERS = "drop_rate_unvalidated", "drop_deferred_peer"
+# Clients ask again for what these limits refuse, so a burst costs them nothing: a photo, or the
+# return of all clients after an outage. Only an overload that lasts defeats their retries too.
+RETRIED = (
+    "drop_rate_unvalidated",
+    "drop_deferred_full",
+    "drop_deferred_peer",
+    "drop_sync_jobs",
+    "drop_address_bandwidth",
+    "members_postponed",
+)
+LASTING_S = 120  # longer than the keep-alive of any client
+PAUSE_S = 45  # ends an overload; the default keep-alive and the time between two looks are shorter
 
 # counter: what to raise
 SETTINGS = {
@@ -26,11 +38,11 @@ SETTINGS = {
     "drop_rate_unvalidated": "limits.unvalidated_per_second",
     "drop_deferred_full": "limits.deferred_joins",
     "drop_deferred_peer": "limits.deferred_joins_per_peer",
-    "fan_outs_narrowed": "limits.fan_out_packets_per_second",
     "drop_sync_jobs": "limits.sync_jobs",
     "drop_queue_full": "limits.queue_datagrams",
     "drop_bandwidth": "limits.bandwidth_out_bytes_per_second",
     "drop_address_bandwidth": "limits.address_out_bytes_per_second",
+    "streams_dropped": "limits.address_out_bytes_per_second",
     "drop_subject_peers": "issuer.peers_per_subject",
     "drop_file_quota": "the files' share of limits.volume_bytes_per_month",
     "drop_address_limit": "http.connections_per_address",
@@ -85,11 +97,21 @@ IN_GATEWAY = {
 }
 
 
+@dataclass
+class Growth:
+    """What one counter has done. The times are uptimes."""
+
+    total: int = 0
+    began_s: float = -math.inf  # it has grown since then without a pause
+    grown_s: float = -math.inf
+    reported_until_s: float = -math.inf
+
+
 class Ceilings:
     """Remembers when each counter last grew."""
 
     def __init__(self) -> None:
-        self._last: dict[str, tuple[int, float]] = {}
+        self._growths: dict[str, Growth] = {}
         self._overflows = conntrack.Overflows()
 
     def observe(self, status: Facts) -> Found:
@@ -114,10 +136,13 @@ class Ceilings:
             yield "limit_reached", f"{conntrack.SETTING} was reached ({effect})"
 
     def _note(self, counter: str, total: int, now_s: float) -> bool:
-        """Remembers the total. Returns whether it has grown lately."""
-        before, until_s = self._last.get(counter, (0, 0.0))
-        is_expected = counter in RETURN_COUNTERS and now_s < RETURN_S
-        if total > before and not is_expected:
-            until_s = now_s + HOLD_S
-        self._last[counter] = total, until_s
-        return now_s < until_s
+        """Remembers the total. Returns whether its growth has cost something lately."""
+        growth = self._growths.setdefault(counter, Growth())
+        if total > growth.total:
+            if now_s - growth.grown_s > PAUSE_S:
+                growth.began_s = now_s
+            growth.grown_s = now_s
+            if counter not in RETRIED or now_s - growth.began_s >= LASTING_S:
+                growth.reported_until_s = now_s + HOLD_S
+        growth.total = total
+        return now_s < growth.reported_until_s
