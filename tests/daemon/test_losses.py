@@ -104,6 +104,25 @@ def test_a_full_buffer_is_reported(make_node, machine, family, kernel_filter):
 
 
 @in_namespace
+def test_a_node_that_is_starved_of_processor_time_says_so(make_node, machine):
+    node = start(make_node(), machine)
+
+    def starve():
+        node.process.send_signal(signal.SIGSTOP)
+        with machine.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+            for _ in range(1000):
+                client.sendto(encode_ping().ljust(60_000), ("127.0.0.1", node.ports[0]))
+        node.process.send_signal(signal.SIGCONT)
+        return [each for each in node.query("status")["conditions"] if each["name"] == "overloaded"]
+
+    assert starve() == []
+    (condition,) = eventually(starve, "the condition", nap_s=2)
+
+    assert condition["text"].startswith("a keeps losing datagrams")
+    assert "processor time" in condition["remedy"]
+
+
+@in_namespace
 def test_doctor_fails_only_while_a_firewall_refuses_output(make_node, machine):
     node = start(make_node(), machine)
     chain = f"type filter hook output priority 0; ip daddr {CLIENT} drop;"
@@ -125,7 +144,7 @@ def test_doctor_fails_only_while_a_firewall_refuses_output(make_node, machine):
 def test_each_new_refusal_counts_at_once(monkeypatch):
     now_s = 0
     monkeypatch.setattr(time, "monotonic", lambda: now_s)
-    counters = {"in_kernel_drops": 0, "out_drop_forbidden": 0}
+    counters = {"in_datagrams": 0, "in_kernel_drops": 0, "out_drop_forbidden": 0}
     losses = Losses(counters.copy)
     ages_s = []
 
@@ -145,9 +164,37 @@ def test_all_drops_count_only_if_the_kernel_has_no_statistics(
     (tmp_path / "snmp").write_text("Udp: RcvbufErrors\nUdp: 7\n")
     monkeypatch.setattr(net_filter, "SNMP", tmp_path / "snmp")
     monkeypatch.setattr(net_filter, hidden_file, tmp_path / "absent")
-    counters = {"in_kernel_drops": 0, "out_drop_forbidden": 0}
+    counters = {"in_datagrams": 0, "in_kernel_drops": 0, "out_drop_forbidden": 0}
     losses = Losses(counters.copy)
 
     counters["in_kernel_drops"] = 5
 
     assert losses.update() == overruns
+
+
+@pytest.mark.parametrize(
+    ("overruns", "is_overloaded"),
+    [
+        pytest.param([2000] * 11, True, id="two thirds"),
+        pytest.param([2000, 0, 0, 0, 0] * 3, True, id="in bursts"),
+        pytest.param([2000] * 11 + [0] * 60, False, id="ended"),
+        pytest.param([50_000] * 3 + [0] * 20, False, id="one burst"),
+        pytest.param([50_000, *[0] * 20, 50_000], False, id="two pauses"),
+        pytest.param([5] * 60, False, id="few"),
+    ],
+)
+def test_only_sustained_overruns_are_an_overload(monkeypatch, overruns, is_overloaded):
+    """Each item stands for a second, in which the loop has also read 1000 datagrams."""
+    now_s = 0
+    counters = {"in_datagrams": 0, "in_kernel_drops": 0, "out_drop_forbidden": 0}
+    monkeypatch.setattr(time, "monotonic", lambda: now_s)
+    monkeypatch.setattr(net_filter, "overruns", lambda: None)
+    losses = Losses(counters.copy)
+
+    for lost in overruns:
+        now_s += 1
+        counters["in_datagrams"] += 1000
+        counters["in_kernel_drops"] += lost
+        losses.update()
+
+    assert losses.is_overloaded() == is_overloaded
