@@ -305,6 +305,12 @@ def test_a_new_list_becomes_the_own_one_and_the_previous_one_stays(stage, front,
     sees(user.tab.page, "The list is empty")
     user.tab.add("tea")
     user.tab.add("שלום!")
+    user.tab.add("milk")
+    user.tab.add("eggs")
+    user.tab.page.request("doubleClick", selector='[aria-label="Remove milk"]')
+    user.tab.shows("tea", "שלום!", "eggs")
+    user.tab.remove("eggs")
+    user.tab.shows("tea", "שלום!")
     user.tab.page.request("activate", selector='[aria-label="Remove tea"]')
     poll(
         lambda: "שלום!" in (user.tab.page.request("focused")["text"] or ""), "the next row's focus"

@@ -1,7 +1,7 @@
 /** Files from page to page, and to examples/file_transfer.py in a terminal. */
 
 import { Encryption } from '../dist/srpnode.js'
-import { keepFocus } from './focus.js'
+import { guardDoubleClicks, keepFocus } from './focus.js'
 import { enter, showNotice, visitor } from './room.js'
 
 const list = document.getElementById('files')
@@ -189,6 +189,7 @@ function choose(file, isFolder) {
 }
 
 keepFocus()
+guardDoubleClicks()
 drop.querySelector('input').focus()
 drop.querySelector('input').onchange = ({ target }) => {
   for (const file of target.files) choose(file)

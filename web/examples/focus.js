@@ -1,4 +1,7 @@
-/** Keeps a keyboard user's place when the control that has the focus disappears. */
+/** Keeps the keyboard's focus and a double click from going astray when a control disappears. */
+
+const DOUBLE_CLICK_MS = 500
+const DOUBLE_CLICK_PX = 16
 
 /** @param {Element} element */
 const isShown = element => element.getClientRects().length > 0 && !element.matches(':disabled')
@@ -47,4 +50,32 @@ export function keepFocus() {
   }
   const changes = { subtree: true, childList: true, attributeFilter: ['hidden', 'disabled'] }
   new MutationObserver(passOn).observe(document.body, changes)
+}
+
+/** @param {Element} target  A label and its field are one control. */
+const findControl = target => target.closest('label') ?? target.closest('a, button, input, summary')
+
+/** Not every browser counts taps in `detail`, so time and distance count too. */
+function isRepeated(click, first) {
+  const isSoon = click.timeStamp - first.timeStamp < DOUBLE_CLICK_MS
+  const isNear = Math.hypot(click.x - first.x, click.y - first.y) < DOUBLE_CLICK_PX
+  return click.detail > 1 || (isSoon && isNear)
+}
+
+/** Call it once. Without it, a second click hits whatever the first has moved under the pointer. */
+export function guardDoubleClicks() {
+  let first
+  let firstControl
+  function check(click) {
+    if (!click.detail) return // from the keyboard or a script
+    const control = findControl(click.target)
+    if (first && control !== firstControl && isRepeated(click, first)) {
+      click.preventDefault()
+      click.stopImmediatePropagation()
+      return
+    }
+    first = click
+    firstControl = control
+  }
+  addEventListener('click', check, { capture: true })
 }

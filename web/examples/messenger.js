@@ -5,7 +5,7 @@
 
 import { Encryption, network } from 'srpnode'
 import { offerCopy } from './copy.js'
-import { keepFocus } from './focus.js'
+import { guardDoubleClicks, keepFocus } from './focus.js'
 import { FROM_LOG, Group, toHex } from './group.js'
 import { keepAboveKeyboard } from './keyboard.js'
 import { Conversation, idOf } from './messenger/conversation.js'
@@ -244,6 +244,7 @@ onpopstate = async ({ state }) => Conversation.show(await conversations.get(stat
 onstorage = change => conversations.forEach(async joining => (await joining).noteStored(change))
 keepAboveKeyboard($('scroller'))
 keepFocus()
+guardDoubleClicks()
 for (const link of unsentLinks.list()) attempt(() => invite(link))
 
 $('start').onsubmit = () => attempt(() => writeTo(takeLink($('start'))))

@@ -5,7 +5,7 @@
 
 import { join } from '../dist/srpnode.js'
 import { offerCopy } from './copy.js'
-import { keepFocus } from './focus.js'
+import { guardDoubleClicks, keepFocus } from './focus.js'
 import { keepAboveKeyboard } from './keyboard.js'
 import {
   $,
@@ -42,6 +42,7 @@ $('second').search = isSecond ? '' : 'second'
 offerCopy($('invite'), () => new URL(location.pathname + location.hash, location.href).href)
 keepAboveKeyboard($('scroller'))
 keepFocus()
+guardDoubleClicks()
 
 room.onStatus(({ ok, code, message }) => {
   $('state').classList.toggle('alarm', !ok && code !== 'connecting')

@@ -73,6 +73,19 @@ export function makeActions(findPage) {
     click({ selector }) {
       find(selector).click()
     },
+    /** Clicks one spot twice, as a mouse does. The second click hits whatever is there by then. */
+    async doubleClick({ selector }) {
+      const { x, y, width, height } = find(selector).getBoundingClientRect()
+      const spot = { clientX: x + width / 2, clientY: y + height / 2 }
+      const hit = detail => {
+        const target = findPage().elementFromPoint(spot.clientX, spot.clientY)
+        const click = new MouseEvent('click', { ...spot, detail, bubbles: true, cancelable: true })
+        target.dispatchEvent(click)
+      }
+      hit(1)
+      await new Promise(resolve => setTimeout(resolve, 150))
+      hit(2)
+    },
     /** Clicks as a keyboard does, with the focus on the control. */
     activate({ selector, times = 1 }) {
       const control = find(selector)

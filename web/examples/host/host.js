@@ -1,7 +1,7 @@
 /** Lists signed applications, installs them for offline use, and runs them. */
 
 import { Encryption, checkUpdate, network, openCatalog } from '../../dist/srpnode.js'
-import { keepFocus } from '../focus.js'
+import { guardDoubleClicks, keepFocus } from '../focus.js'
 import { start } from './frame.js'
 import { loadAll, loadVisitor, openStore, remove, save } from './store.js'
 
@@ -111,6 +111,7 @@ function render() {
 }
 
 keepFocus()
+guardDoubleClicks()
 $('back').onclick = () => show()
 $('name').value = loadVisitor().name
 $('name').onchange = () => {

@@ -2,7 +2,7 @@
 
 import { createSecret } from '../../dist/srpnode.js'
 import { offerCopy } from '../copy.js'
-import { keepFocus } from '../focus.js'
+import { guardDoubleClicks, keepFocus } from '../focus.js'
 import { keepAboveKeyboard } from '../keyboard.js'
 import { openList } from './list.js'
 
@@ -174,3 +174,4 @@ if ($('add').isEarly) $('add').requestSubmit() // the user pressed Enter before 
 offerCopy($('invite'), () => location.href)
 keepAboveKeyboard($('scroller'))
 keepFocus()
+guardDoubleClicks()
