@@ -298,6 +298,8 @@ def test_the_chat_tells_a_path_from_a_whisper(pages, key):
     visit(bob, f"/examples/chat.html#{key}", "Bob Lee")
     sees(alice, "Bob Lee is here")
 
+    alice.request("type", selector="#say input", text="/Bob Lee ")
+    sees(alice, "type your message for Bob Lee after the name")
     for text in ("/Bob Lee psst", "/bobby a secret"):
         alice.request("type", selector="#say input", text=text)
     sees(alice, "nobody here is called bobby")

@@ -127,7 +127,7 @@ async function publish({ id, name, text }) {
 
 /** The member whose name follows the line's first slash. “Ann Lee” comes before “Ann”. */
 function findRecipient(text) {
-  const named = [...announced].filter(peer => text.startsWith(`/${nameOf(peer)} `))
+  const named = [...announced].filter(peer => `${text} `.startsWith(`/${nameOf(peer)} `))
   return named.sort((one, other) => nameOf(one).length - nameOf(other).length).at(-1)
 }
 
@@ -139,6 +139,7 @@ async function whisper(line) {
   }
   const to = nameOf(peer)
   const text = line.slice(`/${to} `.length).trim()
+  if (!text) throw new Error(`type your message for ${to} after the name`)
   await peer.emit('whisper', text)
   await track(show('mine', visitor.name, `${text} (to ${to} alone)`), 'whisper', text)
 }
