@@ -429,6 +429,8 @@ def test_the_team_chat_has_names_typing_older_lines_and_photos(internet, pages, 
     poll(is_seen_typing, "the typing")
     assert alice.request("audit")["found"] == []
     press(alice, "Remove", "Remove")
+    sees(alice, "will be gone for everybody")
+    alice.request("click", selector="#agree")
     sees(alice, "This photo was removed")
     bob.request("reload")
     press(bob, "alice", "Show photo (0.1 MB)")
@@ -510,6 +512,8 @@ def test_the_messenger_reaches_an_offline_person_and_removes_it(
     sees(bob, "alice added cleo")
 
     press(alice, "lake.png", "Erase")
+    assert "was erased" not in sees(alice, "will be gone for everybody")
+    alice.request("click", selector="#agree")
     sees(alice, "was erased")
     open_messenger(bob, f"person={title}", "bob")
     sees(bob, "alice added cleo")

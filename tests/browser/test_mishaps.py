@@ -1,8 +1,10 @@
 """The example pages in outages, with people who act at once, and with right-to-left text."""
 
+import base64
 import contextlib
 import os
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -21,6 +23,7 @@ __all__ = ["laboratory"]
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("mishaps")]  # they share two browsers
 
+TRANSFER_TIMEOUT_S = 60  # the default of upload()
 HEBREW = "שלום!"  # in a left-to-right layout, the "!" is at the wrong end
 
 
@@ -278,6 +281,22 @@ def test_a_title_from_an_outage_outlasts_its_tab(internet, pages, key):
 
     bob.request("choose", selector="#photo", file="notes.jpg", size=100)
     sees(bob, "“notes.jpg” is not an image")
+
+
+def test_a_photo_from_a_long_outage_is_sent(internet, pages, key):
+    page = pages[0]
+    photo = base64.b64encode((web_dir().parent / "docs/pictures/page.png").read_bytes()).decode()
+    visit(page, f"/examples/team.html#{key}", "alice")
+    sees(page, "online")
+
+    with outage(internet):
+        page.request("choose", selector="#photo", file="lake.png", base64=photo)
+        time.sleep(TRANSFER_TIMEOUT_S + 2)
+        assert "“lake.png” is not sent yet" in page.request("text")
+
+    sees(page, "Show photo")
+    poll(lambda: "not sent" not in page.request("text"), "the confirmation")
+    assert read(page, "#notices") == ""
 
 
 def test_a_name_from_an_outage_reaches_the_others(internet, pages, key):

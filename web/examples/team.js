@@ -10,10 +10,12 @@ import { keepAboveKeyboard } from './keyboard.js'
 import {
   $,
   arrange,
+  askToErase,
   attempt,
   button,
   checkPhoto,
   element,
+  explainDelay,
   showProblem,
   toImage,
   watchUser
@@ -26,6 +28,7 @@ const NEAR_PX = 100
 const TYPING_MS = 3000
 const NAME_LETTERS = 40
 const TITLE_LETTERS = 80
+const PATIENT = { timeoutMs: Infinity } // the call outlasts an outage
 
 // A state is one person in this browser, with an ID and unsent lines.
 const isSecond = new URLSearchParams(location.search).has('second')
@@ -70,7 +73,7 @@ function showTitle() {
 /** The title that was typed last wins, and not the one that arrives last. */
 async function storeIfNewer({ text, typedMs }) {
   const choose = stored => (timeOf(stored) < typedMs ? { text, typedMs } : stored)
-  const options = { timeoutMs: Infinity, allowExpired: true }
+  const options = { ...PATIENT, allowExpired: true }
   const { data } = await room.updateValue('title', choose, options)
   if (data.text === text) return
   showProblem(new Error(`“${text}” was not saved, because somebody has renamed the chat since.`))
@@ -104,10 +107,10 @@ unsentTitles.list().forEach(rename)
 
 $('rename').onclick = () => {
   $('newTitle').value = $('title').textContent
-  $('dialog').showModal()
+  $('renamer').showModal()
   $('newTitle').select()
 }
-$('keepTitle').onclick = () => $('dialog').close()
+$('keepTitle').onclick = () => $('renamer').close()
 $('renaming').onsubmit = () => {
   // A clock can be wrong, so a title is also later than those that its author has seen.
   const typedMs = Math.max(Date.now(), timeOf(savedTitle) + 1, timeOf(newTitle) + 1)
@@ -176,7 +179,7 @@ function showLines(events) {
 const lines = room.watch('said', showLines, { latest: PAGE_LINES })
 
 async function showOlder() {
-  const older = await lines.older(PAGE_LINES)
+  const older = await lines.older(PAGE_LINES, PATIENT)
   mayHaveOlder = older.length === PAGE_LINES
   $('older').hidden = !mayHaveOlder
 }
@@ -216,11 +219,14 @@ async function sendPhoto(file) {
   const cancelling = new AbortController()
   const { signal } = cancelling
   const cancel = button('Cancel', () => cancelling.abort(), 'link')
-  const row = $('uploads').appendChild(element('p', {}, bar, cancel))
+  const label = element('small', {}, `“${file.name}” is not sent yet: keep this page open.`)
+  const row = $('uploads').appendChild(element('p', {}, label, bar, cancel))
   try {
-    await say({ photo: await room.upload(file, { onProgress, signal }) })
+    await say({ photo: await room.upload(file, { ...PATIENT, onProgress, signal }) })
   } catch (error) {
-    if (!signal.aborted) throw error
+    if (signal.aborted) return
+    if (error.name === 'StillQueuedError') throw error
+    throw new Error(`“${file.name}” was not sent: ${error.message}`, { cause: error })
   } finally {
     row.remove()
   }
@@ -233,7 +239,8 @@ function createPhoto(reference) {
     const { bar, onProgress } = createProgress()
     frame.append(bar)
     try {
-      showButton.replaceWith(await toImage(await room.download(reference, { onProgress })))
+      const file = await room.download(reference, { ...PATIENT, onProgress })
+      showButton.replaceWith(await toImage(file))
       if (!hasMovedOn()) frame.scrollIntoView({ block: 'nearest' })
     } catch (error) {
       if (error.code !== 'gone') throw error
@@ -244,7 +251,9 @@ function createPhoto(reference) {
   }
 
   async function remove() {
-    await room.removeUpload(reference)
+    if (!(await askToErase('Remove'))) return
+    const delay = 'Removing the photo waits for the server: keep this page open.'
+    await explainDelay(delay, () => room.removeUpload(reference, PATIENT))
     frame.replaceChildren('This photo was removed.')
   }
 

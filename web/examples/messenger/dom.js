@@ -43,6 +43,10 @@ export async function explainDelay(text, work) {
   }
 }
 
+/** Returns whether the user agrees. */
+export const askToErase = agreement =>
+  ask('This photo will be gone for everybody, and you cannot undo that.', agreement)
+
 /**
  * Returns a picture, or a text in its place. The author's media type is replaced: an SVG could run
  * scripts if it is opened by itself.

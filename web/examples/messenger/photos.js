@@ -2,7 +2,7 @@
 
 import { Encryption } from 'srpnode'
 import { fromHex, toHex } from '../group.js'
-import { button, checkPhoto, element, toImage, watchUser } from './dom.js'
+import { askToErase, button, checkPhoto, element, explainDelay, toImage, watchUser } from './dom.js'
 import { me } from './people.js'
 
 const PHOTO_BYTES_MAX = 8_000_000 // one event
@@ -38,8 +38,8 @@ export function createFrame(net, key, author) {
     let photo
     share.on('photo', bytes => (photo = bytes))
     try {
-      if (!room.synced) await room.once('#synced')
-      if (erases) await room.erase()
+      if (!room.synced) await room.once('#synced', Infinity)
+      if (erases) await room.erase({ timeoutMs: Infinity })
     } finally {
       share.leave()
     }
@@ -48,8 +48,13 @@ export function createFrame(net, key, author) {
     if (!hasMovedOn()) frame.scrollIntoView({ block: 'nearest' })
   }
 
-  const show = button('Show', () => visit(false))
-  const erase = toHex(author) === me ? button('Erase', () => visit(true)) : ''
+  async function offerErasure() {
+    if (!(await askToErase('Erase'))) return
+    await explainDelay('Erasing waits for the server: keep this page open.', () => visit(true))
+  }
+
+  const show = button('Show', () => explainDelay('The photo is loading …', () => visit(false)))
+  const erase = toHex(author) === me ? button('Erase', offerErasure) : ''
   const frame = element('div', {}, show, erase)
   return frame
 }
