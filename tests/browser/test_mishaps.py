@@ -397,8 +397,21 @@ def test_a_changed_file_is_withdrawn_and_both_sides_are_told(pages, key):
     sees(alice, "the file was changed or removed. Choose it again")
     assert "Try again" not in sees(bob, "alice has changed or removed the file")
     alice.request("writeFile", file="plan.txt", text="second", selector="#drop input")
-    press(bob, "from alice", "Get")
-    sees(bob, "Save")
+    sees(bob, "from alice")
+    assert [read(page, "#files", "childElementCount") for page in pages] == [1, 1]
+
+    alice.request("writeFile", file="plan.txt", text=2000 * "3", selector="#drop input")
+    sees(bob, "2 kB")
+    assert [read(page, "#files", "childElementCount") for page in pages] == [1, 1]
+
+    alice.request("writeFile", file="copy.txt", text=2000 * "3", selector="#drop input")
+    sees(bob, "copy.txt")
+    alice.request("writeFile", file="copy.txt", text="fourth")
+    press(bob, "plan.txt", "Get")
+    assert "failed" not in sees(bob, "Save")
+
+    alice.request("choose", selector="#drop input", file="plan.txt", size=100)  # another folder's
+    sees(bob, "plan.txt (2)")
 
 
 def test_a_file_outlasts_its_first_sender(internet, pages, key, tmp_path):

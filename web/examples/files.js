@@ -9,6 +9,7 @@ const drop = document.getElementById('drop')
 const { room, nameOf } = await enter('srpnode files')
 const ours = new Map() // {offer, file, row}, by idOf()
 const theirs = new Map() // rows with their `senders`, by idOf()
+const withdrawn = new Map() // the last line of ours that is no longer offered, by its name
 const served = new Set() // hashes, because files with equal contents share one server
 const received = new Map() // the URL of each file that has arrived, by its hash
 
@@ -17,14 +18,23 @@ const idOf = ({ sha256, name }) => `${sha256} ${name}`
 const sizeOf = bytes =>
   bytes < 1e6 ? `${Math.ceil(bytes / 1e3)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
 
+/** Files with one name and different contents get numbers, so that their lines differ. */
+function chooseVersion({ name, sha256 }) {
+  const namesakes = [...list.children].map(line => line.dataset).filter(it => it.name === name)
+  const equal = namesakes.find(it => it.sha256 === sha256)
+  return Number(equal?.version ?? 1 + Math.max(0, ...namesakes.map(it => it.version)))
+}
+
 /** A line of the list: its text, and a place for what comes behind. */
-function addLine(name, size, ...more) {
+function addLine({ name, size, sha256 }, ...more) {
+  const version = chooseVersion({ name, sha256 })
   const line = document.createElement('li')
+  Object.assign(line.dataset, { name, sha256, version })
   const text = document.createElement('div')
   const detail = document.createElement('p')
   detail.className = 'faint'
   detail.textContent = sizeOf(size)
-  text.append(name, detail)
+  text.append(version > 1 ? `${name} (${version})` : name, detail)
   line.append(text, ...more)
   list.prepend(line)
   return { line, detail, text }
@@ -51,8 +61,12 @@ async function withProgress({ text }, size, readable, consume) {
 
 // --- giving ---
 
+const listCopies = sha256 => [...ours.values()].filter(({ offer }) => offer.sha256 === sha256)
+
 async function serve(sha256, { readable, writable, peer }) {
-  const copies = [...ours.values()].filter(({ offer }) => offer.sha256 === sha256)
+  // One changed copy must not spoil the others. A single one is checked only after a failure.
+  if (listCopies(sha256).length > 1) await withdrawChanged(listCopies(sha256))
+  const copies = listCopies(sha256)
   if (!copies.length) return writable.abort()
   const { file, row } = copies.at(-1)
   let isTaken = false
@@ -63,25 +77,42 @@ async function serve(sha256, { readable, writable, peer }) {
     const name = nameOf(peer)
     const news = isTaken ? `${name} has the file` : `the transfer to ${name} was interrupted`
     for (const copy of copies) copy.row.detail.append(` · ${news}`)
-    if (!isTaken) await Promise.all(copies.map(withdrawIfChanged))
+    if (!isTaken) await withdrawChanged(copies)
   }
 }
 
 /** Some browsers refuse to read a file that has changed, and others read its new contents. */
-async function withdrawIfChanged({ offer, file, row }) {
-  const sha256 = await hashOf(file).catch(() => null)
-  if (sha256 === offer.sha256 || !ours.delete(idOf(offer))) return
+async function withdrawChanged(copies) {
+  for (const copy of copies) {
+    const sha256 = await hashOf(copy.file).catch(() => null)
+    if (sha256 !== copy.offer.sha256 && ours.get(idOf(copy.offer)) === copy) await withdraw(copy)
+  }
+}
+
+async function withdraw({ offer, row }) {
+  ours.delete(idOf(offer))
+  withdrawn.get(offer.name)?.remove()
+  withdrawn.set(offer.name, row.line)
   row.detail.className = 'faint alarm'
   row.detail.textContent = 'No longer offered: the file was changed or removed. Choose it again.'
   await room.stream('withdrawn', offer)
 }
 
+/** A file that was edited and chosen again replaces its earlier offer. */
+async function dropEarlier({ name, sha256 }) {
+  const isEarlier = ({ offer }) => offer.name === name && offer.sha256 !== sha256
+  await withdrawChanged([...ours.values()].filter(isEarlier))
+  withdrawn.get(name)?.remove()
+  withdrawn.delete(name)
+}
+
 async function give(file) {
   const sha256 = await hashOf(file)
   const offer = { name: file.name, from: visitor.name, size: file.size, sha256 }
+  await dropEarlier(offer)
   if (!served.has(sha256)) room.startServer(sha256, stream => serve(sha256, stream))
   served.add(sha256)
-  const row = ours.get(idOf(offer))?.row ?? addLine(file.name, file.size)
+  const row = ours.get(idOf(offer))?.row ?? addLine(offer)
   if (!ours.has(idOf(offer))) row.detail.append(' · offered to everybody here')
   ours.set(idOf(offer), { offer, file, row })
   await room.stream('offer', offer)
@@ -95,6 +126,7 @@ room.on('offer', message => {
   const offer = message.json()
   const peer = room.peers.get(message.peerId)
   if (!message.verified || !peer) return
+  dropReplaced(offer)
   if (!theirs.has(idOf(offer))) theirs.set(idOf(offer), addOffer(offer))
   const row = theirs.get(idOf(offer))
   row.senders.set(peer, offer.from ?? nameOf(peer))
@@ -110,6 +142,15 @@ room.on('withdrawn', message => {
 
 room.on('#leave', peer => theirs.forEach(row => dropSender(row, peer, 'left')))
 
+/** A new offer replaces the lines of its name that have nothing to get or save. */
+function dropReplaced({ name }) {
+  for (const [id, { offer, senders, isBusy, line }] of theirs) {
+    if (offer.name !== name || senders.size || isBusy || received.has(offer.sha256)) continue
+    line.remove()
+    theirs.delete(id)
+  }
+}
+
 function dropSender(row, peer, reason) {
   if (!row.senders.has(peer)) return
   row.ending = `${row.senders.get(peer)} ${reason}`
@@ -121,7 +162,7 @@ function addOffer(offer) {
   const [button, link, from, problem] = ['button', 'a', 'span', 'p'].map(tag =>
     document.createElement(tag)
   )
-  const line = addLine(offer.name, offer.size, button)
+  const line = addLine(offer, button)
   const row = { ...line, offer, button, link, from, problem, senders: new Map(), isBusy: false }
   row.detail.append(from)
   row.text.append(problem)
