@@ -1,6 +1,7 @@
 """The pages of the HTTP service, with only loopback and under a path of a reverse proxy."""
 
 import contextlib
+import re
 import signal
 import socket
 from types import SimpleNamespace
@@ -143,6 +144,13 @@ def test_the_check_names_the_part_that_has_stopped(site, visitors):
 
     rows = run_checks(alice, url.replace("/node", "/gone"))
     assert [title for title, row in rows.items() if "cannot reach" not in row] == []
+
+    site.node.process.send_signal(signal.SIGSTOP)
+    try:
+        rows = run_checks(alice, url)
+    finally:
+        site.node.process.send_signal(signal.SIGCONT)
+    assert re.search(r"srpnode ping [\d.]+:\d+", rows["Node"])
 
     site.gateway.process.send_signal(signal.SIGSTOP)
     try:

@@ -341,7 +341,7 @@ class TestBadInput:
             await network(cluster_id=cluster_id, peers=["no-such-host.invalid:3511"], timeout_s=1)
         dead = [{"address": "127.0.0.1", "port": 9, "peerId": Encryption.create_id()}]
         async with await network(cluster_id=cluster_id, peers=dead, address="127.0.0.1") as net:
-            with pytest.raises(srpnode.NotReadyError, match="srpnode ping"):
+            with pytest.raises(srpnode.NotReadyError, match=r"srpnode ping 127\.0\.0\.1:9`"):
                 await net.ready(0.2)
             with pytest.raises(srpnode.UnreachableError, match="nobody"):
                 await net.fetch(bytes(32), 0.2)

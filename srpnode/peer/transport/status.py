@@ -7,9 +7,11 @@ import time
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from srpnode import parse
 from srpnode.peer.errors import ClosedError, NotReadyError, UnreachableError
 from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.transport.access import Access
+from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.waiting import Waiters
 
 
@@ -45,12 +47,15 @@ def has_one_reflector(info: Info) -> bool:
 class Status:
     """See Network.info and Network.online."""
 
-    def __init__(self, peer_id: str, listeners: Listeners, access: Access) -> None:
+    def __init__(
+        self, peer_id: str, listeners: Listeners, access: Access, bootstrap: Bootstrap
+    ) -> None:
         self.info: Info | None = None
         self.online = False
         self._peer_id = peer_id
         self._listeners = listeners
         self._access = access
+        self._bootstrap = bootstrap
         self._discovered: Info | None = None  # becomes `info` once a node admits us
         self._any_answers = False
         self.has_lan = False
@@ -79,10 +84,17 @@ class Status:
         await self._waiters.wait(is_settled, timeout_s)
         if isinstance(result := outcome(), Info):
             return result
-        reason = "one of the given peers must answer; try `srpnode ping HOST:PORT`"
+        reason = f"one of the given peers must answer; try `{self._suggest_check()}`"
         if self._access.is_awaited:
             reason = "the token function has not returned"
         raise result or NotReadyError(f"not ready after {timeout_s:g} s: {reason}")
+
+    def _suggest_check(self) -> str:
+        """A command that shows whether the server responds."""
+        entries = self._bootstrap.entries
+        if not entries:
+            return "srpnode status"
+        return f"srpnode ping {parse.format_endpoint(entries[0].hosts[0], entries[0].port)}"
 
     def on_discovery(
         self, nat_type: int, endpoint: tuple[str, int], reflectors: tuple[Reflector, ...]
