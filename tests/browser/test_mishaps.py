@@ -148,7 +148,8 @@ def test_an_invitation_from_an_outage_outlasts_its_tab(internet, pages, key):
     keeps_focus(bob, "Whoever has your link")
 
 
-def test_people_who_invite_each_other_have_one_conversation(internet, pages, key):
+def invite_each_other(internet, pages, key):
+    """Returns both links, once each person has the other's line."""
     alice, bob = pages
     links = [open_messenger(alice, key, "alice"), open_messenger(bob, key, "bob")]
     with outage(internet):
@@ -162,6 +163,14 @@ def test_people_who_invite_each_other_have_one_conversation(internet, pages, key
     for page in pages:
         shows(page, "#talk", "good morning")
         shows(page, "#talk", HEBREW)
+    return links
+
+
+def test_people_who_invite_each_other_have_one_conversation(internet, pages, key):
+    alice, bob = pages
+    invite_each_other(internet, pages, key)
+
+    for page in pages:
         assert not has_two_conversations(page)
         assert page.request("runsLeftward", selector="#talk", text=HEBREW)
     open_messenger(alice, key, "alice")
@@ -200,13 +209,47 @@ def decline_and_write_back(pages, key):
     return links[0]
 
 
-def test_an_answer_reaches_a_person_who_had_declined(pages, key):
+def test_an_answer_reaches_a_person_who_had_declined_and_so_does_a_removal(pages, key):
     alice, bob = pages
     decline_and_write_back(pages, key)
 
     alice.request("type", selector="#say input", text="gladly")
-
     shows(bob, "#talk", "gladly")
+
+    alice.request("click", selector="#details summary")
+    press(alice, "bob", "Remove")
+    sees(bob, "You were removed")
+    shows(alice, "#title", "Only you")
+    bob.request("type", selector="#say input", text="too late")  # as if it had been on its way
+    sees(bob, "“too late” may not be shown")
+    alice.request("type", selector="#say input", text="alone")
+    poll(lambda: "not sent" not in sees(alice, "alone"), "the confirmation")
+    assert "too late" not in sees(alice, "lunch?")
+
+
+def test_a_removal_ends_both_groups_of_people_who_invited_each_other(internet, pages, key):
+    alice, bob = pages
+    links = invite_each_other(internet, pages, key)
+    alice.request("click", selector="#details summary")
+
+    press(alice, "bob", "Remove")
+
+    sees(bob, "You were removed")
+    shows(alice, "#title", "Only you")
+    assert read(bob, "#say", "hidden")
+    poll(lambda: not has_two_conversations(bob), "one row")
+    bob.request("type", selector="#start input", text=links[0])
+    alice.request("click", selector="#close")
+    sees(alice, "bob invites you")
+    open_messenger(alice, key, "alice")
+    poll(lambda: "Only you" in read(alice, "#chats") and not has_two_conversations(alice), "a row")
+    alice.request("click", selector="#chats li:not([hidden]) button")
+    shows(alice, "#talk", "good morning")
+    shows(alice, "#talk", HEBREW)
+
+    alice.request("type", selector="#add input", text=links[1])
+    alice.request("click", selector="#agree")
+    shows(bob, "#chats", "alice added you")
 
 
 def test_only_one_group_of_an_invited_person_is_accepted_unasked(pages, key):

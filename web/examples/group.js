@@ -34,7 +34,7 @@ export const FROM_LOG = { presence: false, ordered: true, after: '' }
 const PAGE_LINES = 50
 
 /** @param {Message} line  A cursor starts with the event's position in the log. */
-const positionOf = line => parseInt(line.cursor)
+export const positionOf = line => parseInt(line.cursor)
 /** @param {Reading} reading */
 const isPartial = ({ lines, isComplete }) => lines.length > 0 && !isComplete
 

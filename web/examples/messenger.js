@@ -45,6 +45,7 @@ const unsentLinks = new Unsent(item('links'))
 const list = await net.subcluster({ key: listKey, writer: net.publicKey, ...FROM_LOG })
 list.on('added', message => attempt(() => follow(message.json())))
 list.on('hidden', message => drop(String(message)))
+list.on('removed', message => applyRemoval(message.json()))
 list.on('#synced', showState).on('#error', report)
 net.on('#offline', error => showError(new Error(describeOutage(net, error))))
 net.on('#ready', showState)
@@ -71,7 +72,7 @@ function follow(address) {
   const id = idOf(address)
   if (address.person) invited.set(id, address.person)
   // Another tab may list a group that we are founding too, and a room has only one reader.
-  const join = () => Conversation.join(net, address).then(watch)
+  const join = () => Conversation.join(net, address, storeRemoval).then(watch)
   if (!conversations.has(id))
     conversations.set(id, Promise.allSettled([founding.get(id)]).then(join))
   return conversations.get(id)
@@ -82,6 +83,25 @@ async function drop(id) {
   const conversation = await conversations.get(id)?.catch(() => {})
   conversations.delete(id)
   conversation?.leave()
+}
+
+/** @param {import('./messenger/conversation.js').Removal} removal */
+async function storeRemoval(removal) {
+  await list.emit('removed', removal)
+  await list.flush(Infinity)
+}
+
+/** @param {import('./messenger/conversation.js').Removal} removal */
+function applyRemoval({ person, into, ends }) {
+  // An invitation from this person needs our consent again.
+  for (const [id, each] of invited) if (each === person) invited.delete(id)
+  const merge = async ([id, end]) => {
+    const conversation = await conversations.get(id)
+    if (!conversation) return
+    conversation.storedMerger = { into, end }
+    conversation.draw()
+  }
+  attempt(() => Promise.all(Object.entries(ends).map(merge)))
 }
 
 async function add(address) {
@@ -112,7 +132,7 @@ async function findConversation(person) {
   if (!list.synced) await list.once('#synced', Infinity)
   const all = await Promise.all(conversations.values())
   await Promise.allSettled(all.map(({ group }) => group.catchUp()))
-  return all.find(({ group, others }) => group.isMember && others.join() === person)
+  return all.find(({ isWritable, others }) => isWritable && others.join() === person)
 }
 
 const createGroupKey = async () => toHex(await Encryption.createSharedKey())
@@ -175,14 +195,15 @@ async function offerLink() {
 }
 
 /** Twins are two groups, and only the other person can add a member to the second one. */
-async function addMember({ group, twins, others, title }, { person, name }) {
+async function addMember({ liveTwins, others, title }, { person, name }) {
+  const [{ group }] = liveTwins
   const newcomer = nameOf(person, name)
   const delay = `Adding ${newcomer} waits for the server: keep this page open.`
   if (group.members.includes(person)) {
-    const ours = twins.find(each => each.group.address.admin === me)
+    const ours = liveTwins.find(each => each.group.address.admin === me)
     return ours && explainDelay(delay, () => sendInvitation(ours.group, person))
   }
-  const isApart = twins.length > 1
+  const isApart = liveTwins.length > 1
   const question = isApart
     ? `This starts a new conversation with ${title} and ${newcomer}, without the earlier messages.`
     : `${newcomer} will be able to read everything that was written here.`

@@ -1,6 +1,12 @@
-/** Draws a group: its row in the list and, while it is open, its lines and members. */
+/**
+ * Draws a group: its row in the list and, while it is open, its lines and members.
+ *
+ * Two people who invite each other have two groups, called twins, which appear as one conversation.
+ * Each person is the admin of only one. So a removal first merges the other twin into the admin's:
+ * its lines so far stay in the conversation, and later ones do not count.
+ */
 
-import { Group, toHex } from '../group.js'
+import { Group, positionOf, toHex } from '../group.js'
 import { Unsent, createLine } from '../unsent.js'
 import { $, arrange, attempt, button, element, explainDelay } from './dom.js'
 import { isKey, item, learnName, me, myName, nameOf } from './people.js'
@@ -10,6 +16,12 @@ const LATEST_LINES = 50
 const DRAW_MS = 50 // lines that arrive together are drawn together
 const NEAR_PX = 100
 const INTERRUPTED = 'The page was closed during the upload: choose the photo again.'
+
+/**
+ * `ends` has the last position that counts in each twin that was merged `into` our group.
+ * @typedef {{person: string, into: string, ends: Record<string, number>}} Removal
+ */
+/** @typedef {{into: string, end: number}} Merger */
 
 /** @param {import('../group.js').Address} address */
 export const idOf = ({ admin, key }) => admin + key
@@ -58,15 +70,22 @@ export class Conversation {
   #opener = button('', () => Conversation.open(this))
   #timer = null
   #unsent
+  #storeRemoval
+  /** @type {Merger | undefined} from our own list, where no flood of lines can hide it */
+  storedMerger
+  /** @type {Merger | undefined} from a line, which tells the other person */
+  #announcedMerger
 
   /**
    * @param {import('srpnode').Network} net
    * @param {import('../group.js').Address} address
+   * @param {(removal: Removal) => Promise<void>} storeRemoval
    */
-  static async join(net, address) {
+  static async join(net, address, storeRemoval) {
     const hasCount = countItem(address) in localStorage // which refers to all lines
     const group = await Group.join(net, address, hasCount ? {} : { latest: LATEST_LINES })
     const conversation = new Conversation(group)
+    conversation.#storeRemoval = storeRemoval
     conversation.#catchUp()
     attempt(() => conversation.#resume())
     return conversation
@@ -125,7 +144,7 @@ export class Conversation {
 
   /** The admin can read along, even if its notices do not list it. */
   get others() {
-    const { address, members } = this.group
+    const { address, members } = this.#home.group
     return [...new Set([address.admin, ...members])].filter(member => member !== me)
   }
 
@@ -138,7 +157,25 @@ export class Conversation {
   get #partner() {
     const { isMember, number } = this.group
     const [first, second] = this.others
-    return this.#isRead && isMember && number === 1 && !second ? first : undefined
+    const isPair = isMember && number === 1 && !second
+    return this.#isRead && isPair && !this.#merger ? first : undefined
+  }
+
+  /** Only in a group of two may one member end it for the other. */
+  get #merger() {
+    const isPair = this.group.number === 1 && this.group.members.length === 2
+    return this.storedMerger ?? (isPair ? this.#announcedMerger : undefined)
+  }
+
+  /** The conversation into which this one was merged, if we have it, or else this one. */
+  get #home() {
+    if (!this.#merger) return this
+    const isHome = each => !each.#merger && idOf(each.group.address) === this.#merger.into
+    return Conversation.#all.find(isHome) ?? this
+  }
+
+  get isWritable() {
+    return this.group.isMember && !this.#merger
   }
 
   /** When the other person last wrote here, or started this group. */
@@ -148,10 +185,34 @@ export class Conversation {
     return theirs?.sentMs ?? (address.admin === me ? 0 : changedMs)
   }
 
-  /** Two people who invite each other have two groups. The first one shows the lines of both. */
+  /** This conversation and its twins. The first one shows the lines of all. */
   get twins() {
-    const partner = this.#partner
-    return Conversation.#all.filter(each => each === this || (partner && each.#partner === partner))
+    const home = this.#home
+    const partner = home.#partner
+    const isTwin = each => each.#home === home || (partner && each.#home.#partner === partner)
+    return Conversation.#all.filter(isTwin)
+  }
+
+  /** The twins without those that were merged into another. */
+  get liveTwins() {
+    return this.twins.filter(each => each.#home === each)
+  }
+
+  /** The twin of which we are the admin, if any. */
+  get #own() {
+    return this.liveTwins.find(each => each.group.address.admin === me && !each.#merger)
+  }
+
+  async #remove(person) {
+    const own = this.#own
+    const into = idOf(own.group.address)
+    const ends = {}
+    for (const { group } of this.liveTwins.filter(each => each !== own)) {
+      await group.say({ name: myName(), text: `removed ${nameOf(person)}`, mergedInto: into })
+      ends[idOf(group.address)] = group.lines.length ? positionOf(group.lines.at(-1)) : 0
+    }
+    await this.#storeRemoval({ person, into, ends })
+    await own.group.remove(person)
   }
 
   async readOlder() {
@@ -166,7 +227,7 @@ export class Conversation {
   async say(text, prepare) {
     const line = createLine(text)
     // The other person may have declined or left an older twin, and we are not told.
-    const [latest] = this.twins.sort((one, other) => other.#heardMs - one.#heardMs)
+    const [latest] = this.liveTwins.sort((one, other) => other.#heardMs - one.#heardMs)
     latest.#unsent.keep(prepare ? { ...line, problem: INTERRUPTED } : line)
     latest.#showOutgoing(line).scrollIntoView()
     await latest.#send(line, prepare)
@@ -212,16 +273,19 @@ export class Conversation {
       return
     }
     this.#unsent.forget(id)
-    if (!this.group.isMember) throw new Error(`You were removed, so “${text}” may not be shown.`)
+    if (!this.isWritable) throw new Error(`You were removed, so “${text}” may not be shown.`)
   }
 
   draw() {
     this.#timer = null
+    this.#listEntries() // a new line may change the twins
     for (const each of new Set([...this.twins, ...this.#drawnTwins])) each.#drawWithTwins()
   }
 
   #listEntries() {
-    return dropRepeats(this.group.lines.map(line => this.#entries.get(line) ?? this.#take(line)))
+    const entries = this.group.lines.map(line => this.#entries.get(line) ?? this.#take(line))
+    const end = this.#merger?.end ?? Infinity
+    return dropRepeats(entries.filter(({ line, isMerger }) => !isMerger && positionOf(line) <= end))
   }
 
   #drawWithTwins() {
@@ -254,7 +318,7 @@ export class Conversation {
 
   /** @param {import('srpnode').Message} line */
   #take(line) {
-    const { id, name, text, photo, added, addedName } = read(line)
+    const { id, name, text, photo, added, addedName, mergedInto } = read(line)
     const author = toHex(line.author)
     const key = typeof id === 'string' ? author + id : line
     const entry = { key, line, author, photo, text: typeof text === 'string' ? text : '' }
@@ -266,6 +330,8 @@ export class Conversation {
       entry.text = `${who || 'You'} added ${whom || 'you'}`
       entry.bubble = element('li', { className: 'news' }, entry.text)
     }
+    entry.isMerger = typeof mergedInto === 'string' && mergedInto.startsWith(author)
+    if (entry.isMerger) this.#announcedMerger ??= { into: mergedInto, end: positionOf(line) }
     this.#entries.set(line, entry)
     return entry
   }
@@ -306,21 +372,21 @@ export class Conversation {
   }
 
   #drawMembers() {
-    const { group } = this
-    const isAdmin = group.address.admin === me
+    const { group, isWritable } = this.#home
+    const isAdmin = Boolean(this.#own)
     const describe = member => {
       const name = element('span', {}, nameOf(member))
       name.append(element('p', { className: 'faint' }, `key ${member.slice(0, 8)}`))
       const delay = `Removing ${nameOf(member)} waits for the server: keep this page open.`
-      const remove = button('Remove', () => explainDelay(delay, () => group.remove(member)), 'link')
+      const remove = button('Remove', () => explainDelay(delay, () => this.#remove(member)), 'link')
       return element('li', {}, name, isAdmin ? remove : '')
     }
     const rows = this.others.map(describe)
     if (rows.map(row => row.textContent).join('') !== $('members').textContent) {
       $('members').replaceChildren(...rows)
     }
-    const isRemoved = !group.isMember && group.notices.synced && group.number > 0
-    $('add').hidden = !isAdmin && this.twins.length === 1
+    const isRemoved = !isWritable && group.notices.synced && group.number > 0
+    $('add').hidden = !isAdmin && this.liveTwins.length === 1
     $('say').hidden = isRemoved
     $('removed').hidden = !isRemoved
   }
