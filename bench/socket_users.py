@@ -3,15 +3,24 @@
 Scripted users (tests/support/core/socket_users.py) arrive, talk, and outlast a restart and a reboot
 of the node, in virtual time. The node has its default limits. The CPU share is that of both cores
 and the archive, without the network's system calls. The bytes include IP and UDP headers, and those
-of a device are only its traffic with the node.
+of a device are only its traffic with the node. A turn is a command, or all datagrams of 10 ms with
+the timers that are due.
+
+With --real, which needs root, the users talk to a real node in real time, without mishaps. The CPU
+share is then that of its whole process, with the kernel's work for both ends of each datagram sent.
 """
 
 import argparse
+import contextlib
+import gc
 import resource
 from statistics import mean, median
 
+from bench.support.real_users import RealUsers
 from srpnode.daemon.health.reached_limits import SETTINGS
 from tests.support.core.socket_users import Users
+from tests.support.lab.namespaces import Namespaces
+from tests.support.servers.node import Node
 
 DAY_S = 86_400
 MINUTE_S = 60
@@ -22,6 +31,7 @@ MISHAPS = "restart", "reboot"
 HEADS = (
     "phase",
     "share of a core",
+    "longest turn, ms",
     "datagrams/s",
     "Mbit/s in",
     "out",
@@ -42,7 +52,7 @@ def print_row(*cells: object) -> None:
 def measure(users: Users, phase: str, seconds: int) -> None:
     before, first_event = users.count(), len(users.emitted)
     users.totals.clear()
-    users.cpu_s = 0
+    users.cpu_s = users.longest_turn_s = 0
     for user in users.users:
         user.bytes = 0
     users.run(seconds - IN_FLIGHT_S)
@@ -52,12 +62,13 @@ def measure(users: Users, phase: str, seconds: int) -> None:
     limits = [
         f"{name} {value}"
         for name, value in counters.items()
-        if (name in SETTINGS or name.startswith("drop_")) and name not in ORDINARY
+        if (name in SETTINGS or name.startswith(("drop_", "fan_outs_"))) and name not in ORDINARY
     ]
     devices_mb = [user.bytes / seconds * DAY_S / 1e6 for user in users.users]
     print_row(
         phase,
         f"{users.cpu_s / seconds:.1%}",
+        f"{1000 * users.longest_turn_s:.1f}" if users.longest_turn_s else "",
         round(users.totals["datagrams"] / seconds),
         *(f"{8 * users.totals[f'bytes {way}'] / seconds / 1e6:.1f}" for way in ("in", "out")),
         round(median(devices_mb)),
@@ -89,6 +100,22 @@ def measure_memory(users: Users) -> int:
     return before - read_resident()
 
 
+def settle(users: Users, arrival_s: int) -> None:
+    gc.disable()  # a collection would count as a part of a turn
+    print_row(*HEADS)
+    print("|---" * len(HEADS) + "|")
+    users.arrive(users.users, arrival_s)
+    measure(users, "arrival", arrival_s + SETTLING_S)
+    measure(users, "steady", MINUTE_S)
+
+
+def measure_real(count: int, arrival_s: int, **options: object) -> None:
+    with Namespaces() as namespaces, contextlib.closing(Node()) as node:
+        users = RealUsers(count, namespaces.add("node"), node, **options)
+        settle(users, arrival_s)
+        print(f"\nAt the end, the users were {users.measure_lag_s():.1f} s behind the clock.")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--users", type=int, default=1000)
@@ -106,19 +133,20 @@ def main() -> None:
     parser.add_argument("--cache", type=int, default=16, metavar="MB", help="cache.max_bytes")
     parser.add_argument("--mishaps", nargs="*", choices=MISHAPS, default=MISHAPS)
     parser.add_argument("--minutes", type=int, default=4, help="measured after each mishap")
+    parser.add_argument("--full", action="store_true", help="the caches begin full")
+    parser.add_argument("--real", action="store_true", help="a real node, in real time")
     options = parser.parse_args()
-    users = Users(
-        options.users,
-        aged_hours=options.aged,
-        module=options.module,
-        cache_max_bytes=options.cache * 1_000_000,
-    )
+    common = {"module": options.module, "cache_max_bytes": options.cache * 1_000_000}
+    if options.real:
+        if options.aged or options.full:
+            parser.error("a real node begins empty, so omit --aged and --full")
+        measure_real(options.users, options.arrival, **common)
+        return
 
-    print_row(*HEADS)
-    print("|---" * len(HEADS) + "|")
-    users.arrive(users.users, options.arrival)
-    measure(users, "arrival", options.arrival + SETTLING_S)
-    measure(users, "steady", MINUTE_S)
+    users = Users(options.users, aged_hours=options.aged, **common)
+    if options.full:
+        users.fill_caches()
+    settle(users, options.arrival)
     cache = describe_cache(users)
     for mishap in options.mishaps:
         users.restart_node(keeps_cache=mishap == "restart", keeps_peers=True)

@@ -22,6 +22,7 @@ from functools import partial
 from hashlib import sha1
 from typing import Any
 
+from srpnode.archive.cores import Arrival
 from srpnode.config.schema import Limits
 from srpnode.core import codec
 from srpnode.core.node import GREET, Node, pack_endpoint
@@ -69,6 +70,7 @@ OTHER_HASH = "0" * 40  # a user's true summary would differ from the node's in a
 FULL_PACKETS = 6604
 DROPPED_PACKETS = FULL_PACKETS // 8  # by the module, before the cache is full
 IMPORTED_EVENTS = 100_000  # the default cache remembers fewer IDs
+BYTES_PER_ID = 256  # of cache.max_bytes
 ROOM_DIGITS = 8  # the ID of an old event ends with the number of its room
 
 
@@ -123,6 +125,8 @@ class User:
 class Users:
     """`totals` counts the node's datagrams and their bytes, and `cpu_s` is its CPU time.
 
+    `longest_turn_s` is the most CPU time that a core has taken for a command, or for a step.
+
     aged_hours   the users have talked for so long before, and the node has served them
     module       they behave like socket-relay.js
     """
@@ -144,6 +148,7 @@ class Users:
         self.emitted: list[tuple[str, list[User]]] = []  # with the members that were present
         self.totals: Counter[str] = Counter()
         self.cpu_s = 0.0
+        self.longest_turn_s = 0.0
         self._loss = loss
         self._limits = limits
         self._marks = MODULE_MARKS if module else {}
@@ -193,6 +198,19 @@ class Users:
             user.cache.sort()
         fill_archive(self._disk.archive, imported)
 
+    def fill_caches(self) -> None:
+        """Gives the cores as many packet IDs as they can remember. No user is in those rooms."""
+        rooms = [named(f"earlier room {index}") for index in range(len(self._rooms))]
+        values = {"hops": 1, "ttl": codec.TTL_MS, "cluster_id": CLUSTER}
+        for _ in range(self._limits["cache_max_bytes"] // BYTES_PER_ID // len(rooms) + 1):
+            arrivals = []
+            for payer, room in enumerate(rooms, 1):
+                ids = {"packet_id": self.random.randbytes(32), "subcluster_id": room}
+                packet = codec.encode(codec.PUBLISH, message=bytes(EVENT_BYTES), **ids, **values)
+                arrivals.append(Arrival(0, payer, packet))
+            for core in self._disk.archive.cores:
+                core.restore(arrivals, is_news=False)
+
     def _find_packet(self, event: str) -> bytes:
         """The packet of an old event follows from its ID, because millions would fill the memory."""
         if event in self.events:
@@ -235,10 +253,18 @@ class Users:
         self._steppers = [Stepper(node) for node in self.nodes]
         self._disk.start(self._steppers, frozenset())
         self._disk.archive.wake_writer = self._wake_writer
+        for core in self._disk.archive.cores:
+            core.ask = partial(self._time_command, core.ask)
         self._commit_step, self._answer_ms = self._step, None
         if keeps_peers:
             for identity in range(len(PORTS)):
                 self._plan_greetings(identity)
+
+    def _time_command(self, ask: Any, kind: int, data: bytes) -> tuple[int, bytes]:
+        started_s = time.thread_time()
+        answer = ask(kind, data)
+        self.longest_turn_s = max(self.longest_turn_s, time.thread_time() - started_s)
+        return answer
 
     def _plan_greetings(self, identity: int) -> None:
         def greet(user: User) -> None:
@@ -314,7 +340,9 @@ class Users:
         for datagram in inputs or ():
             stepper.receive(*datagram)
         stepper.tick()
-        self.cpu_s += time.thread_time() - started_s
+        turn_s = time.thread_time() - started_s
+        self.cpu_s += turn_s
+        self.longest_turn_s = max(self.longest_turn_s, turn_s)
         if inputs:
             self._answer_ms = 0
         self._pass_output(identity)
