@@ -55,6 +55,7 @@ ifeq ($(ARGS),)
 	python -m bench.rooms
 	python -m bench.layout
 	python -m bench.turnover
+	python -m bench.jetstream
 	python -m bench.access_lists
 	python -m bench.federation
 	python -m bench.reference

@@ -1,0 +1,218 @@
+"""Scripted users of socket-relay.js on real UDP sockets, light enough for thousands in one process.
+
+Each has a loopback address of its own. It sends the module's requests, with the module's window and
+timeouts, but it neither encrypts nor talks to other members.
+"""
+
+import asyncio
+import os
+import random
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from srpnode.archive import lookups, packets, pages
+from srpnode.core import codec
+from tests.support.core.socket_users import EVENT_BYTES, MODULE_MARKS, OUTBOX_LIST_LABEL
+from tests.support.core.walks import LISTING_HEAD, LISTING_TIMES, WINDOW_PACKETS
+from tests.support.core.world import Peer
+
+CLUSTER = bytes(range(32))
+HOST = "127.0.0.1"
+KIND_AT = 4
+TOKEN_BYTES = 6  # a response repeats so much of its request
+ID_BYTES = 8  # in a listing
+TICK_S = 1.0
+FIRST_TIMEOUT_S = 1.2
+LEAST_TIMEOUT_S = 0.4
+TIMEOUT_GROWTH = 1.5
+TIMEOUTS_MAX = 6  # in a row; then the next heartbeat tries again
+HEARTBEAT_S = 30
+
+
+def make_event(room: bytes) -> bytes:
+    return codec.encode(
+        codec.PUBLISH,
+        hops=1,
+        packet_id=os.urandom(32),
+        cluster_id=CLUSTER,
+        subcluster_id=room,
+        usr1=bytes(32),
+        message=os.urandom(EVENT_BYTES),
+    )
+
+
+class User:
+    """ports: those of the node's identities. on_event: is called once for each packet"""
+
+    def __init__(self, number: int, ports: Sequence[int], on_event: Callable[[], None]) -> None:
+        self._ports = ports
+        self._on_event = on_event
+        self._loop = asyncio.get_running_loop()
+        self._socket = socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        self._socket.bind((f"127.{1 + number // 256}.{number % 256}.1", 0))
+        address, port = self._socket.getsockname()
+        self._peer = Peer(address, port, cluster=CLUSTER, nat_type=7)
+        self._loop.add_reader(self._socket, self._receive)
+        self._cookies: dict[int, int] = {}  # by port
+        self._validated: set[int] = set()  # the ports whose pings we have answered
+        self._responses: dict[bytes, asyncio.Future[bytes]] = {}  # by token
+        self._known: set[bytes] = set()
+        self._walks = 0
+        self._round_trip_s = 0.0
+
+    def close(self) -> None:
+        self._loop.remove_reader(self._socket)
+        self._socket.close()
+
+    def _send(self, data: bytes, port: int) -> None:
+        self._socket.sendto(data, (HOST, port))
+
+    def _receive(self) -> None:
+        with suppress(BlockingIOError):
+            while True:
+                data, (_, port) = self._socket.recvfrom(2048)
+                self._handle(data, port)
+
+    def _handle(self, data: bytes, port: int) -> None:
+        kind = data[KIND_AT]
+        if kind == codec.PUBLISH:
+            short_id = codec.describe(data)[1].to_bytes(ID_BYTES, signed=True)
+            if short_id not in self._known:
+                self._known.add(short_id)
+                self._on_event()
+        elif kind == codec.SYNC:
+            message = codec.decode(data)["message"]
+            self._resolve(message[:TOKEN_BYTES], message)
+        elif kind == codec.PING:
+            self._pong(codec.read_message(data), port)
+        elif kind == codec.PONG and not codec.read_message(data).get("isConnection"):
+            self._cookies[port] = codec.decode(data)["clock"]
+        if kind in (codec.PING, codec.PONG) and port in self._validated and port in self._cookies:
+            self._resolve(port.to_bytes(2), data)
+
+    def _pong(self, ping: dict[str, Any], port: int) -> None:
+        pong = {
+            "requesterPeerId": ping["requesterPeerId"],
+            "responderPeerId": self._peer.peer_id.hex(),
+            "pingId": ping["pingId"],
+            "isReflection": True,
+            "address": HOST,
+            "port": port,
+        }
+        fields: dict[str, Any] = {**MODULE_MARKS, "message": codec.write_message(pong)}
+        self._send(codec.encode(codec.PONG, **fields), port)
+        self._validated.add(port)
+
+    def _resolve(self, token: bytes, response: bytes) -> None:
+        if future := self._responses.pop(token, None):
+            future.set_result(response)
+
+    async def _await_response(self, token: bytes, timeout_s: float) -> bytes:
+        """Empty after the timeout."""
+        future = self._responses[token] = self._loop.create_future()
+        timer = self._loop.call_later(timeout_s, self._resolve, token, b"")
+        try:
+            return await future
+        finally:
+            timer.cancel()
+            self._responses.pop(token, None)
+
+    # --- meeting the node ---
+
+    async def connect(self, rooms: Sequence[bytes]) -> None:
+        for port in self._ports:
+            while True:
+                self._send(self._peer.ping(isReflection=True), port)
+                self._send(self._peer.ping(isConnection=True, natType=self._peer.nat_type), port)
+                if await self._await_response(port.to_bytes(2), TICK_S):
+                    break
+        for room in rooms:
+            self._peer.subcluster = room
+            for port in self._ports:
+                self._send(self._peer.join(), port)
+
+    # --- sending ---
+
+    async def publish(self, event: bytes) -> None:
+        """Sends it to all identities, and asks the first in each tick until that confirms it."""
+        for port in random.sample(self._ports, len(self._ports)):
+            self._send(event, port)
+        self._known.add(packets.read_packet_id(event)[:ID_BYTES])
+        token = packets.read_packet_id(event)[:TOKEN_BYTES]
+        question = codec.encode(codec.SYNC, usr1=OUTBOX_LIST_LABEL, message=token + b"\0")
+        await asyncio.sleep(random.uniform(0, TICK_S))
+        while True:
+            self._send(question, self._ports[0])
+            response = await self._await_response(token, FIRST_TIMEOUT_S)
+            state = int.from_bytes(response[lookups.STATE_AT :])
+            if state == lookups.CONFIRMED:
+                return
+            if state == lookups.LACKING:
+                self._send(event, self._ports[0])
+            await asyncio.sleep(TICK_S)
+
+    # --- catching up ---
+
+    async def walk(self, room: bytes) -> None:
+        """Reads a room at each identity, as the first walk after a start does."""
+        self._walks += 1
+        for port in random.sample(self._ports, len(self._ports)):
+            cursor, has_more = 0, True
+            while has_more:
+                cursor, has_more = await self._read_page(room, port, cursor)
+        self._walks -= 1
+
+    async def _read_page(self, room: bytes, port: int, cursor: int) -> tuple[int, bool]:
+        """Returns the next cursor, and whether more follows."""
+        burst: list[int] = []
+        ids: list[bytes] = []
+        is_brief = False
+        while True:
+            listing, is_brief = await self._request(room, port, cursor, burst, is_brief=is_brief)
+            _, next_cursor, has_more, _ = LISTING_HEAD.unpack_from(listing)
+            if not is_brief:
+                places = range(LISTING_HEAD.size, len(listing) - LISTING_TIMES.size, ID_BYTES)
+                ids = [listing[at : at + ID_BYTES] for at in places]
+            lacking = [index for index, each in enumerate(ids) if each not in self._known]
+            if not lacking and not is_brief:
+                return int.from_bytes(next_cursor), has_more
+            burst = lacking[: -(-WINDOW_PACKETS // self._walks)]
+            is_brief = len(burst) < len(lacking)
+
+    async def _request(
+        self, room: bytes, port: int, cursor: int, burst: list[int], *, is_brief: bool
+    ) -> tuple[bytes, bool]:
+        """Returns the listing, and whether it is brief. A repeated request wants no packets."""
+        wanted, timeouts = sum(1 << index for index in burst), 0
+        while True:
+            token, flags = os.urandom(8), pages.OMITS_IDS * is_brief
+            message = pages.REQUEST.pack(token, cursor, wanted, self._cookies[port], 1, flags)
+            request = codec.encode(
+                codec.SYNC,
+                packet_id=token * 4,
+                cluster_id=CLUSTER,
+                subcluster_id=room,
+                usr1=pages.WITH_TIMES,
+                message=message,
+            )
+            self._send(request, port)
+            sent_s, timeout_s = self._loop.time(), self._choose_timeout_s()
+            timeout_s *= TIMEOUT_GROWTH**timeouts
+            if listing := await self._await_response(token[:TOKEN_BYTES], timeout_s):
+                sample_s = self._loop.time() - sent_s
+                self._round_trip_s = (3 * (self._round_trip_s or sample_s) + sample_s) / 4
+                *_, sent = LISTING_HEAD.unpack_from(listing)
+                if sent == wanted.bit_count():
+                    return listing, is_brief
+                timeouts = 0
+                await asyncio.sleep(timeout_s - sample_s)  # the node is at a limit
+            wanted, is_brief, timeouts = 0, False, (timeouts + 1) % TIMEOUTS_MAX
+            if not timeouts:
+                await asyncio.sleep(random.uniform(0, HEARTBEAT_S))
+
+    def _choose_timeout_s(self) -> float:
+        if not self._round_trip_s:
+            return FIRST_TIMEOUT_S
+        return max(2 * self._round_trip_s, LEAST_TIMEOUT_S)
