@@ -208,32 +208,6 @@ def test_only_the_archive_confirms_the_copy_from_a_sibling():
     assert server.ask_states(asker, ids) == [CONFIRMED]
 
 
-def test_the_cache_confirms_the_copies_that_its_own_export_has_saved():
-    server, sender = with_sibling(), user(1)
-    own, copy = server.publish(sender), server.publish(SIBLING)
-    _, place, _ = server.core.export_with_copies(1)
-    late_copy = server.publish(SIBLING)
-    assert server.ask_states(sender, own + copy) == [WITHHELD, WITHHELD]
-
-    server.core.note_saved(place)
-
-    assert server.ask_states(sender, own + copy + late_copy) == [CONFIRMED, CONFIRMED, WITHHELD]
-
-
-@pytest.mark.parametrize(
-    ("kind", "age_s", "state"),
-    [(Module, 0, WITHHELD), (Module, 1, CONFIRMED), (Peer, 0, CONFIRMED)],
-)
-def test_only_a_new_packet_of_the_module_is_withheld_without_the_archive(kind, age_s, state):
-    """The archive has the packet from an earlier upload, so the state shows who has responded."""
-    server, sender = Server(), user(1, kind)
-    ids = server.publish(sender)
-    server.shelf.add([Arrival(0, 0, server.sent_packets[ids[0]])])
-    server.advance(age_s)
-
-    assert server.ask_states(sender, ids) == [state]
-
-
 def test_a_copy_that_the_sibling_has_not_saved_is_taken_from_its_sender():
     server, sender = with_sibling(), user(1)
     ids = server.publish(SIBLING)
@@ -506,9 +480,9 @@ def test_whatever_happens_only_committed_packets_are_confirmed(seed):
         elif action == 2:
             server.advance(rng.choice([0.01, 1, 20]))
         elif action == 3:
-            export = server.core.export_with_copies(rng.randrange(2))
+            export = server.core.export(rng.randrange(2))
         elif action == 4 and export:
-            server.shelf.add(each.arrival for each in export[0])
+            server.shelf.add(export[0])
             server.core.note_saved(export[1])
             export = None
         else:

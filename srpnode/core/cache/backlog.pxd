@@ -3,14 +3,13 @@
 The loop never waits for the disk. New packets wait in the cache, and the archive takes them with
 the command EXPORT. After its commit, it sends SAVED. The custody of an entry is one of these:
 
-    UNTRACKED   A sibling has relayed the packet, and exports it. We ask the archive about it.
+    UNTRACKED   A sibling has relayed the packet, and exports it. Only the archive can confirm it.
     QUEUED      The packet has entered the server here, and waits for a commit.
     SAVED       The archive has committed it. That stays true after an eviction from the cache.
     DROPPED     It has left the cache while it was queued. An export may still have had it.
     PURGED      The operator has removed it. We confirm it, so that nobody sends it again.
 
     QUEUED -> SAVED      by the command SAVED
-    UNTRACKED -> SAVED   by the same, if it follows a queued packet, so that our export has had it
     QUEUED -> DROPPED    by its deadline, or by an eviction, which is the last resort (cext/store.c)
     SAVED -> QUEUED      by the command REWIND, or -> DROPPED if only its ID is left
 

@@ -5,7 +5,7 @@ It saves packets only in commit(), so a test decides how slow the disk is.
 
 from functools import partial
 
-from srpnode.archive import cores, ordering
+from srpnode.archive import cores
 from srpnode.archive.cores import Arrival, Core
 from srpnode.core import codec
 from tests.support.core.world import World, named, only
@@ -50,9 +50,9 @@ class Shelf:
 
     def commit(self, commands=10_000):
         """Saves the oldest packets of the backlog. Each command brings 64 kB of them."""
-        exports = {core: core.export_with_copies(commands) for core in self.cores}
-        self.add(ordering.merge([exported for exported, _, _ in exports.values()]))
-        for core, (_, place, _) in exports.items():
+        for core in self.cores:
+            arrivals, place, _ = core.export(commands)
+            self.add(arrivals)
             core.note_saved(place)
 
     def add(self, arrivals):
