@@ -96,8 +96,8 @@ def test_a_rule_that_cuts_a_link_is_named(make_node):
     said = srpnode("block", "127.0.7.0/24", "-c", str(node.file), check=True).stderr
     assert f"{CUT}the node blocks 127.0.7.0/24" in said
     assert block(node, "192.0.2.1") == []
-    eventually(lambda: silent_remedies(node), "the condition")
-    assert "`srpnode unblock 127.0.7.0/24`" in silent_remedies(node)[0]
+    remedies = eventually(lambda: silent_remedies(node), "the condition")
+    assert "`srpnode unblock 127.0.7.0/24`" in remedies[0]
 
     node.query("unblock", what="127.0.7.0/24")
     eventually(lambda: not silent_remedies(node), "the link")
