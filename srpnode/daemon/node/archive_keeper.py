@@ -32,7 +32,6 @@ from srpnode.process import journal
 from srpnode.process.journal import Journal
 
 PAUSE_S = 0.02  # between two commits, so that waiting clients cause at most 50 a second
-GATHER_S = 0.005  # between two steps of the reader, so that a busy node's questions share one
 STOP_S = 1  # for the steps in progress, before the loops stop
 CLOSE_S = 7  # for the last commits; a container is killed 10 s after the signal
 SLEEP_MAX_MS = 1000  # of the reader, so that a longer step means that it hangs
@@ -111,11 +110,8 @@ class ArchiveKeeper:
             os.eventfd_read(descriptor)
             self._asking.add(descriptor)
         if self._asking or self._answer_ms is not None:
-            began_s = time.monotonic()
             self._answer_ms = self._archive.answer([self._cores[each] for each in self._asking])
             self._asking.clear()
-            if (left_s := began_s + GATHER_S - time.monotonic()) > 0:
-                time.sleep(left_s)
 
     def stop(self) -> None:
         """Ends the threads, so that the loops may stop."""
