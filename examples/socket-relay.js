@@ -86,10 +86,10 @@ export function setToken(peer, token) {
  * @param {Peer | object} subject The result of an `emit()` stands for that message. The result of
  *   `connect()` stands for all events that the program has emitted so far.
  * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
- *   `unconfirmed` if an event had to be given up, with `expired` if the ttl of the one event has
- *   passed, and with `closed` if the peer closes first. For a direct message, it resolves when the
- *   member has it. It rejects with `undelivered` if the message had to be given up, and with
- *   `unconfirmable` if it went out only once.
+ *   `unconfirmed` if an event has waited for 30 days or the device has lost it, with `expired` if
+ *   the ttl of the one event has passed, and with `closed` if the peer closes first. For a direct
+ *   message, it resolves when the member has it. It rejects with `undelivered` if the message had
+ *   to be given up, and with `unconfirmable` if it went out only once.
  */
 export async function sent(subject) {
   await awaitSending(subject)
@@ -105,6 +105,7 @@ export async function sent(subject) {
 export async function unsent(peer) {
   const outbox = outboxes.get(peer)
   if (!outbox) throw new TypeError('unsent() needs the peer that `await connect()` returns')
+  await awaitBlobs()
   return outbox.countUnsent()
 }
 
@@ -464,6 +465,20 @@ function removeItem(key) {
 /** @type {(key: string) => string | undefined} */
 function readItem(key) {
   return useStorage(storage => storage.getItem(key)) ?? undefined
+}
+
+/** @type {(key: string) => any} undefined if it is missing or damaged */
+function parseItem(key) {
+  return parseJson(readItem(key))
+}
+
+/** @type {(text: string | undefined) => any} undefined if it is damaged */
+function parseJson(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
 }
 
 /** @type {(prefix: string) => string[]} */
@@ -1505,7 +1520,7 @@ class Assembly {
 
     const length = message.parts.get(0)?.message.indexes + 1
     if (message.run >= length) {
-      this.#remove(message)
+      this.remove(message)
       return Array.from({ length }, (_, index) => message.parts.get(index))
     }
     if (this.#packets > UNFINISHED_PACKETS) this.#loseIdlest()
@@ -1514,7 +1529,7 @@ class Assembly {
 
   #loseIdlest() {
     const [idlest] = this.#messages.values()
-    this.#remove(idlest)
+    this.remove(idlest)
     this.#onLoss(idlest)
   }
 
@@ -1522,12 +1537,12 @@ class Assembly {
   expire() {
     for (const message of this.#messages.values()) {
       if (Date.now() - message.grownMs <= this.#lifetimeMs) return
-      this.#remove(message)
+      this.remove(message)
     }
   }
 
   /** @param {Unfinished} message */
-  #remove({ name, parts }) {
+  remove({ name, parts }) {
     this.#messages.delete(name)
     for (const packet of parts.values()) this.#uncount(packet)
   }
@@ -1665,6 +1680,12 @@ function addNonce(meta) {
   const content = escapeJson(meta?.toJSON?.() ?? meta)
   const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
   return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/** @type {(earlierId: Uint8Array, content: Uint8Array) => Promise<Uint8Array>} as the peer does */
+async function deriveFragmentId(earlierId, content) {
+  const hash = bytes => sha256(bytes, { bytes: true })
+  return hash(Buffer.concat(await Promise.all([hash(earlierId), hash(content)])))
 }
 
 /**
@@ -1826,6 +1847,79 @@ function shiftText(text, shifts, from, to) {
   return shifts.map((shift, at) => to[(from.indexOf(text[at]) + shift) % to.length]).join('')
 }
 
+// --- messages/payloads.js ---
+// Makes what a program emits the thing that arrives.
+//
+// The peer sends any object as JSON, so a Blob, a Map or a promise would arrive as `{}`. It also
+// cuts each number of a typed array to one byte. We send the bytes of a Blob or an array, and
+// refuse the others.
+//
+// A Blob takes time to read. Later emits wait for it, so that all keep their order.
+
+const BLOB_KINDS = ['Blob', 'File']
+const WAITING_TTL_MS = 1000 // a message with a shorter ttl, such as a position, waits for nothing
+
+/** @type {Promise<unknown> | undefined} the turn of the last emit that waits for a Blob */
+let lastTurn
+
+/** @type {Wrapper} for each `emit` */
+async function convertPayload(emit, name, value, options) {
+  if (options?.meta) writeJson(options.meta)
+  const isBlob = BLOB_KINDS.includes(nameKind(value))
+  if (isBlob) checkMessageSize(value.size)
+  const content = isBlob ? value : convertValue(value)
+  const mayPass = !lastTurn || (options?.ttl > 0 && options.ttl < WAITING_TTL_MS)
+  if (!isBlob && mayPass) return emit(name, content, options)
+
+  const readContent = async () => (isBlob ? new Uint8Array(await value.arrayBuffer()) : content)
+  const turn = awaitBlobs().then(readContent)
+  const result = turn.then(payload => emit(name, payload, options))
+  const ended = Promise.allSettled([turn]).then(() => {
+    if (lastTurn === ended) lastTurn = undefined
+  })
+  lastTurn = ended
+  return result
+}
+
+/** Resolves when the peer has got all emits so far. */
+async function awaitBlobs() {
+  await lastTurn
+}
+
+/** @type {(value: any) => unknown} */
+function convertValue(value) {
+  const kind = nameKind(value)
+  if (typeof value !== 'object' || kind === 'Uint8Array' || kind.endsWith('ArrayBuffer'))
+    return value
+  if (!ArrayBuffer.isView(value)) return writeJson(value)
+  return new Uint8Array(value.buffer, value.byteOffset, value.byteLength)
+}
+
+/** @type {(value: unknown) => string} throws if it or a part of it would turn into `{}` */
+function writeJson(value) {
+  return JSON.stringify(value, (key, part) => {
+    if (!isOpaque(part)) return part
+    const kind = part.constructor?.name || nameKind(part)
+    const advice =
+      kind === 'Promise' ? 'Await it first.' : 'Emit plain data, a string, bytes or a Blob instead.'
+    const where = key && ` in "${key}"`
+    throw new TypeError(`The ${kind}${where} would arrive as {}. ${advice}`)
+  })
+}
+
+/** @type {(part: any) => boolean} whether JSON shows nothing of an instance of a class */
+function isOpaque(part) {
+  const prototype = part && typeof part === 'object' && Object.getPrototypeOf(part)
+  const isInstance = prototype && Object.getPrototypeOf(prototype) && !Array.isArray(part)
+  if (!isInstance || part.length === 0 || Object.keys(part).length > 0) return false
+  return JSON.stringify(part) === '{}'
+}
+
+/** @type {(value: unknown) => string} unlike `instanceof`, also for a value of another frame */
+function nameKind(value) {
+  return Object.prototype.toString.call(value).slice('[object '.length, -1)
+}
+
 // --- messages/reassembly.js ---
 // Takes the fragments that we receive away from the peer, and hands it only whole messages.
 //
@@ -1943,6 +2037,26 @@ class LargeEvents {
   }
 
   /**
+   * Drops the unfinished editions of an event (sending/editions.js).
+   * @param {Decoded[]} packets of a whole event that has opened
+   * @returns {string[][]} for each edition, the short IDs that a walk may skip from now on
+   */
+  dropEditions(packets) {
+    const listParts = ({ parts }) => [...parts.values()]
+    const isEdition = event => listParts(event).every(each => isPartOf(each, packets))
+    const editions = this.listUnfinished(packets[0]).filter(isEdition)
+    for (const each of editions) this.#assembly.remove(each)
+    // A head has trust only if a walk has fetched it, but the ID of a fragment may prove it too.
+    const isProven = (part, { parts }) =>
+      part.srpTrust || (part.index === 0 && parts.get(1)?.srpTrust)
+    return editions.map(event =>
+      listParts(event)
+        .filter(each => isProven(each, event))
+        .map(shortenId)
+    )
+  }
+
+  /**
    * Returns whether a walk should fetch the event again.
    * @param {Decoded[]} packets of a whole event that does not open
    */
@@ -1972,9 +2086,17 @@ class LargeEvents {
 async function prove(fragment, before) {
   const earlierId = fragment.index === 1 ? fragment.previousId : before?.srpTrust && before.packetId
   if (!earlierId || !(fragment.message instanceof Uint8Array)) return
-  const hash = bytes => sha256(bytes, { bytes: true })
-  const halves = await Promise.all([hash(earlierId), hash(fragment.message)])
-  if (fragment.packetId.equals(await hash(Buffer.concat(halves)))) fragment.srpTrust = HASHED
+  const trueId = await deriveFragmentId(earlierId, fragment.message)
+  if (fragment.packetId.equals(trueId)) fragment.srpTrust = HASHED
+}
+
+/** @type {(part: Decoded, packets: Decoded[]) => boolean} whether a whole event has its content */
+function isPartOf({ index, message }, packets) {
+  const other = packets[index]?.message
+  if (index === 0) return JSON.stringify({ ...message, ts: other.ts }) === JSON.stringify(other)
+  return (
+    [message, other].every(each => each instanceof Uint8Array) && !Buffer.compare(message, other)
+  )
 }
 
 /**
@@ -2730,6 +2852,12 @@ class Channel {
     if (this.#state === 'undecided' && this.#ticks >= UNDECIDED_TICKS) this.#becomePlain()
   }
 
+  /** The member has the module after all, or has not been there. */
+  reportUnconfirmable() {
+    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.#hasSentUnconfirmable = false
+  }
+
   /** Ends all waiting messages. Later ones use the same channel. */
   giveUp() {
     this.#fail([...this.#waiting], this.#lossOutcome)
@@ -2838,7 +2966,7 @@ class Channel {
     }
     this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
     this.#pathFinder = new PathFinder(paths, this.#sender)
-    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
     this.#sender.flush()
   }
@@ -3127,12 +3255,18 @@ class DirectMessages {
     this.#channels.set(peerId, new Channel(hooks, former))
   }
 
-  /** @param {string} peerId */
-  endChannel(peerId) {
+  /** @type {(peerId: string, wasAbsent: boolean) => void} */
+  endChannel(peerId, wasAbsent) {
     const channel = this.#channels.get(peerId)
     if (channel && !channel.isOpen) setNewest(this.#unopened, peerId, channel, REMEMBERED_MEMBERS)
     channel?.end('undelivered')
+    if (wasAbsent) this.noteAbsent(peerId)
     this.#channels.delete(peerId)
+  }
+
+  /** @param {string} peerId of a member that has not been there since we met it */
+  noteAbsent(peerId) {
+    this.#channels.get(peerId)?.reportUnconfirmable()
   }
 
   /** @type {Wrapper} for `close`; the last packets need the socket for a few more microtasks */
@@ -3998,8 +4132,9 @@ class Arrival {
 // * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
 //
 // A sender cannot know the second in advance. So it holds its copies back, and sends them if the
-// event returns without that mark. After HOLD_MS, it also sends them if no server has got the
-// event, or if the roster is no longer valid, as after a restart of the server.
+// event returns without that mark, or does not return in the usual time: the server may have died,
+// and the program may quit at any moment. After HOLD_MS, it also sends them if no server has got
+// the event, or if the roster is no longer valid, as after a restart of the server.
 //
 // A member needs up to a heartbeat to notice that it has lost its own way to the server. When it
 // then reports a lossy line, it gets the copies that we have dropped in the last SKIPPED_MS.
@@ -4007,6 +4142,8 @@ class Arrival {
 const SERVED_HOPS = 15 // the mark
 const RELAYED_HOPS = 2 // what such a copy would have had
 const HOLD_MS = 1800 // the outbox asks for the event within a tick
+const FIRST_RETURN_MS = 200 // until an event has returned
+const RETURN_SLACK_MS = 100
 const SKIPPED_MS = 40_000
 const SKIPPED_COPIES = 1000 // a member fetches any others from the server
 const WHOLE_EVENT = -1 // as an index
@@ -4017,6 +4154,9 @@ class Copies {
   #servers = new WeakMap()
   /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
   #held = new Map()
+  /** @type {Map<string, number>} when each of those events has left, until it returns */
+  #unreturned = new Map()
+  #returnMs = FIRST_RETURN_MS
   /** @type {Map<string, number>} how often the servers have sent each event of the last second */
   #counts = new Map()
   /** @type {{partner: Partner, packetId: string, untilMs: number}[]} oldest first */
@@ -4034,6 +4174,15 @@ class Copies {
     if (isServed) this.#servers.set(event, entry)
     else this.#release(shortenId(event))
     this.#countCopy(event, isServed)
+    this.#noteReturn(shortenId(event))
+  }
+
+  /** @param {string} id a slow return counts at once, and a quick one little by little */
+  #noteReturn(id) {
+    if (!this.#unreturned.has(id)) return
+    const sampleMs = steadyMs() - this.#unreturned.get(id)
+    this.#returnMs = Math.max(sampleMs, (3 * this.#returnMs + sampleMs) / 4)
+    this.#unreturned.delete(id)
   }
 
   /**
@@ -4063,6 +4212,9 @@ class Copies {
       this.#servers.delete(packet)
       return mcast(Object.assign(packet, { hops: 0 }), ...rest)
     })
+    this.#unreturned.set(id, steadyMs())
+    const overdueMs = 2 * this.#returnMs + RETURN_SLACK_MS
+    core._setTimeout(() => this.#unreturned.has(id) && this.#release(id), overdueMs)
     core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
     return mcast(packet, ...rest)
   }
@@ -4072,8 +4224,9 @@ class Copies {
     const { outbox, rosters } = this.#parts
     const waiting = outbox.find(id)
     if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
-    if (!rosters.find(server, event)?.isWhole) this.#release(id)
+    if (!rosters.find(server, event)?.isWhole || this.#unreturned.has(id)) this.#release(id)
     this.#held.delete(id)
+    this.#unreturned.delete(id)
   }
 
   /** @param {string} id */
@@ -4345,7 +4498,9 @@ function readHello(core, packet) {
 // * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
 //
 // A server goes on introducing a member for minutes after it has vanished. So a member that has
-// not responded returns only with a sign of life.
+// not responded returns only with a sign of life. One that has vanished before we met it looks like
+// other software, which confirms nothing. But if we have never heard it, and the servers list it no
+// longer, the program is told that its messages are undelivered.
 //
 // Anybody can put a member's peer ID or public key on a packet. So once a member is known to sign,
 // an unverified message reaches only room.on(), and not member.on().
@@ -4395,7 +4550,8 @@ class Members {
     if (this.#repaired.has(room)) return room
     this.#repaired.add(room)
     this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
-    wrap(room, 'emit', (emit, name, value, more) =>
+    if (room.stream) wrap(room, 'stream', convertPayload)
+    wrap(room, 'emit', convertPayload, (emit, name, value, more) =>
       emit(name, value, { ...more, [IS_EVENT]: true })
     )
     wrap(room, '_emit', (fire, event, ...values) => {
@@ -4415,7 +4571,7 @@ class Members {
     const isHeard = () => room.listenerCount('#join') > 0
     if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
     else room.peers.delete(peerId)
-    if (presence) wrap(member, 'emit', this.#direct.makeEmitter(peerId))
+    if (presence) wrap(member, 'emit', convertPayload, this.#direct.makeEmitter(peerId))
     if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
   }
 
@@ -4452,7 +4608,7 @@ class Members {
   /** @param {Presence} presence */
   #remove(presence) {
     this.#present.delete(presence.peerId)
-    this.#direct.endChannel(presence.peerId)
+    this.#direct.endChannel(presence.peerId, !presence.wasHeard)
     if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
     this.#endArrivals(presence)
   }
@@ -4571,6 +4727,7 @@ class Members {
     const presence = this.#present.get(author)
     if (!presence) return
     presence.silentTicks = 0
+    presence.wasHeard = true
     presence.isDirect = packet.type === PING || packet.type === PONG
   }
 
@@ -4624,11 +4781,18 @@ class Members {
     presence.isDirect = true // the next sign comes as soon as a heartbeat would
   }
 
+  /** @type {(peerId: string, isListed: boolean) => void} whether any roster has the member */
+  noteListing(peerId, isListed) {
+    const presence = this.#present.get(peerId)
+    if (presence) presence.isUnlisted = !isListed
+  }
+
   /** Runs once a tick. Without a server, a member's silence means nothing. */
   check() {
     const server = findLive(this.#core, this.#entries)
     for (const presence of this.#present.values()) {
       for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
+      if (presence.isUnlisted && !presence.wasHeard) this.#direct.noteAbsent(presence.peerId)
       presence.silentTicks = server ? presence.silentTicks + 1 : 0
       this.#checkSilence(presence, server)
     }
@@ -5068,6 +5232,7 @@ class Routine {
     const found = new Map(rosters.listPolled().map(each => [each, rosters.find(each, room.join)]))
     const met = this.#listMet(room)
     const asked = new Set()
+    if (areComplete(found)) this.#noteListings([...found.values()], met)
     for (const [entry, roster] of found) {
       if (!roster) continue
       this.#noteMembers(entry, roster, met)
@@ -5107,14 +5272,18 @@ class Routine {
 
   /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
   #needsJoin(found, met) {
-    const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
     const lacksModule = shortId =>
       met.has(shortId) && !this.#parts.direct.sendsReceipts(met.get(shortId))
-    const suffices = roster =>
-      roster?.isWhole &&
-      [...roster.links].every(shortId => servers.includes(shortId)) &&
-      ![...roster.members.keys()].some(lacksModule)
-    return found.size === 0 || ![...found.values()].every(suffices)
+    const hasOtherSoftware = roster => [...roster.members.keys()].some(lacksModule)
+    return !areComplete(found) || [...found.values()].some(hasOtherSoftware)
+  }
+
+  /** @type {(rosters: Roster[], met: Map<string, string>) => void} */
+  #noteListings(rosters, met) {
+    for (const [shortId, peerId] of met) {
+      const isListed = rosters.some(each => each.members.has(shortId))
+      this.#parts.members.noteListing(peerId, isListed)
+    }
   }
 
   /** @type {(entry: Entry, roster: Roster, met: Map<string, string>) => void} */
@@ -5185,6 +5354,14 @@ class Routine {
     room.walkedAt = this.#heartbeats
     this.#parts.catchUp.begin(room.join)
   }
+}
+
+/** @type {(found: Map<Entry, Roster | undefined>) => boolean} whether they list the whole room */
+function areComplete(found) {
+  const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
+  const isComplete = roster =>
+    roster?.isWhole && [...roster.links].every(shortId => servers.includes(shortId))
+  return found.size > 0 && [...found.values()].every(isComplete)
 }
 
 /** @param {number} natType */
@@ -5666,6 +5843,57 @@ async function hmac(key, parts) {
   return hash(pad(0x5c), await hash(pad(0x36), ...parts))
 }
 
+// --- sending/calendar.js ---
+// Tells when the 30 days of a waiting event are over, also if the device's clock was far behind.
+//
+// A device whose battery was empty may begin with a date long ago, until it is online again. We
+// know that a date is wrong if it is 30 days before one that the clock has already shown. The
+// events of such a time count their days from the correction.
+//
+// `srpClock` in localStorage is the JSON of:
+//   latestMs     the latest time that the clock has shown, to a day
+//   wrongMs      the last wrong time, rounded up by a day
+//   correctedMs  when we first saw the clock right again
+
+const KEPT_DAYS = 30
+const DAY_MS = 86_400_000
+const KEPT_MS = KEPT_DAYS * DAY_MS
+const CLOCK_KEY = 'srpClock'
+const EARLIEST_MS = Date.UTC(2026, 0, 1) // this module is younger
+
+class Calendar {
+  /** @type {{latestMs: number, wrongMs?: number, correctedMs?: number}} */
+  #times = { latestMs: EARLIEST_MS, ...parseItem(CLOCK_KEY) }
+
+  /** Call this at least once a day, and whenever a time is stored. */
+  readClock() {
+    const nowMs = Date.now()
+    const { latestMs, wrongMs, correctedMs } = this.#times
+    const isWrong = nowMs < latestMs - KEPT_MS
+    const wasWrong = wrongMs !== undefined && correctedMs === undefined
+    if (isWrong) {
+      if (!wasWrong || nowMs > wrongMs) this.#save({ latestMs, wrongMs: nowMs + DAY_MS })
+    } else if (wasWrong) {
+      this.#save({ latestMs: nowMs, wrongMs, correctedMs: nowMs })
+    } else if (nowMs > latestMs + DAY_MS) {
+      this.#save({ ...this.#times, latestMs: nowMs })
+    }
+  }
+
+  /** @param {{latestMs: number, wrongMs?: number, correctedMs?: number}} times */
+  #save(times) {
+    this.#times = times
+    writeItem(CLOCK_KEY, JSON.stringify(times))
+  }
+
+  /** @param {number} sinceMs as by `Date.now()` */
+  isOver(sinceMs) {
+    this.readClock()
+    const { wrongMs, correctedMs = sinceMs } = this.#times
+    return Date.now() - (sinceMs <= wrongMs ? correctedMs : sinceMs) > KEPT_MS
+  }
+}
+
 // --- sending/confirmations.js ---
 // Asks the servers about each packet of the outbox, until one confirms it.
 //
@@ -5674,10 +5902,12 @@ async function hmac(key, parts) {
 //
 //   confirmed   It leaves the outbox.
 //   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
-//               and never give up. The same holds if no response comes.
-//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, we give up.
+//               and so we do if no response comes.
+//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, the event is
+//               stuck, as on a line that drops large datagrams. One of its packets then leaves each
+//               minute, and the others follow once that has arrived.
 //
-// A refusal stops the pauses, so neither a refusal nor an outage makes us give up.
+// A refusal stops the pauses, so neither a refusal nor an outage makes an event stuck.
 // A partner's packet gets no question if the server sends it to us first, and only that minute.
 
 // The ticks after each question. A refusal shows within this minute. A server recognizes a copy
@@ -5691,6 +5921,8 @@ const QUICK_COPIES = 3 // further ones wait for a question
 // An event asks for a probe in two ticks, because a probe that is still running ignores the first.
 const PROBE_WITHIN_MS = 2 * TICK_MS
 const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+const STUCK =
+  'a server does not confirm some events, so they wait. The line may drop large datagrams.'
 
 class Confirmations {
   #core
@@ -5772,7 +6004,7 @@ class Confirmations {
     const { event, misses, questions } = packet
     const pauseTicks = PAUSE_TICKS[misses + questions]
     const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
-    if (!pauseTicks && event.isCarried) this.#outbox.giveUp(event)
+    if (!pauseTicks && event.isCarried) this.#outbox.stopCarrying(packet.id)
     packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
     packet.questions += 1
   }
@@ -5789,15 +6021,19 @@ class Confirmations {
     // The peer takes only so many packets a minute from a sender, but we have asked for these.
     if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
     let needsUpload = followsUpload
+    const events = new Set()
     for (const [id, state] of states) {
       const packet = this.#outbox.find(id)
       if (!packet) continue
+      events.add(packet.event)
       packet.mayBeKnown = false
+      if (state !== LACKING && isStuck(packet)) askAfresh(packet.event)
       if (state === CONFIRMED) this.#outbox.confirm(packet)
       else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
       else if (state === LACKING) this.#noteLack(packet, followsUpload)
       needsUpload ||= state === LACKING
     }
+    for (const each of events) this.#outbox.noteProgress(each)
     if (needsUpload) this.#uploads.sendTo(server)
     return true
   }
@@ -5819,11 +6055,32 @@ class Confirmations {
       return
     }
     packet.questions = 0
+    if (isStuck(packet)) return this.#retrySlowly(packet)
     packet.dueTick = Math.min(packet.dueTick, this.#servedTicks + PAUSE_TICKS[packet.misses])
     packet.misses += 1
-    if (packet.misses < PAUSE_TICKS.length) packet.owe()
-    else this.#outbox.giveUp(packet.event)
+    packet.owe()
   }
+
+  /** @param {WaitingPacket} packet */
+  #retrySlowly(packet) {
+    const { event } = packet
+    if (event.isCarried) return this.#outbox.stopCarrying(packet.id)
+    warnOnce(STUCK)
+    const [first] = event.packets.values()
+    if (packet !== first) return
+    packet.dueTick = this.#servedTicks + LONG_PAUSE_TICKS
+    packet.owe()
+  }
+}
+
+/** @type {(packet: WaitingPacket) => boolean} */
+function isStuck({ misses }) {
+  return misses >= PAUSE_TICKS.length - 1
+}
+
+/** @param {WaitingEvent} event */
+function askAfresh({ packets }) {
+  for (const each of packets.values()) Object.assign(each, { misses: 0, questions: 0, dueTick: 0 })
 }
 
 /** @type {(packet: WaitingPacket, servers: Entry[]) => number} which of them gets the question */
@@ -5898,6 +6155,44 @@ function countDownTtl(data, ttlMs, heldMs) {
   return copy
 }
 
+// --- sending/editions.js ---
+// Lets the week of a large event count from its confirmation, even after an interrupted upload.
+//
+// A server keeps an event for a week from its first packet, and ignores a copy of a packet that it
+// has. So if the rest of an event is late, the whole event leaves again as a new edition: the same
+// sealed payload under new packet IDs. Readers know an event by that payload, so they get it once,
+// and drop the unfinished edition (reassembly.js).
+
+const LATE_REST_MS = 3_600_000
+
+/**
+ * Each edition may take as long as all earlier ones together. Otherwise a large event might never
+ * leave a program that is open only for moments.
+ * @param {WaitingEvent} event
+ */
+function needsNewEdition({ begunMs, addedMs, ttlMs, parts, head }) {
+  const isLate = Date.now() - begunMs > Math.max(LATE_REST_MS, head?.ts - addedMs)
+  return isLate && ttlMs === Packet.ttl && parts.length === head.indexes + 1
+}
+
+/**
+ * All IDs follow from the head, whose time no signature covers.
+ * @type {(event: WaitingEvent) => Promise<Uint8Array[]>}
+ */
+async function makeNewEdition({ parts }) {
+  const packets = parts.map(each => Packet.decode(each.data))
+  const [head, ...fragments] = packets.sort((one, other) => one.index - other.index)
+  head.message.ts = Date.now()
+  head.packetId = await sha256(head.message, { bytes: true })
+  for (const fragment of fragments) {
+    const before = packets[fragment.index - 1]
+    fragment.previousId = head.packetId
+    fragment.packetId = await deriveFragmentId(before.packetId, fragment.message)
+    before.nextId = fragment.packetId
+  }
+  return Promise.all(packets.map(each => Packet.encode(each)))
+}
+
 // --- sending/emits.js ---
 // Wraps the methods through which the peer makes, receives and sends events, for the outbox.
 
@@ -5927,7 +6222,10 @@ function admitEvents(core, outbox, uploads) {
         for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
       if (event.isHeld) uploads.wake()
       if (core.closing) event.settle('closed')
-      trackSending(result, () => event.outcome)
+      trackSending(result, () => {
+        event.isAwaited = true
+        return event.outcome
+      })
       return result
     })
   }
@@ -6037,6 +6335,111 @@ function decodeStates({ message, usr1 }) {
   return new Map([[prefix, buckets.some(Boolean) ? CONFIRMED : LACKING]])
 }
 
+// --- sending/losses.js ---
+// Tells the program of each event that has ended without a confirmation.
+//
+// A report waits until the event's user is logged in, and the program listens to `#error`. Until
+// then it is also in localStorage, as `srpLost CLUSTER REASON USER` with its time, so a later start
+// can give it. Events that end for one reason at one time share a report.
+
+const LOSS_KEY = 'srpLost '
+/** The code and the text for each reason. */
+const LOSS_REASONS = {
+  expired: ['expired', 'the ttl of a stored event has passed, and the event may not have arrived.'],
+  aged: ['unconfirmed', `an event has waited for ${KEPT_DAYS} days, and is given up.`],
+  damaged: ['unconfirmed', 'a stored event is damaged or unreadable, and is given up.'],
+  unstored: ['unconfirmed', 'an event is lost, because the program closed before it was stored.']
+}
+
+class Losses {
+  #core
+  #credential
+  #cluster
+  #calendar
+  /** @type {Set<string>} the keys of the reports for `#error` */
+  #untold = new Set()
+  /** @type {Set<string>} the same for `sent(peer)` */
+  #unasked = new Set()
+
+  /**
+   * @param {Core} core
+   * @param {{credential: TokenSupply, cluster: string, calendar: Calendar}} parts
+   */
+  constructor(core, { credential, cluster, calendar }) {
+    this.#core = core
+    this.#credential = credential
+    this.#cluster = cluster
+    this.#calendar = calendar
+  }
+
+  /** @type {(reason: LossReason, event: {cluster?: string, user?: string}) => void} */
+  note(reason, { cluster = this.#cluster, user = '' }) {
+    const key = nameLoss(cluster, reason, user)
+    warnOnce(LOSS_REASONS[reason][1])
+    writeItem(key, String(Date.now()))
+    this.#add(key)
+  }
+
+  /** @param {string} key */
+  #add(key) {
+    this.#untold.add(key)
+    this.#unasked.add(key)
+  }
+
+  /** Takes the reports that an earlier start or another window could not give. */
+  load() {
+    for (const key of listKeys(LOSS_KEY)) {
+      if (this.#calendar.isOver(Number(readItem(key)) || 0)) removeItem(key)
+      else this.#add(key)
+    }
+  }
+
+  /** @returns {{key: string, code: string, text: string}[]} those that the current user may get */
+  #listPossible() {
+    const users = [...new Set(['', this.#credential.user ?? ''])]
+    return Object.entries(LOSS_REASONS).flatMap(([reason, [code, text]]) =>
+      users.map(user => ({ key: nameLoss(this.#cluster, reason, user), code, text }))
+    )
+  }
+
+  /** @returns {boolean} whether an event has been lost since the last call; a ttl is no loss */
+  takeForSent() {
+    const isDue = ({ key, code }) => code === 'unconfirmed' && this.#unasked.has(key)
+    const due = this.#listPossible().filter(isDue)
+    for (const { key } of due) {
+      this.#unasked.delete(key)
+      removeItem(key)
+    }
+    return due.length > 0
+  }
+
+  /** Runs once a tick. */
+  check() {
+    if (this.#untold.size === 0) return
+    for (const report of this.#listPossible()) if (this.#untold.has(report.key)) this.#tell(report)
+  }
+
+  /**
+   * It is asynchronous, so that a listener that throws does not disturb the caller.
+   * @param {{key: string, code: string, text: string}} report
+   */
+  async #tell({ key, code, text }) {
+    let hasListener = true
+    warnOnce(text)
+    try {
+      hasListener = this.#core.onError(Object.assign(new Error(text), { code }))
+    } finally {
+      if (hasListener) this.#untold.delete(key)
+      if (hasListener) removeItem(key)
+    }
+  }
+}
+
+/** @type {(cluster: string, reason: string, user: string) => string} */
+function nameLoss(cluster, reason, user) {
+  return `${LOSS_KEY}${cluster} ${reason} ${user}`
+}
+
 // --- sending/outbox.js ---
 // Keeps each of the program's events until a server has confirmed it, even if the program closes.
 //
@@ -6044,6 +6447,8 @@ function decodeStates({ message, usr1 }) {
 // each event waits here. confirmations.js asks the servers about it, and uploads.js brings them
 // what they lack. These rules hold:
 //
+// * An event stays until a server has confirmed it, its ttl has passed, or its 30 days are over
+//   (calendar.js). Any end without a confirmation is reported (losses.js).
 // * An event that waits here is also on the device's storage (storage.js), and in the saved state
 //   as `config.srpOutbox`. If IndexedDB has it, the state has only its ID, in `config.srpStored`.
 //   Any window may send it, and the first confirmation removes it.
@@ -6052,7 +6457,6 @@ function decodeStates({ message, usr1 }) {
 //   login, logout or start, as in an outage, its events belong to the last user of the device.
 // * An event is held back from the peer if it is bulky, if no server is in reach, or if it would
 //   overtake an earlier one. A bulky event delays no other.
-// * An event with a ttl of its own waits no longer than that.
 // * A full outbox refuses new events. Bulky ones have a limit of their own.
 // * We also carry what a partner has just emitted, because it may quit before a server responds.
 //   Such packets have a limit of their own, stay out of the storage, and nobody waits for them.
@@ -6061,16 +6465,16 @@ const WAITING_PACKETS = 10_000 // at most 14 MB
 const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
 const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
+const REREAD_TICKS = 5 // if IndexedDB has failed
 const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
-const REPORTED_TTL_MS = 60_000
-const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not have arrived.'
-const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
+const UNSTORED =
+  'neither localStorage nor IndexedDB takes an event. Keep the program open until it is sent.'
 
 class Outbox {
   restoredCopies = new RestoredCopies()
   /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
-  /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
+  /** @type {Map<string, WaitingPacket>} those of `#own` by short ID, also the confirmed ones */
   #packets = new Map()
   /** @type {Map<string, WaitingPacket>} */
   #carried = new Map()
@@ -6083,9 +6487,12 @@ class Outbox {
   #core
   #credential
   #eviction
+  #calendar = new Calendar()
+  #losses
   #storage
-  #hasUntoldLoss = false
-  #hasUntoldExpiry = false
+  #adoptions = 0 // that are under way
+  #hasToldUnstored = false // since the storage last had all events
+  #hasToldBrief = false // the expiry of a short ttl, since the last confirmation
   #lastAddedMs = 0
   #emits = 0
   #highestSerial = 0 // in `#own`
@@ -6100,7 +6507,10 @@ class Outbox {
     this.#core = core
     this.#credential = credential
     this.#eviction = eviction
-    this.#storage = new OutboxStorage(core)
+    const cluster = Buffer.from(core.clusterId ?? '').toString('hex')
+    const calendar = this.#calendar
+    this.#losses = new Losses(core, { credential, cluster, calendar })
+    this.#storage = new OutboxStorage(core, { cluster, calendar, losses: this.#losses })
     if (credential.user === undefined) this.#adopt()
     else this.#noteUser()
     credential.onUser = () => this.#noteUser()
@@ -6123,7 +6533,8 @@ class Outbox {
 
   /** @type {(id: string) => WaitingPacket | undefined} */
   find(id) {
-    return this.#packets.get(id) ?? this.#carried.get(id)
+    const own = this.#packets.get(id)
+    return own?.isWaiting ? own : this.#carried.get(id)
   }
 
   /** @param {WaitingEvent} event */
@@ -6152,7 +6563,7 @@ class Outbox {
     let free = (isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS) - packets
     for (const each of this.#admitted) if (each.isBulky === isBulky) free -= each.packets
     if (this.#packets.size <= free) return true // a loop of emits must not take quadratic time
-    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.packets.size
+    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.parts.length
     return free >= 0
   }
 
@@ -6240,30 +6651,73 @@ class Outbox {
 
   // --- their ends ---
 
-  /** @param {string} id of a packet that a server has sent to us */
+  /** @param {string} id of a partner's packet */
   stopCarrying(id) {
+    const packet = this.#carried.get(id)
+    packet?.event.remove(packet)
     this.#carried.delete(id)
   }
 
   /** @param {WaitingPacket} packet */
   confirm(packet) {
-    this.#remove(packet)
-    if (packet.event.packets.size === 0) this.#end(packet.event, 'confirmed')
+    const { event } = packet
+    if (event.isCarried) return this.stopCarrying(packet.id)
+    event.remove(packet)
+    this.#hasToldBrief = false
+    if (event.packets.size === 0) this.#end(event, 'confirmed')
+  }
+
+  /** @param {WaitingEvent} event a server has told us about some of its packets */
+  noteProgress(event) {
+    const begunMs = event.isPartlyThere ? (event.begunMs ?? Date.now()) : undefined
+    if (begunMs === event.begunMs) return
+    event.begunMs = begunMs
+    this.#storage.writeBegun(event)
   }
 
   /** @param {WaitingEvent} event */
-  giveUp(event) {
+  #checkAge(event) {
+    if (isTooLate(event)) this.#expire(event)
+    else if (this.#calendar.isOver(event.addedMs)) this.#giveUp(event)
+    else if (needsNewEdition(event)) this.#track(this.#renew(event))
+  }
+
+  /** @param {WaitingEvent} event the positions of one outage share a report */
+  #expire(event) {
+    const isBrief = event.ttlMs < REPORTED_TTL_MS
+    this.#withdraw(event)
+    this.#end(event, 'expired')
+    if (!event.reportsExpiry || (isBrief && this.#hasToldBrief)) return
+    this.#hasToldBrief ||= isBrief
+    this.#losses.note('expired', event)
+  }
+
+  /** @param {WaitingEvent} event */
+  #giveUp(event) {
+    this.#withdraw(event)
     this.#end(event, 'unconfirmed')
-    if (event.isCarried) return
-    this.#hasUntoldLoss = true
-    warnOnce('a server does not confirm some events, so they may be lost.')
+    this.#losses.note('aged', event)
+  }
+
+  /** @param {WaitingEvent} event it stays in the storage until its successor is there */
+  async #renew(event) {
+    const { addedMs, user } = event
+    this.#withdraw(event)
+    event.begunMs = undefined
+    const datagrams = await makeNewEdition(event)
+    const [edition] = this.#restore(datagrams.map(data => ({ data, addedMs, user })))
+    event.settle(edition.outcome)
+    await this.#storage.put(edition)
+    this.#end(event, 'confirmed')
+    if (edition.isUnstored && edition.packets.size > 0) await this.#storage.put(edition)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
-  #expire(event) {
-    for (const { data } of event.packets.values()) this.#uncache(Packet.decode(data))
-    this.#hasUntoldExpiry ||= event.reportsExpiry
-    this.#end(event, 'expired')
+  #withdraw(event) {
+    for (const each of event.packets.values()) {
+      this.#uncache(Packet.decode(each.data))
+      event.remove(each)
+    }
   }
 
   /** @param {Decoded} packet */
@@ -6276,19 +6730,11 @@ class Outbox {
 
   /** @type {(event: WaitingEvent, outcome: Outcome) => void} */
   #end(event, outcome) {
-    for (const each of event.packets.values()) this.#remove(each)
-    if (event.isCarried) return
+    for (const { id } of event.parts) this.#packets.delete(id)
     this.#own.delete(event.id)
     this.#unheld.delete(event)
-    this.#storage.removeEvent(event.id)
+    this.#storage.remove(event)
     event.settle(outcome)
-  }
-
-  /** @param {WaitingPacket} packet */
-  #remove(packet) {
-    packet.event.remove(packet)
-    this.#carried.delete(packet.id)
-    if (this.#packets.delete(packet.id)) this.#storage.removePacket(packet.id)
   }
 
   /** @type {Wrapper} */
@@ -6300,36 +6746,54 @@ class Outbox {
   /** Runs once a tick. */
   check() {
     // A server that has got such a packet from its sender may have forgotten it by now.
-    for (const { event } of this.#carried.values()) {
-      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.#end(event, 'expired')
+    for (const { id, event } of this.#carried.values()) {
+      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.stopCarrying(id)
     }
-    for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
+    for (const each of this.#own.values()) this.#checkAge(each)
     if (this.#listUnheld().some(each => each.seemsLost)) this.#oweUnheard()
-    if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
-    this.#hasUntoldExpiry = false
+    this.#checkUnstored()
+    this.#losses.check()
     this.restoredCopies.expire()
     this.#ticks += 1
-    if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
+    const mustReread = this.#storage.hasUnread && this.#adoptions === 0
+    if (this.#ticks % (mustReread ? REREAD_TICKS : ADOPTION_TICKS) === 0) this.#adopt()
+  }
+
+  /** On a sound line, a small event needs no storage. */
+  #checkUnstored() {
+    const isAtRisk = each => each.isUnstored && (each.isHeld || each.ageMs > OVERDUE_MS)
+    const hasRisk = [...this.#own.values()].some(isAtRisk)
+    if (hasRisk && !this.#hasToldUnstored) reportError(this.#core, UNSTORED, { code: 'unstored' })
+    this.#hasToldUnstored = hasRisk
   }
 
   // --- what the program can ask ---
 
-  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was lost before this call */
   async awaitConfirmations() {
-    const core = this.#core
-    await waitOneTick(core) // for an emit() that the program has not awaited
-    await Promise.allSettled(this.#additions)
-    const earlier = [...this.#own.values()]
-    // The events of another user would wait for ever, so we must know who is logged in.
-    const isInDoubt = each => each.user && this.#credential.user === undefined && each.packets.size
-    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
-    const awaited = earlier.filter(each => !this.#isOfOtherUser(each))
-    if (core.closing && awaited.length > 0) return 'closed'
+    const events = await this.#awaitEvents()
+    const awaited = events.filter(each => !this.#isOfOtherUser(each))
+    if (this.#core.closing && (awaited.length > 0 || this.#storage.hasUnread)) return 'closed'
     const outcomes = await Promise.all(awaited.map(each => each.outcome))
-    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
-    this.#hasUntoldLoss = false
+    if (this.#losses.takeForSent()) outcomes.push('unconfirmed')
     const failure = outcomes.find(outcome => outcome !== 'confirmed')
     return failure === 'expired' ? 'unconfirmed' : (failure ?? 'confirmed')
+  }
+
+  /** @returns {Promise<WaitingEvent[]>} once we know the stored ones, and who is logged in */
+  async #awaitEvents() {
+    const credential = this.#credential
+    const stored = credential.user === undefined ? await this.#storage.listEvents() : []
+    const events = new Set()
+    const isOfAnyUser = each => Boolean(each.user)
+    const needsUser = () => credential.isAwaited || [...stored, ...events].some(isOfAnyUser)
+    const isReading = () => this.#adoptions > 0 || this.#storage.hasUnread
+    do {
+      await waitOneTick(this.#core) // also for an emit() that the program has not awaited
+      await Promise.allSettled(this.#additions)
+      for (const each of this.#own.values()) events.add(each)
+    } while (!this.#core.closing && (isReading() || (credential.user === undefined && needsUser())))
+    return [...events]
   }
 
   /** @param {{user?: string}} event */
@@ -6375,19 +6839,10 @@ class Outbox {
     const isNew = each => isOurs(each) && !this.#own.has(each.id)
     const packets = this.#storage.listPackets(id => !this.#packets.has(id))
     this.#restore(packets.filter(isOurs))
+    this.#losses.load()
+    this.#adoptions += 1
     const adoption = this.#storage.adopt(isNew, loaded => this.#restore(loaded))
-    this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
-  }
-
-  #tellLoss() {
-    this.#hasUntoldLoss = true
-    return this.#tell(LOST_EVENT, 'unconfirmed')
-  }
-
-  /** @type {(text: string, code: string) => Promise<void>} */
-  async #tell(text, code) {
-    await waitOneTick(this.#core) // the program adds its listener after connect()
-    reportError(this.#core, text, { code })
+    this.#track(adoption.finally(() => (this.#adoptions -= 1)))
   }
 
   /** Only IndexedDB knows the user of these events, so the cache of a state must not offer them. */
@@ -6399,7 +6854,7 @@ class Outbox {
 
   /**
    * A program often saves its state just before the confirmation. Hours later, a server might take
-   * such a packet for new. If it had no confirmation after all, the storage has it.
+   * such a packet for new. A device that has a storage knows better from that.
    */
   #restoreState() {
     const { config, cache, unpublished } = this.#core
@@ -6411,10 +6866,7 @@ class Outbox {
       const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
       const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
       if (saved.isCarried) this.carry(data, saved.addedMs)
-      else if (isDue) restored.push({ ...saved, data })
-      else if (!this.#storage.exists) {
-        warnOnce('the state was saved before a server confirmed an event, which has now expired.')
-      }
+      else if (isDue || !this.#storage.exists) restored.push({ ...saved, data })
     }
     this.#restore(restored)
     this.#track(this.#restoreUnsent(listUnsent()))
@@ -6428,7 +6880,7 @@ class Outbox {
       const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
       const addedMs = packet.ttl === Packet.ttl ? Date.now() : packet.timestamp
       if (data) restored.push({ data, addedMs })
-      else this.#hasUntoldLoss = true
+      else this.#losses.note('damaged', {})
     }
     for (const event of this.#restore(restored)) this.#storage.put(event)
   }
@@ -6446,13 +6898,13 @@ class Outbox {
       waiting.mayBeKnown = true
       waiting.owe()
       event.isHeld = true
-      // A program that keeps emitting always closes before its last position has been confirmed.
-      event.reportsExpiry = isOverdue || event.ttlMs >= REPORTED_TTL_MS
+      event.wasOverdue = isOverdue
       this.#packets.set(waiting.id, waiting)
       this.#own.set(id, event)
       events.add(event)
     }
-    for (const each of events) if (isTooLate(each)) this.#expire(each)
+    for (const each of events) each.begunMs ??= this.#storage.readBegunMs(each.id)
+    for (const each of events) this.#checkAge(each)
     for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
     const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
     if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
@@ -6461,7 +6913,9 @@ class Outbox {
 
   /** @returns {SavedPacket[]} */
   #describeAll() {
-    const own = [...this.#packets.values()].filter(each => !this.#storage.isInDatabase(each.event))
+    const own = [...this.#packets.values()].filter(
+      each => each.isWaiting && !this.#storage.isInDatabase(each.event)
+    )
     return [...own, ...this.#carried.values()].map(each => this.#storage.describe(each))
   }
 }
@@ -6678,7 +7132,8 @@ class Sharing {
 // The outbox's copy on the device, which all windows and users of an application share.
 //
 // An event is stored whole or not at all, and never in place of another. A small one goes to
-// localStorage and a bulky one to IndexedDB, and each takes what the other cannot.
+// localStorage and a bulky one to IndexedDB, and each takes what the other cannot. Whatever we
+// delete here without a confirmation goes to losses.js.
 //
 // In localStorage:
 //   srpOutbox CLUSTER ID   a packet, as JSON with these fields:
@@ -6687,9 +7142,12 @@ class Sharing {
 //                            user       as in TokenSupply
 //                            isCarried  whether a partner has emitted it
 //                            isOverdue  whether it is known to have missed its confirmation
-//   srpClaim CLUSTER ID    {user, window, seenMs} for an event that is not in localStorage. While
-//                          its window renews the claim, no other one uploads the event. A claim
-//                          that is left without its event shows a loss.
+//   srpClaim CLUSTER ID    {user, window, seenMs, isPending} for an event that is not in
+//                          localStorage. While its window renews the claim, no other one uploads
+//                          the event. A claim that is left without its event shows a loss.
+//                          `isPending` says that IndexedDB has not confirmed the event.
+//   srpSpare               padding, which gives way to a claim if localStorage is full
+//   srpBegun CLUSTER ID    `begunMs` of an event of which a server has only a part
 //   srpUser CLUSTER        the user of the last token, until a logout
 //
 // In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
@@ -6697,14 +7155,15 @@ class Sharing {
 
 const PACKET_KEY = 'srpOutbox '
 const CLAIM_KEY = 'srpClaim '
-const KEPT_DAYS = 30
-const DAY_MS = 86_400_000
+const BEGUN_KEY = 'srpBegun '
+const SPARE_KEY = 'srpSpare'
+const CLAIM_CHARACTERS = 512 // with its key
 const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
 const SPARE_CHARACTERS = 250_000 // of these, which only events of one packet take
 const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a minute
 const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
-const UNSTORED =
-  'neither localStorage nor IndexedDB takes an event, which is lost if the program closes too soon.'
+const READS_MAX = 3 // of a record that IndexedDB lists, but cannot read
+const UNREAD = 'IndexedDB does not respond, so stored events wait until it does.'
 
 const USER_KEY = 'srpUser '
 
@@ -6715,19 +7174,30 @@ function readLastUser({ clusterId }) {
 
 class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
+  /** Whether IndexedDB may have a wanted event that the last `adopt()` could not load. */
+  hasUnread = false
   #cluster
+  #calendar
+  #losses
   #database
   #characters = 0
   /** @type {Map<string, string>} the key in IndexedDB, by event ID */
   #keys = new Map()
   /** @type {Set<string>} the IDs of the events that IndexedDB is known to have */
   #committed = new Set()
-  /** @type {Map<string, string | undefined>} the user of each of our claims, by event ID */
+  /** @type {Map<string, Pick<Claim, 'user' | 'isPending'>>} our claims, by event ID */
   #claims = new Map()
+  /** @type {Map<string, number>} by the key in IndexedDB */
+  #failedReads = new Map()
 
-  /** @param {Core} core */
-  constructor(core) {
-    this.#cluster = Buffer.from(core.clusterId ?? '').toString('hex')
+  /**
+   * @param {Core} core
+   * @param {{cluster: string, calendar: Calendar, losses: Losses}} parts
+   */
+  constructor(core, { cluster, calendar, losses }) {
+    this.#cluster = cluster
+    this.#calendar = calendar
+    this.#losses = losses
     this.#database = new Database(core, 'srpOutbox', 'events')
     /** @type {string | undefined} */
     this.lastUser = readLastUser(core)
@@ -6774,24 +7244,30 @@ class OutboxStorage {
    */
   async put(event) {
     if (!this.exists) return
-    if (!event.isBulky && this.#writePackets(event)) this.removeEvent(event.id)
+    this.#calendar.readClock()
+    event.isUnstored = false
+    if (!event.isBulky && this.#writePackets(event)) this.#removeElsewhere(event.id)
     else await this.#putElsewhere(event)
   }
 
-  /** @param {WaitingEvent} event */
+  /** @param {WaitingEvent} event it may end while IndexedDB is writing */
   async #putElsewhere(event) {
-    this.#claim(event.id, event.user ?? this.lastUser)
-    if (await this.#writeRecord(event)) this.#removePackets(event)
-    else if (this.#writePackets(event)) this.#unclaim(event.id)
-    else warnOnce(UNSTORED)
+    const { id, user = this.lastUser } = event
+    this.#claim(id, { user, isPending: true })
+    const isWritten = await this.#writeRecord(event)
+    if (!this.#keys.has(id)) return
+    if (isWritten) this.#removePackets(event)
+    if (isWritten) this.#claim(id, { user })
+    else if (this.#writePackets(event)) this.#unclaim(id)
+    else event.isUnstored = true
   }
 
   /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
   #writePackets(event) {
-    const { packets } = event
-    const limit = STORED_CHARACTERS - (packets.size > 1 ? SPARE_CHARACTERS : 0)
-    for (const each of packets.values()) {
-      this.removePacket(each.id)
+    const { parts } = event
+    const limit = STORED_CHARACTERS - (parts.length > 1 ? SPARE_CHARACTERS : 0)
+    for (const each of parts) {
+      this.#removePacket(each.id)
       const text = JSON.stringify(this.describe(each))
       const fits = this.#characters + text.length <= limit
       if (!fits || !writeItem(this.#nameItem(PACKET_KEY, each.id), text)) {
@@ -6804,9 +7280,9 @@ class OutboxStorage {
   }
 
   /** @type {(event: WaitingEvent) => Promise<boolean>} whether IndexedDB has taken the event */
-  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, packets }) {
+  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, parts }) {
     const key = JSON.stringify({ cluster: this.#cluster, id, addedMs, ttlMs, user })
-    const datagrams = [...packets.values()].map(each => each.data)
+    const datagrams = parts.map(each => each.data)
     const value = { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
     this.#removeRecord(id)
     this.#keys.set(id, key)
@@ -6815,19 +7291,36 @@ class OutboxStorage {
     return isWritten
   }
 
-  /** @type {(id: string, user: string | undefined) => void} */
-  #claim(id, user) {
-    this.#claims.set(id, user)
-    const claim = { user, window: globalThis.__args?.index, seenMs: Date.now() }
-    writeItem(this.#nameItem(CLAIM_KEY, id), JSON.stringify(claim))
+  /** @type {(id: string, fields: Pick<Claim, 'user' | 'isPending'>) => void} */
+  #claim(id, fields) {
+    this.#claims.set(id, fields)
+    const key = this.#nameItem(CLAIM_KEY, id)
+    const text = JSON.stringify({ ...fields, window: globalThis.__args?.index, seenMs: Date.now() })
+    if (!writeItem(key, text)) {
+      removeItem(SPARE_KEY)
+      writeItem(key, text)
+    }
     const [oldestId] = this.#claims.keys()
     if (this.#claims.size > CLAIMS_MAX) this.#unclaim(oldestId)
   }
 
+  /** @param {WaitingEvent} event */
+  writeBegun({ id, begunMs }) {
+    if (begunMs === undefined) removeItem(this.#nameItem(BEGUN_KEY, id))
+    else writeItem(this.#nameItem(BEGUN_KEY, id), String(begunMs))
+  }
+
   // --- removing ---
 
+  /** @param {WaitingEvent} event */
+  remove(event) {
+    this.#removePackets(event)
+    this.#removeElsewhere(event.id)
+    removeItem(this.#nameItem(BEGUN_KEY, event.id))
+  }
+
   /** @param {string} id */
-  removePacket(id) {
+  #removePacket(id) {
     const key = this.#nameItem(PACKET_KEY, id)
     const text = readItem(key)
     if (text === undefined) return
@@ -6836,20 +7329,21 @@ class OutboxStorage {
   }
 
   /** @param {WaitingEvent} event */
-  #removePackets({ packets }) {
-    for (const id of packets.keys()) this.removePacket(id)
+  #removePackets({ parts }) {
+    for (const { id } of parts) this.#removePacket(id)
   }
 
   /** @param {string} id of an event whose claim and record in IndexedDB must go */
-  removeEvent(id) {
+  #removeElsewhere(id) {
     this.#unclaim(id)
     this.#removeRecord(id)
   }
 
-  /** @param {string} id */
+  /** @param {string} id a full localStorage may have had space for its claim alone */
   #unclaim(id) {
-    this.#claims.delete(id)
     removeItem(this.#nameItem(CLAIM_KEY, id))
+    const newest = this.#claims.delete(id) && [...this.#claims].at(-1)
+    if (newest) this.#claim(...newest)
   }
 
   /** @param {string} id */
@@ -6861,7 +7355,7 @@ class OutboxStorage {
 
   // --- reading, which also deletes what is aged or damaged ---
 
-  /** @type {(isWanted: (id: string) => boolean) => StoredPacket[]} those in localStorage */
+  /** @type {(isWanted: (id: string) => boolean) => (StoredPacket & StoredEvent)[]} */
   listPackets(isWanted) {
     const prefix = this.#nameItem(PACKET_KEY)
     const wanted = []
@@ -6870,7 +7364,7 @@ class OutboxStorage {
       const text = readItem(key)
       if (text === undefined) continue // another window has just had its confirmation
       const stored = parsePacket(key, text)
-      if (!checkStored(stored, 'localStorage')) {
+      if (!this.#admit(stored)) {
         removeItem(key)
         continue
       }
@@ -6880,6 +7374,22 @@ class OutboxStorage {
     return wanted.sort((one, other) => one.index - other.index)
   }
 
+  /** @type {(stored: StoredEvent | undefined) => boolean} whether it stays; notes a loss if not */
+  #admit(stored) {
+    const isSound = Number.isFinite(stored?.addedMs)
+    if (isSound && !this.#calendar.isOver(stored.addedMs)) return true
+    if (!isSound) this.#losses.note('damaged', {})
+    else if (!isTooLate(stored)) this.#losses.note('aged', stored)
+    else if (reportsStoredExpiry(stored.ttlMs, stored.isOverdue))
+      this.#losses.note('expired', stored)
+    return false
+  }
+
+  /** @type {(id: string) => number | undefined} */
+  readBegunMs(id) {
+    return parseItem(this.#nameItem(BEGUN_KEY, id))
+  }
+
   /** @returns {Promise<Map<string, StoredEvent> | undefined>} those in IndexedDB, by key */
   async #listRecords() {
     const keys = await this.#database.listKeys()
@@ -6887,65 +7397,100 @@ class OutboxStorage {
     const records = new Map()
     for (const key of keys) {
       const stored = parseJson(key)
-      if (!checkStored(stored, 'IndexedDB')) this.#database.remove(key)
+      if (!this.#admit(stored)) this.#discard(key, stored)
       else if (stored.cluster === this.#cluster) records.set(key, stored)
     }
     return records
   }
 
+  /** @type {(key: string, event: StoredEvent | undefined) => void} once its loss is noted */
+  #discard(key, event) {
+    this.#database.remove(key)
+    if (event) removeItem(`${CLAIM_KEY}${event.cluster} ${event.id}`)
+  }
+
   /** @returns {Promise<StoredEvent[]>} of all users; an event may be listed several times */
   async listEvents() {
-    const records = (await this.#listRecords())?.values() ?? []
-    return [...records, ...this.listPackets(() => true)]
+    const records = (await this.#listRecords())?.values()
+    const claimed = this.#listClaims().filter(each => each.cluster === this.#cluster)
+    return [...(records ?? claimed), ...this.listPackets(() => true)]
   }
 
   /**
    * Renews our claims, and loads each wanted event from IndexedDB that no open window claims.
    * @param {(event: {id: string, user?: string}) => boolean} isWanted
    * @param {(packets: StoredPacket[]) => void} take
-   * @returns {Promise<boolean>} whether a wanted event has been lost
    */
   async adopt(isWanted, take) {
-    if (!this.exists) return false
-    for (const [id, user] of this.#claims) this.#claim(id, user)
+    if (!this.exists) return
+    this.#tidy()
     const records = await this.#listRecords()
+    const isFree = ({ id }) => !isOfOpenWindow(parseItem(this.#nameItem(CLAIM_KEY, id)))
+    const failedReads = new Map()
     for (const [key, event] of records ?? []) {
-      if (!isWanted(event) || isOfOpenWindow(this.#readClaim(event.id))) continue
+      if (!isWanted(event) || !isFree(event)) continue
       const value = await this.#database.read(key)
-      if (!value || !isWanted(event)) continue
-      const packets = splitRecord(event, value)
-      if (!checkStored(packets && event, 'IndexedDB')) {
-        this.#database.remove(key)
-        records.delete(key)
-        continue
-      }
-      this.#keys.set(event.id, key)
-      this.#committed.add(event.id)
-      this.#claim(event.id, event.user)
-      take(packets)
+      if (value === null || !isWanted(event)) continue // it has had its confirmation meanwhile
+      const reads = (this.#failedReads.get(key) ?? 0) + 1
+      if (value === undefined && reads < READS_MAX) failedReads.set(key, reads)
+      else this.#load(key, event, value, take)
     }
+    this.#failedReads = failedReads
+    const hasUnlisted = this.#judgeClaims(isWanted, records)
+    this.hasUnread = hasUnlisted || failedReads.size > 0
+    if (hasUnlisted) warnOnce(UNREAD)
+  }
+
+  #tidy() {
+    this.#calendar.readClock()
+    for (const [id, fields] of this.#claims) this.#claim(id, fields)
+    if (!readItem(SPARE_KEY)) writeItem(SPARE_KEY, ' '.repeat(CLAIM_CHARACTERS))
+    for (const key of listKeys(BEGUN_KEY)) {
+      if (this.#calendar.isOver(parseItem(key) || 0)) removeItem(key)
+    }
+  }
+
+  /** @type {(key: string, event: StoredEvent, value: unknown, take: Function) => void} */
+  #load(key, event, value, take) {
+    const packets = splitRecord(event, value)
+    if (!packets) {
+      this.#discard(key, event)
+      this.#losses.note('damaged', event)
+      return
+    }
+    this.#keys.set(event.id, key)
+    this.#committed.add(event.id)
+    this.#claim(event.id, { user: event.user })
+    take(packets)
+  }
+
+  /** @returns {(Claim & StoredEvent & {key: string})[]} of all clusters; a claim has no ttl */
+  #listClaims() {
+    return listKeys(CLAIM_KEY).map(key => {
+      const [, cluster, id] = key.split(' ')
+      const claim = { seenMs: 0, ...parseItem(key) }
+      return { ...claim, key, cluster, id, addedMs: claim.seenMs, ttlMs: Packet.ttl }
+    })
+  }
+
+  /**
+   * Notes a loss for each claim that is left without its event.
+   * @param {(event: {id: string, user?: string}) => boolean} isWanted
+   * @param {Map<string, StoredEvent> | undefined} records
+   * @returns {boolean} whether a claim must wait until IndexedDB lists its records
+   */
+  #judgeClaims(isWanted, records) {
     const storedIds = new Set([...(records?.values() ?? [])].map(each => each.id))
-    return this.#takeLosses(event => isWanted(event) && !storedIds.has(event.id))
-  }
-
-  /** @type {(id: string) => Claim | undefined} */
-  #readClaim(id) {
-    return parseJson(readItem(this.#nameItem(CLAIM_KEY, id)))
-  }
-
-  /** @type {(isWanted: (event: {id: string, user?: string}) => boolean) => boolean} */
-  #takeLosses(isWanted) {
-    const prefix = this.#nameItem(CLAIM_KEY)
-    let hasLost = false
-    for (const key of listKeys(CLAIM_KEY)) {
-      const claim = parseJson(readItem(key))
-      const id = key.slice(prefix.length)
-      const isLeft = key.startsWith(prefix) && claim && !isOfOpenWindow(claim)
-      const isLost = isLeft && isWanted({ id, user: claim.user })
-      if (isLost || !(Date.now() - claim?.seenMs < KEPT_DAYS * DAY_MS)) removeItem(key)
-      if (isLost) hasLost = true
+    let hasUnlisted = false
+    for (const claim of this.#listClaims()) {
+      const isLeft = claim.cluster === this.#cluster && isWanted(claim) && !isOfOpenWindow(claim)
+      const isLost = isLeft && (records ? !storedIds.has(claim.id) : claim.isPending)
+      if (isLost || this.#calendar.isOver(claim.seenMs)) {
+        removeItem(claim.key)
+        this.#losses.note(isLost ? 'unstored' : 'aged', claim)
+      } else if (isLeft && !records) hasUnlisted = true
     }
-    return hasLost
+    return hasUnlisted
   }
 }
 
@@ -6953,26 +7498,6 @@ class OutboxStorage {
 function isOfOpenWindow(claim) {
   if (!claim || claim.window === globalThis.__args?.index) return false
   return Math.abs(Date.now() - claim.seenMs) < CLAIM_MS
-}
-
-/** @type {(stored: {addedMs: number} | undefined, where: string) => boolean} warns if not */
-function checkStored(stored, where) {
-  if (!Number.isFinite(stored?.addedMs)) {
-    warnOnce(`an event in ${where} is damaged, and is given up.`)
-    return false
-  }
-  const isAged = Date.now() - stored.addedMs > KEPT_DAYS * DAY_MS
-  if (isAged) warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
-  return !isAged
-}
-
-/** @type {(text: string | undefined) => any} undefined if it is damaged */
-function parseJson(text) {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }
 
 /**
@@ -6986,15 +7511,17 @@ function parsePacket(key, text) {
     const packet = Packet.decode(data)
     if (!key.endsWith(` ${shortenId(packet)}`)) return undefined
     const { index, ttl: ttlMs } = packet
-    return { id: findEventId(packet), index, ttlMs, data, addedMs, user, isOverdue }
+    const [, cluster] = key.split(' ')
+    return { id: findEventId(packet), cluster, index, ttlMs, data, addedMs, user, isOverdue }
   } catch {
     return undefined
   }
 }
 
 /** @type {(event: StoredEvent, value: any) => StoredPacket[] | undefined} none if it is damaged */
-function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
+function splitRecord({ id, addedMs, user }, value) {
   try {
+    const { bytes, sizes } = value
     const packets = []
     let at = 0
     for (const size of sizes) {
@@ -7267,8 +7794,13 @@ const BULKY_FRAGMENTS = 64
 const OVERDUE_MS = 5000 // a confirmation normally takes less
 const SEEMS_LOST_MS = 3000
 const FRESH_MS = 500
+const REPORTED_TTL_MS = 60_000
 
 class WaitingEvent {
+  /** @type {WaitingPacket[]} all its packets, because a new edition needs them (editions.js) */
+  parts = []
+  /** @type {{ts: number, indexes: number} | undefined} the content of a large event's head */
+  head
   /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
   packets = new Map()
   /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
@@ -7283,9 +7815,15 @@ class WaitingEvent {
   isCarried = false
   /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
   isHeld = false
-  /** Whether `#error` tells if it expires, because no `emit()` has a result for it. */
-  reportsExpiry = false
-  /** @type {(outcome: Outcome) => void} */
+  /** Whether it is only in memory, although the device has a storage. */
+  isUnstored = false
+  /** Whether `sent()` waits for it, and so tells of its end. */
+  isAwaited = false
+  /** @type {boolean | undefined} as in SavedPacket, for an event of another start or window */
+  wasOverdue
+  /** @type {number | undefined} since when a server has only a part of it, as by `Date.now()` */
+  begunMs
+  /** @type {(outcome: Outcome | Promise<Outcome>) => void} */
   settle
   /** @type {Promise<Outcome>} */
   outcome = new Promise(resolve => (this.settle = resolve))
@@ -7317,16 +7855,31 @@ class WaitingEvent {
     return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
   }
 
+  /** Whether a server is known to have some of its packets, but not all. */
+  get isPartlyThere() {
+    const hasBegun = this.begunMs !== undefined || this.packets.size < this.parts.length
+    return (hasBegun || this.#has(each => each.hasArrived)) && this.#has(each => !each.hasArrived)
+  }
+
+  /** Whether its expiry is worth an `#error`. A server may drop a position before we have asked. */
+  get reportsExpiry() {
+    if (this.wasOverdue !== undefined) return reportsStoredExpiry(this.ttlMs, this.wasOverdue)
+    return !this.isAwaited && (this.isHeld || this.ttlMs >= OVERDUE_MS)
+  }
+
   /** @param {(packet: WaitingPacket) => boolean} test */
   #has(test) {
-    return [...this.packets.values()].some(test)
+    for (const each of this.packets.values()) if (test(each)) return true
+    return false
   }
 
   /** @type {(packet: Decoded, data: Uint8Array) => WaitingPacket} */
   add(packet, data) {
     const waiting = new WaitingPacket(shortenId(packet), data, this)
+    this.parts.push(waiting)
     this.packets.set(waiting.id, waiting)
     this.unshared.add(waiting)
+    if (packet.index === 0) this.head = packet.message
     this.ttlMs = packet.ttl
     this.isBulky ||= packet.index > BULKY_FRAGMENTS
     return waiting
@@ -7378,9 +7931,13 @@ class WaitingPacket {
     return this.event.owed.has(this)
   }
 
+  get isWaiting() {
+    return this.event.packets.has(this.id)
+  }
+
   /** Asks for a copy, unless the packet has left the outbox. */
   owe() {
-    if (this.event.packets.has(this.id)) this.event.owed.add(this)
+    if (this.isWaiting) this.event.owed.add(this)
   }
 }
 
@@ -7388,6 +7945,14 @@ class WaitingPacket {
 function findEventId(packet) {
   const id = packet.index > 0 ? packet.previousId : packet.packetId
   return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * A program that keeps emitting always closes before its last position has been confirmed.
+ * @type {(ttlMs: number, isOverdue?: boolean) => boolean}
+ */
+function reportsStoredExpiry(ttlMs, isOverdue = true) {
+  return isOverdue || ttlMs >= REPORTED_TTL_MS
 }
 
 /**
@@ -8867,6 +9432,8 @@ class Intake {
     const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
     if (isLarge ? areTrue : isFetchedAsIs || (arrived.isOwn && !isVerified))
       ledger.notePackets(key, ids)
+    const editions = isLarge ? this.#largeEvents.dropEditions(packets) : []
+    for (const each of editions) ledger.notePackets(key, each)
     const rank = isVerified ? VERIFIED : decoded.verified ? CLEARLY_SIGNED : UNVERIFIED
     const ttl = readTtl(head, arrived)
     await this.#inbox.offer({ ...message, key, rank, ttl, firstId: ids[1], isOwn: arrived.isOwn })
@@ -10561,6 +11128,8 @@ function listen(core) {
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
 // publish                emits.js        Nothing limits an event, or tells what has become of it.
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
+// each emit, a room's    payloads.js     A Blob, a Map or a promise arrives as `{}`.
+//   stream
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // getPeers, mcast        copies.js       Each member gets each event several times.
@@ -10654,7 +11223,7 @@ function attachParts(peer, core, entries, credential, given) {
   const probe = makeProbe(core, entries)
   const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
-  trackSending(peer, () => outbox.awaitConfirmations())
+  trackSending(peer, () => awaitBlobs().then(() => outbox.awaitConfirmations()))
   const sharing = new Sharing(core, entries, outbox)
   const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
@@ -10777,7 +11346,7 @@ function wrapMessages(peer, parts, signing) {
     signMessages(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
-  wrap(peer, 'emit', keepTtl)
+  wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
   const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]

@@ -52,8 +52,8 @@ def test_events_from_a_dead_line_arrive_after_a_start_from_the_saved_state(model
     assert count_taken(run) == FILLERS + 3
 
 
-@pytest.mark.parametrize(("hours", "arrives"), [(5, True), (7, False)])
-def test_an_event_that_was_saved_right_after_its_emission_waits_six_hours(model, hours, arrives):
+@pytest.mark.parametrize("hours", [5, 7])
+def test_an_event_that_was_saved_right_after_its_emission_is_sent_again(model, hours):
     """Such a state does not tell whether the line was dead. The habit ages it.
 
     The device has no localStorage, which would tell.
@@ -78,8 +78,7 @@ def test_an_event_that_was_saved_right_after_its_emission_waits_six_hours(model,
         is_idle=True,
     )
 
-    assert list_received(run, "last") == ["last"] * arrives
-    assert any("has now expired" in warning for warning in run.warnings) != arrives
+    assert list_received(run, "last") == ["last"]
 
 
 def test_a_saved_state_brings_no_delivered_event_again(model):
@@ -154,12 +153,13 @@ def test_more_offline_events_than_the_cache_holds_all_arrive(model, is_closed):
 
     assert sorted(list_received(run, "offline")) == sorted(f"offline {n}" for n in range(150))
     # This cache cannot hold a burst until its commit, so the outbox repeats what it has dropped.
+    # The server also evicts some events before it has confirmed them, and takes those once more.
     dropped = sum(each["cache_dropped"] for each in run.counters)
-    assert FILLERS + 150 <= count_taken(run) <= FILLERS + 150 + dropped
+    assert FILLERS + 150 <= count_taken(run) <= FILLERS + 2 * 150 + dropped
 
 
 @pytest.mark.one_version
-def test_an_event_that_the_server_never_takes_leaves_the_outbox_with_a_warning(model):
+def test_an_event_that_the_server_never_takes_stays_in_the_outbox_with_a_warning(model):
     habit = """
     at(10, () => {
       const send = device.send
@@ -171,7 +171,7 @@ def test_an_event_that_the_server_never_takes_leaves_the_outbox_with_a_warning(m
 
     run = play(model, SENDER + habit, is_idle=True, length_s=120)
 
-    assert list_notes(run.journals[0]) == [1, 0]
+    assert list_notes(run.journals[0]) == [1, 1]
     assert ["does not confirm" in warning for warning in run.warnings] == [True]
 
 

@@ -319,17 +319,6 @@ def test_sent_waits_through_an_outage(model, wait):
     assert 20 <= seconds < 30
 
 
-@pytest.mark.parametrize("pause", ["", "await sleep(110)"], ids=["later", "earlier"])
-def test_sent_rejects_if_an_event_is_given_up(model, pause):
-    emit = f"""
-    const send = device.send
-    device.send = (data, ...rest) => data[4] !== 5 && send.call(device, data, ...rest)
-    room.emit('said', 'unwanted')
-    {pause}"""
-
-    assert time_sent(model, emit) == "unconfirmed"
-
-
 @pytest.mark.parametrize("closes_s", [0.5, 5])
 def test_sent_rejects_if_the_peer_closes(model, closes_s):
     emit = f"room.emit('said', 'x'); sleep({closes_s}).then(() => core.close())"

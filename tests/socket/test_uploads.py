@@ -160,7 +160,7 @@ def test_a_photo_and_a_line_that_are_emitted_offline_outlast_the_program(model, 
     assert (run.journals[1].received, list_codes(run)) == (["line"], [[], []])
 
 
-def test_the_rest_of_a_photo_leaves_on_the_next_day(model):
+def test_only_the_rest_of_a_photo_leaves_half_an_hour_later(model):
     habit = f"""
     if (isSender) device.limitRate(1_000_000)
     at(10, () => emitPhoto({MB}))
@@ -169,11 +169,11 @@ def test_the_rest_of_a_photo_leaves_on_the_next_day(model):
       note(device.sentBytes)
     }})"""
 
-    run = send(model, habit, disruptions=[disrupt("restart", 18, 20)], leaps=[Leap(30, 86_400)])
+    run = send(model, habit, disruptions=[disrupt("restart", 18, 20)], leaps=[Leap(30, 1800)])
 
     (sent_bytes,), photos = list_notes_of_all(run)
     assert photos == [MB]
-    assert sent_bytes < 1.9 * MB  # the first day has brought over half of its 1.4 MB
+    assert sent_bytes < 1.9 * MB  # the first start has brought over half of its 1.4 MB
 
 
 @pytest.mark.parametrize(
@@ -189,7 +189,11 @@ def test_a_photo_that_no_storage_takes_costs_no_line_and_its_loss_is_told_once(m
     run = send(model, habit, disruptions=CLOSED_OFFLINE, length_s=130)
 
     assert list_notes_of_all(run) == [[["unconfirmed", "fine"]], []]
-    assert (run.journals[1].received, list_codes(run)) == (["line"], [["unconfirmed"], []])
+    at_once = ["unstored"] * ("isStalled" not in fault)  # the program closes within the timeout
+    assert (run.journals[1].received, list_codes(run)) == (
+        ["line"],
+        [[*at_once, "unconfirmed"], []],
+    )
 
 
 @pytest.mark.parametrize(

@@ -31,6 +31,8 @@
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
 // publish                emits.js        Nothing limits an event, or tells what has become of it.
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
+// each emit, a room's    payloads.js     A Blob, a Map or a promise arrives as `{}`.
+//   stream
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // getPeers, mcast        copies.js       Each member gets each event several times.
@@ -153,6 +155,7 @@ import { disguiseHello } from './members/hellos.js'
 import { dropLeftovers } from './leftovers.js'
 import { Members } from './members/members.js'
 import { decryptMeta, encryptMeta } from './messages/meta.js'
+import { awaitBlobs, convertPayload } from './messages/payloads.js'
 import { Moves } from './members/moves.js'
 import { followNames, moveEntry } from './servers/names.js'
 import { noticeOutages } from './servers/outages.js'
@@ -201,7 +204,7 @@ export function attachParts(peer, core, entries, credential, given) {
   const probe = makeProbe(core, entries)
   const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
-  trackSending(peer, () => outbox.awaitConfirmations())
+  trackSending(peer, () => awaitBlobs().then(() => outbox.awaitConfirmations()))
   const sharing = new Sharing(core, entries, outbox)
   const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
@@ -324,7 +327,7 @@ function wrapMessages(peer, parts, signing) {
     signMessages(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
-  wrap(peer, 'emit', keepTtl)
+  wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
   const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]

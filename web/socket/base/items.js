@@ -28,6 +28,20 @@ export function readItem(key) {
   return useStorage(storage => storage.getItem(key)) ?? undefined
 }
 
+/** @type {(key: string) => any} undefined if it is missing or damaged */
+export function parseItem(key) {
+  return parseJson(readItem(key))
+}
+
+/** @type {(text: string | undefined) => any} undefined if it is damaged */
+export function parseJson(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
 /** @type {(prefix: string) => string[]} */
 export function listKeys(prefix) {
   const list = storage => Array.from({ length: storage.length }, (_, at) => storage.key(at))

@@ -101,6 +101,12 @@ export class Channel {
     if (this.#state === 'undecided' && this.#ticks >= UNDECIDED_TICKS) this.#becomePlain()
   }
 
+  /** The member has the module after all, or has not been there. */
+  reportUnconfirmable() {
+    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.#hasSentUnconfirmable = false
+  }
+
   /** Ends all waiting messages. Later ones use the same channel. */
   giveUp() {
     this.#fail([...this.#waiting], this.#lossOutcome)
@@ -209,7 +215,7 @@ export class Channel {
     }
     this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
     this.#pathFinder = new PathFinder(paths, this.#sender)
-    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
     this.#sender.flush()
   }

@@ -70,12 +70,18 @@ export class DirectMessages {
     this.#channels.set(peerId, new Channel(hooks, former))
   }
 
-  /** @param {string} peerId */
-  endChannel(peerId) {
+  /** @type {(peerId: string, wasAbsent: boolean) => void} */
+  endChannel(peerId, wasAbsent) {
     const channel = this.#channels.get(peerId)
     if (channel && !channel.isOpen) setNewest(this.#unopened, peerId, channel, REMEMBERED_MEMBERS)
     channel?.end('undelivered')
+    if (wasAbsent) this.noteAbsent(peerId)
     this.#channels.delete(peerId)
+  }
+
+  /** @param {string} peerId of a member that has not been there since we met it */
+  noteAbsent(peerId) {
+    this.#channels.get(peerId)?.reportUnconfirmable()
   }
 
   /** @type {Wrapper} for `close`; the last packets need the socket for a few more microtasks */

@@ -131,6 +131,8 @@ export class Intake {
     const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
     if (isLarge ? areTrue : isFetchedAsIs || (arrived.isOwn && !isVerified))
       ledger.notePackets(key, ids)
+    const editions = isLarge ? this.#largeEvents.dropEditions(packets) : []
+    for (const each of editions) ledger.notePackets(key, each)
     const rank = isVerified ? VERIFIED : decoded.verified ? CLEARLY_SIGNED : UNVERIFIED
     const ttl = readTtl(head, arrived)
     await this.#inbox.offer({ ...message, key, rank, ttl, firstId: ids[1], isOwn: arrived.isOwn })

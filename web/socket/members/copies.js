@@ -7,8 +7,9 @@
 // * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
 //
 // A sender cannot know the second in advance. So it holds its copies back, and sends them if the
-// event returns without that mark. After HOLD_MS, it also sends them if no server has got the
-// event, or if the roster is no longer valid, as after a restart of the server.
+// event returns without that mark, or does not return in the usual time: the server may have died,
+// and the program may quit at any moment. After HOLD_MS, it also sends them if no server has got
+// the event, or if the roster is no longer valid, as after a restart of the server.
 //
 // A member needs up to a heartbeat to notice that it has lost its own way to the server. When it
 // then reports a lossy line, it gets the copies that we have dropped in the last SKIPPED_MS.
@@ -22,6 +23,8 @@ import { findLive, isLost } from '../servers/servers.js'
 const SERVED_HOPS = 15 // the mark
 const RELAYED_HOPS = 2 // what such a copy would have had
 const HOLD_MS = 1800 // the outbox asks for the event within a tick
+const FIRST_RETURN_MS = 200 // until an event has returned
+const RETURN_SLACK_MS = 100
 const SKIPPED_MS = 40_000
 const SKIPPED_COPIES = 1000 // a member fetches any others from the server
 const WHOLE_EVENT = -1 // as an index
@@ -32,6 +35,9 @@ export class Copies {
   #servers = new WeakMap()
   /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
   #held = new Map()
+  /** @type {Map<string, number>} when each of those events has left, until it returns */
+  #unreturned = new Map()
+  #returnMs = FIRST_RETURN_MS
   /** @type {Map<string, number>} how often the servers have sent each event of the last second */
   #counts = new Map()
   /** @type {{partner: Partner, packetId: string, untilMs: number}[]} oldest first */
@@ -49,6 +55,15 @@ export class Copies {
     if (isServed) this.#servers.set(event, entry)
     else this.#release(shortenId(event))
     this.#countCopy(event, isServed)
+    this.#noteReturn(shortenId(event))
+  }
+
+  /** @param {string} id a slow return counts at once, and a quick one little by little */
+  #noteReturn(id) {
+    if (!this.#unreturned.has(id)) return
+    const sampleMs = steadyMs() - this.#unreturned.get(id)
+    this.#returnMs = Math.max(sampleMs, (3 * this.#returnMs + sampleMs) / 4)
+    this.#unreturned.delete(id)
   }
 
   /**
@@ -78,6 +93,9 @@ export class Copies {
       this.#servers.delete(packet)
       return mcast(Object.assign(packet, { hops: 0 }), ...rest)
     })
+    this.#unreturned.set(id, steadyMs())
+    const overdueMs = 2 * this.#returnMs + RETURN_SLACK_MS
+    core._setTimeout(() => this.#unreturned.has(id) && this.#release(id), overdueMs)
     core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
     return mcast(packet, ...rest)
   }
@@ -87,8 +105,9 @@ export class Copies {
     const { outbox, rosters } = this.#parts
     const waiting = outbox.find(id)
     if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
-    if (!rosters.find(server, event)?.isWhole) this.#release(id)
+    if (!rosters.find(server, event)?.isWhole || this.#unreturned.has(id)) this.#release(id)
     this.#held.delete(id)
+    this.#unreturned.delete(id)
   }
 
   /** @param {string} id */

@@ -8,7 +8,9 @@
 // * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
 //
 // A server goes on introducing a member for minutes after it has vanished. So a member that has
-// not responded returns only with a sign of life.
+// not responded returns only with a sign of life. One that has vanished before we met it looks like
+// other software, which confirms nothing. But if we have never heard it, and the servers list it no
+// longer, the program is told that its messages are undelivered.
 //
 // Anybody can put a member's peer ID or public key on a packet. So once a member is known to sign,
 // an unverified message reaches only room.on(), and not member.on().
@@ -30,6 +32,7 @@ import {
 } from '../base/base.js'
 import { makeChallenge } from '../servers/entry.js'
 import { isHello, readHello, writeHello } from './hellos.js'
+import { convertPayload } from '../messages/payloads.js'
 import { IS_EVENT } from '../paths/partners.js'
 import { findLive } from '../servers/servers.js'
 
@@ -78,7 +81,8 @@ export class Members {
     if (this.#repaired.has(room)) return room
     this.#repaired.add(room)
     this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
-    wrap(room, 'emit', (emit, name, value, more) =>
+    if (room.stream) wrap(room, 'stream', convertPayload)
+    wrap(room, 'emit', convertPayload, (emit, name, value, more) =>
       emit(name, value, { ...more, [IS_EVENT]: true })
     )
     wrap(room, '_emit', (fire, event, ...values) => {
@@ -98,7 +102,7 @@ export class Members {
     const isHeard = () => room.listenerCount('#join') > 0
     if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
     else room.peers.delete(peerId)
-    if (presence) wrap(member, 'emit', this.#direct.makeEmitter(peerId))
+    if (presence) wrap(member, 'emit', convertPayload, this.#direct.makeEmitter(peerId))
     if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
   }
 
@@ -135,7 +139,7 @@ export class Members {
   /** @param {Presence} presence */
   #remove(presence) {
     this.#present.delete(presence.peerId)
-    this.#direct.endChannel(presence.peerId)
+    this.#direct.endChannel(presence.peerId, !presence.wasHeard)
     if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
     this.#endArrivals(presence)
   }
@@ -254,6 +258,7 @@ export class Members {
     const presence = this.#present.get(author)
     if (!presence) return
     presence.silentTicks = 0
+    presence.wasHeard = true
     presence.isDirect = packet.type === PING || packet.type === PONG
   }
 
@@ -307,11 +312,18 @@ export class Members {
     presence.isDirect = true // the next sign comes as soon as a heartbeat would
   }
 
+  /** @type {(peerId: string, isListed: boolean) => void} whether any roster has the member */
+  noteListing(peerId, isListed) {
+    const presence = this.#present.get(peerId)
+    if (presence) presence.isUnlisted = !isListed
+  }
+
   /** Runs once a tick. Without a server, a member's silence means nothing. */
   check() {
     const server = findLive(this.#core, this.#entries)
     for (const presence of this.#present.values()) {
       for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
+      if (presence.isUnlisted && !presence.wasHeard) this.#direct.noteAbsent(presence.peerId)
       presence.silentTicks = server ? presence.silentTicks + 1 : 0
       this.#checkSilence(presence, server)
     }

@@ -117,6 +117,7 @@ export class Routine {
     const found = new Map(rosters.listPolled().map(each => [each, rosters.find(each, room.join)]))
     const met = this.#listMet(room)
     const asked = new Set()
+    if (areComplete(found)) this.#noteListings([...found.values()], met)
     for (const [entry, roster] of found) {
       if (!roster) continue
       this.#noteMembers(entry, roster, met)
@@ -156,14 +157,18 @@ export class Routine {
 
   /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
   #needsJoin(found, met) {
-    const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
     const lacksModule = shortId =>
       met.has(shortId) && !this.#parts.direct.sendsReceipts(met.get(shortId))
-    const suffices = roster =>
-      roster?.isWhole &&
-      [...roster.links].every(shortId => servers.includes(shortId)) &&
-      ![...roster.members.keys()].some(lacksModule)
-    return found.size === 0 || ![...found.values()].every(suffices)
+    const hasOtherSoftware = roster => [...roster.members.keys()].some(lacksModule)
+    return !areComplete(found) || [...found.values()].some(hasOtherSoftware)
+  }
+
+  /** @type {(rosters: Roster[], met: Map<string, string>) => void} */
+  #noteListings(rosters, met) {
+    for (const [shortId, peerId] of met) {
+      const isListed = rosters.some(each => each.members.has(shortId))
+      this.#parts.members.noteListing(peerId, isListed)
+    }
   }
 
   /** @type {(entry: Entry, roster: Roster, met: Map<string, string>) => void} */
@@ -234,6 +239,14 @@ export class Routine {
     room.walkedAt = this.#heartbeats
     this.#parts.catchUp.begin(room.join)
   }
+}
+
+/** @type {(found: Map<Entry, Roster | undefined>) => boolean} whether they list the whole room */
+function areComplete(found) {
+  const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
+  const isComplete = roster =>
+    roster?.isWhole && [...roster.links].every(shortId => servers.includes(shortId))
+  return found.size > 0 && [...found.values()].every(isComplete)
 }
 
 /** @param {number} natType */

@@ -80,7 +80,7 @@ export class Assembly {
 
     const length = message.parts.get(0)?.message.indexes + 1
     if (message.run >= length) {
-      this.#remove(message)
+      this.remove(message)
       return Array.from({ length }, (_, index) => message.parts.get(index))
     }
     if (this.#packets > UNFINISHED_PACKETS) this.#loseIdlest()
@@ -89,7 +89,7 @@ export class Assembly {
 
   #loseIdlest() {
     const [idlest] = this.#messages.values()
-    this.#remove(idlest)
+    this.remove(idlest)
     this.#onLoss(idlest)
   }
 
@@ -97,12 +97,12 @@ export class Assembly {
   expire() {
     for (const message of this.#messages.values()) {
       if (Date.now() - message.grownMs <= this.#lifetimeMs) return
-      this.#remove(message)
+      this.remove(message)
     }
   }
 
   /** @param {Unfinished} message */
-  #remove({ name, parts }) {
+  remove({ name, parts }) {
     this.#messages.delete(name)
     for (const packet of parts.values()) this.#uncount(packet)
   }

@@ -1,6 +1,7 @@
 // Repairs the handling of large messages, which travel in fragments.
 
 import { Buffer } from 'socket:buffer'
+import { sha256 } from 'socket:network'
 import { makeChallenge } from '../servers/entry.js'
 
 const FRAGMENT_BYTES = 1024
@@ -24,6 +25,12 @@ function addNonce(meta) {
   const content = escapeJson(meta?.toJSON?.() ?? meta)
   const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
   return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/** @type {(earlierId: Uint8Array, content: Uint8Array) => Promise<Uint8Array>} as the peer does */
+export async function deriveFragmentId(earlierId, content) {
+  const hash = bytes => sha256(bytes, { bytes: true })
+  return hash(Buffer.concat(await Promise.all([hash(earlierId), hash(content)])))
 }
 
 /**

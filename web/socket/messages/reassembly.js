@@ -14,8 +14,9 @@
 import { Buffer } from 'socket:buffer'
 import { sha256 } from 'socket:network'
 import { Assembly, composeMessage, nameHead, nameMessage } from './assembly.js'
+import { deriveFragmentId } from './fragments.js'
 import { endpointOf, findAt, setNewest } from '../base/base.js'
-import { SHORT_ID_DIGITS } from '../base/saved.js'
+import { SHORT_ID_DIGITS, shortenId } from '../base/saved.js'
 
 // Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
 // An event that has no more enters the cache when it is whole.
@@ -120,6 +121,26 @@ export class LargeEvents {
   }
 
   /**
+   * Drops the unfinished editions of an event (sending/editions.js).
+   * @param {Decoded[]} packets of a whole event that has opened
+   * @returns {string[][]} for each edition, the short IDs that a walk may skip from now on
+   */
+  dropEditions(packets) {
+    const listParts = ({ parts }) => [...parts.values()]
+    const isEdition = event => listParts(event).every(each => isPartOf(each, packets))
+    const editions = this.listUnfinished(packets[0]).filter(isEdition)
+    for (const each of editions) this.#assembly.remove(each)
+    // A head has trust only if a walk has fetched it, but the ID of a fragment may prove it too.
+    const isProven = (part, { parts }) =>
+      part.srpTrust || (part.index === 0 && parts.get(1)?.srpTrust)
+    return editions.map(event =>
+      listParts(event)
+        .filter(each => isProven(each, event))
+        .map(shortenId)
+    )
+  }
+
+  /**
    * Returns whether a walk should fetch the event again.
    * @param {Decoded[]} packets of a whole event that does not open
    */
@@ -149,9 +170,17 @@ export class LargeEvents {
 async function prove(fragment, before) {
   const earlierId = fragment.index === 1 ? fragment.previousId : before?.srpTrust && before.packetId
   if (!earlierId || !(fragment.message instanceof Uint8Array)) return
-  const hash = bytes => sha256(bytes, { bytes: true })
-  const halves = await Promise.all([hash(earlierId), hash(fragment.message)])
-  if (fragment.packetId.equals(await hash(Buffer.concat(halves)))) fragment.srpTrust = HASHED
+  const trueId = await deriveFragmentId(earlierId, fragment.message)
+  if (fragment.packetId.equals(trueId)) fragment.srpTrust = HASHED
+}
+
+/** @type {(part: Decoded, packets: Decoded[]) => boolean} whether a whole event has its content */
+function isPartOf({ index, message }, packets) {
+  const other = packets[index]?.message
+  if (index === 0) return JSON.stringify({ ...message, ts: other.ts }) === JSON.stringify(other)
+  return (
+    [message, other].every(each => each instanceof Uint8Array) && !Buffer.compare(message, other)
+  )
 }
 
 /**

@@ -5,13 +5,15 @@
 //
 //   confirmed   It leaves the outbox.
 //   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
-//               and never give up. The same holds if no response comes.
-//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, we give up.
+//               and so we do if no response comes.
+//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, the event is
+//               stuck, as on a line that drops large datagrams. One of its packets then leaves each
+//               minute, and the others follow once that has arrived.
 //
-// A refusal stops the pauses, so neither a refusal nor an outage makes us give up.
+// A refusal stops the pauses, so neither a refusal nor an outage makes an event stuck.
 // A partner's packet gets no question if the server sends it to us first, and only that minute.
 
-import { TICK_MS, endpointOf, findAt, isOnline, steadyMs } from '../base/base.js'
+import { TICK_MS, endpointOf, findAt, isOnline, steadyMs, warnOnce } from '../base/base.js'
 import {
   CONFIRMED,
   LACKING,
@@ -35,6 +37,8 @@ const QUICK_COPIES = 3 // further ones wait for a question
 // An event asks for a probe in two ticks, because a probe that is still running ignores the first.
 const PROBE_WITHIN_MS = 2 * TICK_MS
 const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+const STUCK =
+  'a server does not confirm some events, so they wait. The line may drop large datagrams.'
 
 export class Confirmations {
   #core
@@ -116,7 +120,7 @@ export class Confirmations {
     const { event, misses, questions } = packet
     const pauseTicks = PAUSE_TICKS[misses + questions]
     const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
-    if (!pauseTicks && event.isCarried) this.#outbox.giveUp(event)
+    if (!pauseTicks && event.isCarried) this.#outbox.stopCarrying(packet.id)
     packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
     packet.questions += 1
   }
@@ -133,15 +137,19 @@ export class Confirmations {
     // The peer takes only so many packets a minute from a sender, but we have asked for these.
     if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
     let needsUpload = followsUpload
+    const events = new Set()
     for (const [id, state] of states) {
       const packet = this.#outbox.find(id)
       if (!packet) continue
+      events.add(packet.event)
       packet.mayBeKnown = false
+      if (state !== LACKING && isStuck(packet)) askAfresh(packet.event)
       if (state === CONFIRMED) this.#outbox.confirm(packet)
       else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
       else if (state === LACKING) this.#noteLack(packet, followsUpload)
       needsUpload ||= state === LACKING
     }
+    for (const each of events) this.#outbox.noteProgress(each)
     if (needsUpload) this.#uploads.sendTo(server)
     return true
   }
@@ -163,11 +171,32 @@ export class Confirmations {
       return
     }
     packet.questions = 0
+    if (isStuck(packet)) return this.#retrySlowly(packet)
     packet.dueTick = Math.min(packet.dueTick, this.#servedTicks + PAUSE_TICKS[packet.misses])
     packet.misses += 1
-    if (packet.misses < PAUSE_TICKS.length) packet.owe()
-    else this.#outbox.giveUp(packet.event)
+    packet.owe()
   }
+
+  /** @param {WaitingPacket} packet */
+  #retrySlowly(packet) {
+    const { event } = packet
+    if (event.isCarried) return this.#outbox.stopCarrying(packet.id)
+    warnOnce(STUCK)
+    const [first] = event.packets.values()
+    if (packet !== first) return
+    packet.dueTick = this.#servedTicks + LONG_PAUSE_TICKS
+    packet.owe()
+  }
+}
+
+/** @type {(packet: WaitingPacket) => boolean} */
+function isStuck({ misses }) {
+  return misses >= PAUSE_TICKS.length - 1
+}
+
+/** @param {WaitingEvent} event */
+function askAfresh({ packets }) {
+  for (const each of packets.values()) Object.assign(each, { misses: 0, questions: 0, dueTick: 0 })
 }
 
 /** @type {(packet: WaitingPacket, servers: Entry[]) => number} which of them gets the question */

@@ -34,7 +34,10 @@ export function admitEvents(core, outbox, uploads) {
         for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
       if (event.isHeld) uploads.wake()
       if (core.closing) event.settle('closed')
-      trackSending(result, () => event.outcome)
+      trackSending(result, () => {
+        event.isAwaited = true
+        return event.outcome
+      })
       return result
     })
   }

@@ -4,6 +4,8 @@
 // each event waits here. confirmations.js asks the servers about it, and uploads.js brings them
 // what they lack. These rules hold:
 //
+// * An event stays until a server has confirmed it, its ttl has passed, or its 30 days are over
+//   (calendar.js). Any end without a confirmation is reported (losses.js).
 // * An event that waits here is also on the device's storage (storage.js), and in the saved state
 //   as `config.srpOutbox`. If IndexedDB has it, the state has only its ID, in `config.srpStored`.
 //   Any window may send it, and the first confirmation removes it.
@@ -12,34 +14,43 @@
 //   login, logout or start, as in an outage, its events belong to the last user of the device.
 // * An event is held back from the peer if it is bulky, if no server is in reach, or if it would
 //   overtake an earlier one. A bulky event delays no other.
-// * An event with a ttl of its own waits no longer than that.
 // * A full outbox refuses new events. Bulky ones have a limit of their own.
 // * We also carry what a partner has just emitted, because it may quit before a server responds.
 //   Such packets have a limit of their own, stay out of the storage, and nobody waits for them.
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { reportError, setNewest, waitOneTick, warnOnce } from '../base/base.js'
+import { reportError, setNewest, waitOneTick } from '../base/base.js'
 import { addToSavedState, shortenId } from '../base/saved.js'
 import { makeSendError } from '../messages/sent.js'
+import { Calendar } from './calendar.js'
+import { makeNewEdition, needsNewEdition } from './editions.js'
+import { Losses } from './losses.js'
 import { RestoredCopies } from './restored.js'
 import { OutboxStorage } from './storage.js'
-import { BULKY_FRAGMENTS, WaitingEvent, findEventId, isTooLate } from './waiting.js'
+import {
+  BULKY_FRAGMENTS,
+  OVERDUE_MS,
+  REPORTED_TTL_MS,
+  WaitingEvent,
+  findEventId,
+  isTooLate
+} from './waiting.js'
 
 const WAITING_PACKETS = 10_000 // at most 14 MB
 const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
 const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
+const REREAD_TICKS = 5 // if IndexedDB has failed
 const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
-const REPORTED_TTL_MS = 60_000
-const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not have arrived.'
-const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
+const UNSTORED =
+  'neither localStorage nor IndexedDB takes an event. Keep the program open until it is sent.'
 
 export class Outbox {
   restoredCopies = new RestoredCopies()
   /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
-  /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
+  /** @type {Map<string, WaitingPacket>} those of `#own` by short ID, also the confirmed ones */
   #packets = new Map()
   /** @type {Map<string, WaitingPacket>} */
   #carried = new Map()
@@ -52,9 +63,12 @@ export class Outbox {
   #core
   #credential
   #eviction
+  #calendar = new Calendar()
+  #losses
   #storage
-  #hasUntoldLoss = false
-  #hasUntoldExpiry = false
+  #adoptions = 0 // that are under way
+  #hasToldUnstored = false // since the storage last had all events
+  #hasToldBrief = false // the expiry of a short ttl, since the last confirmation
   #lastAddedMs = 0
   #emits = 0
   #highestSerial = 0 // in `#own`
@@ -69,7 +83,10 @@ export class Outbox {
     this.#core = core
     this.#credential = credential
     this.#eviction = eviction
-    this.#storage = new OutboxStorage(core)
+    const cluster = Buffer.from(core.clusterId ?? '').toString('hex')
+    const calendar = this.#calendar
+    this.#losses = new Losses(core, { credential, cluster, calendar })
+    this.#storage = new OutboxStorage(core, { cluster, calendar, losses: this.#losses })
     if (credential.user === undefined) this.#adopt()
     else this.#noteUser()
     credential.onUser = () => this.#noteUser()
@@ -92,7 +109,8 @@ export class Outbox {
 
   /** @type {(id: string) => WaitingPacket | undefined} */
   find(id) {
-    return this.#packets.get(id) ?? this.#carried.get(id)
+    const own = this.#packets.get(id)
+    return own?.isWaiting ? own : this.#carried.get(id)
   }
 
   /** @param {WaitingEvent} event */
@@ -121,7 +139,7 @@ export class Outbox {
     let free = (isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS) - packets
     for (const each of this.#admitted) if (each.isBulky === isBulky) free -= each.packets
     if (this.#packets.size <= free) return true // a loop of emits must not take quadratic time
-    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.packets.size
+    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.parts.length
     return free >= 0
   }
 
@@ -209,30 +227,73 @@ export class Outbox {
 
   // --- their ends ---
 
-  /** @param {string} id of a packet that a server has sent to us */
+  /** @param {string} id of a partner's packet */
   stopCarrying(id) {
+    const packet = this.#carried.get(id)
+    packet?.event.remove(packet)
     this.#carried.delete(id)
   }
 
   /** @param {WaitingPacket} packet */
   confirm(packet) {
-    this.#remove(packet)
-    if (packet.event.packets.size === 0) this.#end(packet.event, 'confirmed')
+    const { event } = packet
+    if (event.isCarried) return this.stopCarrying(packet.id)
+    event.remove(packet)
+    this.#hasToldBrief = false
+    if (event.packets.size === 0) this.#end(event, 'confirmed')
+  }
+
+  /** @param {WaitingEvent} event a server has told us about some of its packets */
+  noteProgress(event) {
+    const begunMs = event.isPartlyThere ? (event.begunMs ?? Date.now()) : undefined
+    if (begunMs === event.begunMs) return
+    event.begunMs = begunMs
+    this.#storage.writeBegun(event)
   }
 
   /** @param {WaitingEvent} event */
-  giveUp(event) {
+  #checkAge(event) {
+    if (isTooLate(event)) this.#expire(event)
+    else if (this.#calendar.isOver(event.addedMs)) this.#giveUp(event)
+    else if (needsNewEdition(event)) this.#track(this.#renew(event))
+  }
+
+  /** @param {WaitingEvent} event the positions of one outage share a report */
+  #expire(event) {
+    const isBrief = event.ttlMs < REPORTED_TTL_MS
+    this.#withdraw(event)
+    this.#end(event, 'expired')
+    if (!event.reportsExpiry || (isBrief && this.#hasToldBrief)) return
+    this.#hasToldBrief ||= isBrief
+    this.#losses.note('expired', event)
+  }
+
+  /** @param {WaitingEvent} event */
+  #giveUp(event) {
+    this.#withdraw(event)
     this.#end(event, 'unconfirmed')
-    if (event.isCarried) return
-    this.#hasUntoldLoss = true
-    warnOnce('a server does not confirm some events, so they may be lost.')
+    this.#losses.note('aged', event)
+  }
+
+  /** @param {WaitingEvent} event it stays in the storage until its successor is there */
+  async #renew(event) {
+    const { addedMs, user } = event
+    this.#withdraw(event)
+    event.begunMs = undefined
+    const datagrams = await makeNewEdition(event)
+    const [edition] = this.#restore(datagrams.map(data => ({ data, addedMs, user })))
+    event.settle(edition.outcome)
+    await this.#storage.put(edition)
+    this.#end(event, 'confirmed')
+    if (edition.isUnstored && edition.packets.size > 0) await this.#storage.put(edition)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
-  #expire(event) {
-    for (const { data } of event.packets.values()) this.#uncache(Packet.decode(data))
-    this.#hasUntoldExpiry ||= event.reportsExpiry
-    this.#end(event, 'expired')
+  #withdraw(event) {
+    for (const each of event.packets.values()) {
+      this.#uncache(Packet.decode(each.data))
+      event.remove(each)
+    }
   }
 
   /** @param {Decoded} packet */
@@ -245,19 +306,11 @@ export class Outbox {
 
   /** @type {(event: WaitingEvent, outcome: Outcome) => void} */
   #end(event, outcome) {
-    for (const each of event.packets.values()) this.#remove(each)
-    if (event.isCarried) return
+    for (const { id } of event.parts) this.#packets.delete(id)
     this.#own.delete(event.id)
     this.#unheld.delete(event)
-    this.#storage.removeEvent(event.id)
+    this.#storage.remove(event)
     event.settle(outcome)
-  }
-
-  /** @param {WaitingPacket} packet */
-  #remove(packet) {
-    packet.event.remove(packet)
-    this.#carried.delete(packet.id)
-    if (this.#packets.delete(packet.id)) this.#storage.removePacket(packet.id)
   }
 
   /** @type {Wrapper} */
@@ -269,36 +322,54 @@ export class Outbox {
   /** Runs once a tick. */
   check() {
     // A server that has got such a packet from its sender may have forgotten it by now.
-    for (const { event } of this.#carried.values()) {
-      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.#end(event, 'expired')
+    for (const { id, event } of this.#carried.values()) {
+      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.stopCarrying(id)
     }
-    for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
+    for (const each of this.#own.values()) this.#checkAge(each)
     if (this.#listUnheld().some(each => each.seemsLost)) this.#oweUnheard()
-    if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
-    this.#hasUntoldExpiry = false
+    this.#checkUnstored()
+    this.#losses.check()
     this.restoredCopies.expire()
     this.#ticks += 1
-    if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
+    const mustReread = this.#storage.hasUnread && this.#adoptions === 0
+    if (this.#ticks % (mustReread ? REREAD_TICKS : ADOPTION_TICKS) === 0) this.#adopt()
+  }
+
+  /** On a sound line, a small event needs no storage. */
+  #checkUnstored() {
+    const isAtRisk = each => each.isUnstored && (each.isHeld || each.ageMs > OVERDUE_MS)
+    const hasRisk = [...this.#own.values()].some(isAtRisk)
+    if (hasRisk && !this.#hasToldUnstored) reportError(this.#core, UNSTORED, { code: 'unstored' })
+    this.#hasToldUnstored = hasRisk
   }
 
   // --- what the program can ask ---
 
-  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was lost before this call */
   async awaitConfirmations() {
-    const core = this.#core
-    await waitOneTick(core) // for an emit() that the program has not awaited
-    await Promise.allSettled(this.#additions)
-    const earlier = [...this.#own.values()]
-    // The events of another user would wait for ever, so we must know who is logged in.
-    const isInDoubt = each => each.user && this.#credential.user === undefined && each.packets.size
-    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
-    const awaited = earlier.filter(each => !this.#isOfOtherUser(each))
-    if (core.closing && awaited.length > 0) return 'closed'
+    const events = await this.#awaitEvents()
+    const awaited = events.filter(each => !this.#isOfOtherUser(each))
+    if (this.#core.closing && (awaited.length > 0 || this.#storage.hasUnread)) return 'closed'
     const outcomes = await Promise.all(awaited.map(each => each.outcome))
-    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
-    this.#hasUntoldLoss = false
+    if (this.#losses.takeForSent()) outcomes.push('unconfirmed')
     const failure = outcomes.find(outcome => outcome !== 'confirmed')
     return failure === 'expired' ? 'unconfirmed' : (failure ?? 'confirmed')
+  }
+
+  /** @returns {Promise<WaitingEvent[]>} once we know the stored ones, and who is logged in */
+  async #awaitEvents() {
+    const credential = this.#credential
+    const stored = credential.user === undefined ? await this.#storage.listEvents() : []
+    const events = new Set()
+    const isOfAnyUser = each => Boolean(each.user)
+    const needsUser = () => credential.isAwaited || [...stored, ...events].some(isOfAnyUser)
+    const isReading = () => this.#adoptions > 0 || this.#storage.hasUnread
+    do {
+      await waitOneTick(this.#core) // also for an emit() that the program has not awaited
+      await Promise.allSettled(this.#additions)
+      for (const each of this.#own.values()) events.add(each)
+    } while (!this.#core.closing && (isReading() || (credential.user === undefined && needsUser())))
+    return [...events]
   }
 
   /** @param {{user?: string}} event */
@@ -344,19 +415,10 @@ export class Outbox {
     const isNew = each => isOurs(each) && !this.#own.has(each.id)
     const packets = this.#storage.listPackets(id => !this.#packets.has(id))
     this.#restore(packets.filter(isOurs))
+    this.#losses.load()
+    this.#adoptions += 1
     const adoption = this.#storage.adopt(isNew, loaded => this.#restore(loaded))
-    this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
-  }
-
-  #tellLoss() {
-    this.#hasUntoldLoss = true
-    return this.#tell(LOST_EVENT, 'unconfirmed')
-  }
-
-  /** @type {(text: string, code: string) => Promise<void>} */
-  async #tell(text, code) {
-    await waitOneTick(this.#core) // the program adds its listener after connect()
-    reportError(this.#core, text, { code })
+    this.#track(adoption.finally(() => (this.#adoptions -= 1)))
   }
 
   /** Only IndexedDB knows the user of these events, so the cache of a state must not offer them. */
@@ -368,7 +430,7 @@ export class Outbox {
 
   /**
    * A program often saves its state just before the confirmation. Hours later, a server might take
-   * such a packet for new. If it had no confirmation after all, the storage has it.
+   * such a packet for new. A device that has a storage knows better from that.
    */
   #restoreState() {
     const { config, cache, unpublished } = this.#core
@@ -380,10 +442,7 @@ export class Outbox {
       const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
       const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
       if (saved.isCarried) this.carry(data, saved.addedMs)
-      else if (isDue) restored.push({ ...saved, data })
-      else if (!this.#storage.exists) {
-        warnOnce('the state was saved before a server confirmed an event, which has now expired.')
-      }
+      else if (isDue || !this.#storage.exists) restored.push({ ...saved, data })
     }
     this.#restore(restored)
     this.#track(this.#restoreUnsent(listUnsent()))
@@ -397,7 +456,7 @@ export class Outbox {
       const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
       const addedMs = packet.ttl === Packet.ttl ? Date.now() : packet.timestamp
       if (data) restored.push({ data, addedMs })
-      else this.#hasUntoldLoss = true
+      else this.#losses.note('damaged', {})
     }
     for (const event of this.#restore(restored)) this.#storage.put(event)
   }
@@ -415,13 +474,13 @@ export class Outbox {
       waiting.mayBeKnown = true
       waiting.owe()
       event.isHeld = true
-      // A program that keeps emitting always closes before its last position has been confirmed.
-      event.reportsExpiry = isOverdue || event.ttlMs >= REPORTED_TTL_MS
+      event.wasOverdue = isOverdue
       this.#packets.set(waiting.id, waiting)
       this.#own.set(id, event)
       events.add(event)
     }
-    for (const each of events) if (isTooLate(each)) this.#expire(each)
+    for (const each of events) each.begunMs ??= this.#storage.readBegunMs(each.id)
+    for (const each of events) this.#checkAge(each)
     for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
     const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
     if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
@@ -430,7 +489,9 @@ export class Outbox {
 
   /** @returns {SavedPacket[]} */
   #describeAll() {
-    const own = [...this.#packets.values()].filter(each => !this.#storage.isInDatabase(each.event))
+    const own = [...this.#packets.values()].filter(
+      each => each.isWaiting && !this.#storage.isInDatabase(each.event)
+    )
     return [...own, ...this.#carried.values()].map(each => this.#storage.describe(each))
   }
 }

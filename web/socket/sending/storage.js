@@ -1,7 +1,8 @@
 // The outbox's copy on the device, which all windows and users of an application share.
 //
 // An event is stored whole or not at all, and never in place of another. A small one goes to
-// localStorage and a bulky one to IndexedDB, and each takes what the other cannot.
+// localStorage and a bulky one to IndexedDB, and each takes what the other cannot. Whatever we
+// delete here without a confirmation goes to losses.js.
 //
 // In localStorage:
 //   srpOutbox CLUSTER ID   a packet, as JSON with these fields:
@@ -10,9 +11,12 @@
 //                            user       as in TokenSupply
 //                            isCarried  whether a partner has emitted it
 //                            isOverdue  whether it is known to have missed its confirmation
-//   srpClaim CLUSTER ID    {user, window, seenMs} for an event that is not in localStorage. While
-//                          its window renews the claim, no other one uploads the event. A claim
-//                          that is left without its event shows a loss.
+//   srpClaim CLUSTER ID    {user, window, seenMs, isPending} for an event that is not in
+//                          localStorage. While its window renews the claim, no other one uploads
+//                          the event. A claim that is left without its event shows a loss.
+//                          `isPending` says that IndexedDB has not confirmed the event.
+//   srpSpare               padding, which gives way to a claim if localStorage is full
+//   srpBegun CLUSTER ID    `begunMs` of an event of which a server has only a part
 //   srpUser CLUSTER        the user of the last token, until a logout
 //
 // In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
@@ -22,20 +26,29 @@ import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { warnOnce } from '../base/base.js'
 import { Database } from '../base/database.js'
-import { listKeys, readItem, removeItem, useStorage, writeItem } from '../base/items.js'
+import {
+  listKeys,
+  parseItem,
+  parseJson,
+  readItem,
+  removeItem,
+  useStorage,
+  writeItem
+} from '../base/items.js'
 import { shortenId } from '../base/saved.js'
-import { OVERDUE_MS, findEventId } from './waiting.js'
+import { OVERDUE_MS, findEventId, isTooLate, reportsStoredExpiry } from './waiting.js'
 
 const PACKET_KEY = 'srpOutbox '
 const CLAIM_KEY = 'srpClaim '
-const KEPT_DAYS = 30
-const DAY_MS = 86_400_000
+const BEGUN_KEY = 'srpBegun '
+const SPARE_KEY = 'srpSpare'
+const CLAIM_CHARACTERS = 512 // with its key
 const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
 const SPARE_CHARACTERS = 250_000 // of these, which only events of one packet take
 const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a minute
 const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
-const UNSTORED =
-  'neither localStorage nor IndexedDB takes an event, which is lost if the program closes too soon.'
+const READS_MAX = 3 // of a record that IndexedDB lists, but cannot read
+const UNREAD = 'IndexedDB does not respond, so stored events wait until it does.'
 
 const USER_KEY = 'srpUser '
 
@@ -46,19 +59,30 @@ export function readLastUser({ clusterId }) {
 
 export class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
+  /** Whether IndexedDB may have a wanted event that the last `adopt()` could not load. */
+  hasUnread = false
   #cluster
+  #calendar
+  #losses
   #database
   #characters = 0
   /** @type {Map<string, string>} the key in IndexedDB, by event ID */
   #keys = new Map()
   /** @type {Set<string>} the IDs of the events that IndexedDB is known to have */
   #committed = new Set()
-  /** @type {Map<string, string | undefined>} the user of each of our claims, by event ID */
+  /** @type {Map<string, Pick<Claim, 'user' | 'isPending'>>} our claims, by event ID */
   #claims = new Map()
+  /** @type {Map<string, number>} by the key in IndexedDB */
+  #failedReads = new Map()
 
-  /** @param {Core} core */
-  constructor(core) {
-    this.#cluster = Buffer.from(core.clusterId ?? '').toString('hex')
+  /**
+   * @param {Core} core
+   * @param {{cluster: string, calendar: Calendar, losses: Losses}} parts
+   */
+  constructor(core, { cluster, calendar, losses }) {
+    this.#cluster = cluster
+    this.#calendar = calendar
+    this.#losses = losses
     this.#database = new Database(core, 'srpOutbox', 'events')
     /** @type {string | undefined} */
     this.lastUser = readLastUser(core)
@@ -105,24 +129,30 @@ export class OutboxStorage {
    */
   async put(event) {
     if (!this.exists) return
-    if (!event.isBulky && this.#writePackets(event)) this.removeEvent(event.id)
+    this.#calendar.readClock()
+    event.isUnstored = false
+    if (!event.isBulky && this.#writePackets(event)) this.#removeElsewhere(event.id)
     else await this.#putElsewhere(event)
   }
 
-  /** @param {WaitingEvent} event */
+  /** @param {WaitingEvent} event it may end while IndexedDB is writing */
   async #putElsewhere(event) {
-    this.#claim(event.id, event.user ?? this.lastUser)
-    if (await this.#writeRecord(event)) this.#removePackets(event)
-    else if (this.#writePackets(event)) this.#unclaim(event.id)
-    else warnOnce(UNSTORED)
+    const { id, user = this.lastUser } = event
+    this.#claim(id, { user, isPending: true })
+    const isWritten = await this.#writeRecord(event)
+    if (!this.#keys.has(id)) return
+    if (isWritten) this.#removePackets(event)
+    if (isWritten) this.#claim(id, { user })
+    else if (this.#writePackets(event)) this.#unclaim(id)
+    else event.isUnstored = true
   }
 
   /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
   #writePackets(event) {
-    const { packets } = event
-    const limit = STORED_CHARACTERS - (packets.size > 1 ? SPARE_CHARACTERS : 0)
-    for (const each of packets.values()) {
-      this.removePacket(each.id)
+    const { parts } = event
+    const limit = STORED_CHARACTERS - (parts.length > 1 ? SPARE_CHARACTERS : 0)
+    for (const each of parts) {
+      this.#removePacket(each.id)
       const text = JSON.stringify(this.describe(each))
       const fits = this.#characters + text.length <= limit
       if (!fits || !writeItem(this.#nameItem(PACKET_KEY, each.id), text)) {
@@ -135,9 +165,9 @@ export class OutboxStorage {
   }
 
   /** @type {(event: WaitingEvent) => Promise<boolean>} whether IndexedDB has taken the event */
-  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, packets }) {
+  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, parts }) {
     const key = JSON.stringify({ cluster: this.#cluster, id, addedMs, ttlMs, user })
-    const datagrams = [...packets.values()].map(each => each.data)
+    const datagrams = parts.map(each => each.data)
     const value = { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
     this.#removeRecord(id)
     this.#keys.set(id, key)
@@ -146,19 +176,36 @@ export class OutboxStorage {
     return isWritten
   }
 
-  /** @type {(id: string, user: string | undefined) => void} */
-  #claim(id, user) {
-    this.#claims.set(id, user)
-    const claim = { user, window: globalThis.__args?.index, seenMs: Date.now() }
-    writeItem(this.#nameItem(CLAIM_KEY, id), JSON.stringify(claim))
+  /** @type {(id: string, fields: Pick<Claim, 'user' | 'isPending'>) => void} */
+  #claim(id, fields) {
+    this.#claims.set(id, fields)
+    const key = this.#nameItem(CLAIM_KEY, id)
+    const text = JSON.stringify({ ...fields, window: globalThis.__args?.index, seenMs: Date.now() })
+    if (!writeItem(key, text)) {
+      removeItem(SPARE_KEY)
+      writeItem(key, text)
+    }
     const [oldestId] = this.#claims.keys()
     if (this.#claims.size > CLAIMS_MAX) this.#unclaim(oldestId)
   }
 
+  /** @param {WaitingEvent} event */
+  writeBegun({ id, begunMs }) {
+    if (begunMs === undefined) removeItem(this.#nameItem(BEGUN_KEY, id))
+    else writeItem(this.#nameItem(BEGUN_KEY, id), String(begunMs))
+  }
+
   // --- removing ---
 
+  /** @param {WaitingEvent} event */
+  remove(event) {
+    this.#removePackets(event)
+    this.#removeElsewhere(event.id)
+    removeItem(this.#nameItem(BEGUN_KEY, event.id))
+  }
+
   /** @param {string} id */
-  removePacket(id) {
+  #removePacket(id) {
     const key = this.#nameItem(PACKET_KEY, id)
     const text = readItem(key)
     if (text === undefined) return
@@ -167,20 +214,21 @@ export class OutboxStorage {
   }
 
   /** @param {WaitingEvent} event */
-  #removePackets({ packets }) {
-    for (const id of packets.keys()) this.removePacket(id)
+  #removePackets({ parts }) {
+    for (const { id } of parts) this.#removePacket(id)
   }
 
   /** @param {string} id of an event whose claim and record in IndexedDB must go */
-  removeEvent(id) {
+  #removeElsewhere(id) {
     this.#unclaim(id)
     this.#removeRecord(id)
   }
 
-  /** @param {string} id */
+  /** @param {string} id a full localStorage may have had space for its claim alone */
   #unclaim(id) {
-    this.#claims.delete(id)
     removeItem(this.#nameItem(CLAIM_KEY, id))
+    const newest = this.#claims.delete(id) && [...this.#claims].at(-1)
+    if (newest) this.#claim(...newest)
   }
 
   /** @param {string} id */
@@ -192,7 +240,7 @@ export class OutboxStorage {
 
   // --- reading, which also deletes what is aged or damaged ---
 
-  /** @type {(isWanted: (id: string) => boolean) => StoredPacket[]} those in localStorage */
+  /** @type {(isWanted: (id: string) => boolean) => (StoredPacket & StoredEvent)[]} */
   listPackets(isWanted) {
     const prefix = this.#nameItem(PACKET_KEY)
     const wanted = []
@@ -201,7 +249,7 @@ export class OutboxStorage {
       const text = readItem(key)
       if (text === undefined) continue // another window has just had its confirmation
       const stored = parsePacket(key, text)
-      if (!checkStored(stored, 'localStorage')) {
+      if (!this.#admit(stored)) {
         removeItem(key)
         continue
       }
@@ -211,6 +259,22 @@ export class OutboxStorage {
     return wanted.sort((one, other) => one.index - other.index)
   }
 
+  /** @type {(stored: StoredEvent | undefined) => boolean} whether it stays; notes a loss if not */
+  #admit(stored) {
+    const isSound = Number.isFinite(stored?.addedMs)
+    if (isSound && !this.#calendar.isOver(stored.addedMs)) return true
+    if (!isSound) this.#losses.note('damaged', {})
+    else if (!isTooLate(stored)) this.#losses.note('aged', stored)
+    else if (reportsStoredExpiry(stored.ttlMs, stored.isOverdue))
+      this.#losses.note('expired', stored)
+    return false
+  }
+
+  /** @type {(id: string) => number | undefined} */
+  readBegunMs(id) {
+    return parseItem(this.#nameItem(BEGUN_KEY, id))
+  }
+
   /** @returns {Promise<Map<string, StoredEvent> | undefined>} those in IndexedDB, by key */
   async #listRecords() {
     const keys = await this.#database.listKeys()
@@ -218,65 +282,100 @@ export class OutboxStorage {
     const records = new Map()
     for (const key of keys) {
       const stored = parseJson(key)
-      if (!checkStored(stored, 'IndexedDB')) this.#database.remove(key)
+      if (!this.#admit(stored)) this.#discard(key, stored)
       else if (stored.cluster === this.#cluster) records.set(key, stored)
     }
     return records
   }
 
+  /** @type {(key: string, event: StoredEvent | undefined) => void} once its loss is noted */
+  #discard(key, event) {
+    this.#database.remove(key)
+    if (event) removeItem(`${CLAIM_KEY}${event.cluster} ${event.id}`)
+  }
+
   /** @returns {Promise<StoredEvent[]>} of all users; an event may be listed several times */
   async listEvents() {
-    const records = (await this.#listRecords())?.values() ?? []
-    return [...records, ...this.listPackets(() => true)]
+    const records = (await this.#listRecords())?.values()
+    const claimed = this.#listClaims().filter(each => each.cluster === this.#cluster)
+    return [...(records ?? claimed), ...this.listPackets(() => true)]
   }
 
   /**
    * Renews our claims, and loads each wanted event from IndexedDB that no open window claims.
    * @param {(event: {id: string, user?: string}) => boolean} isWanted
    * @param {(packets: StoredPacket[]) => void} take
-   * @returns {Promise<boolean>} whether a wanted event has been lost
    */
   async adopt(isWanted, take) {
-    if (!this.exists) return false
-    for (const [id, user] of this.#claims) this.#claim(id, user)
+    if (!this.exists) return
+    this.#tidy()
     const records = await this.#listRecords()
+    const isFree = ({ id }) => !isOfOpenWindow(parseItem(this.#nameItem(CLAIM_KEY, id)))
+    const failedReads = new Map()
     for (const [key, event] of records ?? []) {
-      if (!isWanted(event) || isOfOpenWindow(this.#readClaim(event.id))) continue
+      if (!isWanted(event) || !isFree(event)) continue
       const value = await this.#database.read(key)
-      if (!value || !isWanted(event)) continue
-      const packets = splitRecord(event, value)
-      if (!checkStored(packets && event, 'IndexedDB')) {
-        this.#database.remove(key)
-        records.delete(key)
-        continue
-      }
-      this.#keys.set(event.id, key)
-      this.#committed.add(event.id)
-      this.#claim(event.id, event.user)
-      take(packets)
+      if (value === null || !isWanted(event)) continue // it has had its confirmation meanwhile
+      const reads = (this.#failedReads.get(key) ?? 0) + 1
+      if (value === undefined && reads < READS_MAX) failedReads.set(key, reads)
+      else this.#load(key, event, value, take)
     }
+    this.#failedReads = failedReads
+    const hasUnlisted = this.#judgeClaims(isWanted, records)
+    this.hasUnread = hasUnlisted || failedReads.size > 0
+    if (hasUnlisted) warnOnce(UNREAD)
+  }
+
+  #tidy() {
+    this.#calendar.readClock()
+    for (const [id, fields] of this.#claims) this.#claim(id, fields)
+    if (!readItem(SPARE_KEY)) writeItem(SPARE_KEY, ' '.repeat(CLAIM_CHARACTERS))
+    for (const key of listKeys(BEGUN_KEY)) {
+      if (this.#calendar.isOver(parseItem(key) || 0)) removeItem(key)
+    }
+  }
+
+  /** @type {(key: string, event: StoredEvent, value: unknown, take: Function) => void} */
+  #load(key, event, value, take) {
+    const packets = splitRecord(event, value)
+    if (!packets) {
+      this.#discard(key, event)
+      this.#losses.note('damaged', event)
+      return
+    }
+    this.#keys.set(event.id, key)
+    this.#committed.add(event.id)
+    this.#claim(event.id, { user: event.user })
+    take(packets)
+  }
+
+  /** @returns {(Claim & StoredEvent & {key: string})[]} of all clusters; a claim has no ttl */
+  #listClaims() {
+    return listKeys(CLAIM_KEY).map(key => {
+      const [, cluster, id] = key.split(' ')
+      const claim = { seenMs: 0, ...parseItem(key) }
+      return { ...claim, key, cluster, id, addedMs: claim.seenMs, ttlMs: Packet.ttl }
+    })
+  }
+
+  /**
+   * Notes a loss for each claim that is left without its event.
+   * @param {(event: {id: string, user?: string}) => boolean} isWanted
+   * @param {Map<string, StoredEvent> | undefined} records
+   * @returns {boolean} whether a claim must wait until IndexedDB lists its records
+   */
+  #judgeClaims(isWanted, records) {
     const storedIds = new Set([...(records?.values() ?? [])].map(each => each.id))
-    return this.#takeLosses(event => isWanted(event) && !storedIds.has(event.id))
-  }
-
-  /** @type {(id: string) => Claim | undefined} */
-  #readClaim(id) {
-    return parseJson(readItem(this.#nameItem(CLAIM_KEY, id)))
-  }
-
-  /** @type {(isWanted: (event: {id: string, user?: string}) => boolean) => boolean} */
-  #takeLosses(isWanted) {
-    const prefix = this.#nameItem(CLAIM_KEY)
-    let hasLost = false
-    for (const key of listKeys(CLAIM_KEY)) {
-      const claim = parseJson(readItem(key))
-      const id = key.slice(prefix.length)
-      const isLeft = key.startsWith(prefix) && claim && !isOfOpenWindow(claim)
-      const isLost = isLeft && isWanted({ id, user: claim.user })
-      if (isLost || !(Date.now() - claim?.seenMs < KEPT_DAYS * DAY_MS)) removeItem(key)
-      if (isLost) hasLost = true
+    let hasUnlisted = false
+    for (const claim of this.#listClaims()) {
+      const isLeft = claim.cluster === this.#cluster && isWanted(claim) && !isOfOpenWindow(claim)
+      const isLost = isLeft && (records ? !storedIds.has(claim.id) : claim.isPending)
+      if (isLost || this.#calendar.isOver(claim.seenMs)) {
+        removeItem(claim.key)
+        this.#losses.note(isLost ? 'unstored' : 'aged', claim)
+      } else if (isLeft && !records) hasUnlisted = true
     }
-    return hasLost
+    return hasUnlisted
   }
 }
 
@@ -284,26 +383,6 @@ export class OutboxStorage {
 function isOfOpenWindow(claim) {
   if (!claim || claim.window === globalThis.__args?.index) return false
   return Math.abs(Date.now() - claim.seenMs) < CLAIM_MS
-}
-
-/** @type {(stored: {addedMs: number} | undefined, where: string) => boolean} warns if not */
-function checkStored(stored, where) {
-  if (!Number.isFinite(stored?.addedMs)) {
-    warnOnce(`an event in ${where} is damaged, and is given up.`)
-    return false
-  }
-  const isAged = Date.now() - stored.addedMs > KEPT_DAYS * DAY_MS
-  if (isAged) warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
-  return !isAged
-}
-
-/** @type {(text: string | undefined) => any} undefined if it is damaged */
-function parseJson(text) {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }
 
 /**
@@ -317,15 +396,17 @@ function parsePacket(key, text) {
     const packet = Packet.decode(data)
     if (!key.endsWith(` ${shortenId(packet)}`)) return undefined
     const { index, ttl: ttlMs } = packet
-    return { id: findEventId(packet), index, ttlMs, data, addedMs, user, isOverdue }
+    const [, cluster] = key.split(' ')
+    return { id: findEventId(packet), cluster, index, ttlMs, data, addedMs, user, isOverdue }
   } catch {
     return undefined
   }
 }
 
 /** @type {(event: StoredEvent, value: any) => StoredPacket[] | undefined} none if it is damaged */
-function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
+function splitRecord({ id, addedMs, user }, value) {
   try {
+    const { bytes, sizes } = value
     const packets = []
     let at = 0
     for (const size of sizes) {

@@ -1,5 +1,8 @@
 // The types that the parts of the outbox share.
 
+type Calendar = import('./calendar.js').Calendar
+type Losses = import('./losses.js').Losses
+type LossReason = 'expired' | 'aged' | 'damaged' | 'unstored'
 type Sharing = import('./sharing.js').Sharing
 type Uploads = import('./uploads.js').Uploads
 type WaitingEvent = import('./waiting.js').WaitingEvent
@@ -26,5 +29,12 @@ type SavedPacket = {
     isOverdue: boolean
 }
 type StoredPacket = { data: Uint8Array; addedMs: number; user?: string; isOverdue?: boolean }
-type StoredEvent = { id: string; addedMs: number; ttlMs: number; user?: string }
-type Claim = { user?: string; window?: number; seenMs: number }
+type StoredEvent = {
+    id: string
+    addedMs: number
+    ttlMs: number
+    user?: string
+    cluster?: string
+    isOverdue?: boolean
+}
+type Claim = { user?: string; window?: number; seenMs: number; isPending?: boolean }

@@ -9,8 +9,13 @@ export const BULKY_FRAGMENTS = 64
 export const OVERDUE_MS = 5000 // a confirmation normally takes less
 const SEEMS_LOST_MS = 3000
 const FRESH_MS = 500
+export const REPORTED_TTL_MS = 60_000
 
 export class WaitingEvent {
+  /** @type {WaitingPacket[]} all its packets, because a new edition needs them (editions.js) */
+  parts = []
+  /** @type {{ts: number, indexes: number} | undefined} the content of a large event's head */
+  head
   /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
   packets = new Map()
   /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
@@ -25,9 +30,15 @@ export class WaitingEvent {
   isCarried = false
   /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
   isHeld = false
-  /** Whether `#error` tells if it expires, because no `emit()` has a result for it. */
-  reportsExpiry = false
-  /** @type {(outcome: Outcome) => void} */
+  /** Whether it is only in memory, although the device has a storage. */
+  isUnstored = false
+  /** Whether `sent()` waits for it, and so tells of its end. */
+  isAwaited = false
+  /** @type {boolean | undefined} as in SavedPacket, for an event of another start or window */
+  wasOverdue
+  /** @type {number | undefined} since when a server has only a part of it, as by `Date.now()` */
+  begunMs
+  /** @type {(outcome: Outcome | Promise<Outcome>) => void} */
   settle
   /** @type {Promise<Outcome>} */
   outcome = new Promise(resolve => (this.settle = resolve))
@@ -59,16 +70,31 @@ export class WaitingEvent {
     return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
   }
 
+  /** Whether a server is known to have some of its packets, but not all. */
+  get isPartlyThere() {
+    const hasBegun = this.begunMs !== undefined || this.packets.size < this.parts.length
+    return (hasBegun || this.#has(each => each.hasArrived)) && this.#has(each => !each.hasArrived)
+  }
+
+  /** Whether its expiry is worth an `#error`. A server may drop a position before we have asked. */
+  get reportsExpiry() {
+    if (this.wasOverdue !== undefined) return reportsStoredExpiry(this.ttlMs, this.wasOverdue)
+    return !this.isAwaited && (this.isHeld || this.ttlMs >= OVERDUE_MS)
+  }
+
   /** @param {(packet: WaitingPacket) => boolean} test */
   #has(test) {
-    return [...this.packets.values()].some(test)
+    for (const each of this.packets.values()) if (test(each)) return true
+    return false
   }
 
   /** @type {(packet: Decoded, data: Uint8Array) => WaitingPacket} */
   add(packet, data) {
     const waiting = new WaitingPacket(shortenId(packet), data, this)
+    this.parts.push(waiting)
     this.packets.set(waiting.id, waiting)
     this.unshared.add(waiting)
+    if (packet.index === 0) this.head = packet.message
     this.ttlMs = packet.ttl
     this.isBulky ||= packet.index > BULKY_FRAGMENTS
     return waiting
@@ -120,9 +146,13 @@ export class WaitingPacket {
     return this.event.owed.has(this)
   }
 
+  get isWaiting() {
+    return this.event.packets.has(this.id)
+  }
+
   /** Asks for a copy, unless the packet has left the outbox. */
   owe() {
-    if (this.event.packets.has(this.id)) this.event.owed.add(this)
+    if (this.isWaiting) this.event.owed.add(this)
   }
 }
 
@@ -130,6 +160,14 @@ export class WaitingPacket {
 export function findEventId(packet) {
   const id = packet.index > 0 ? packet.previousId : packet.packetId
   return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/**
+ * A program that keeps emitting always closes before its last position has been confirmed.
+ * @type {(ttlMs: number, isOverdue?: boolean) => boolean}
+ */
+export function reportsStoredExpiry(ttlMs, isOverdue = true) {
+  return isOverdue || ttlMs >= REPORTED_TTL_MS
 }
 
 /**

@@ -68,6 +68,7 @@ export class Host {
   isLinkUp = true // without a link, each send fails
   loss = 0 // the share of datagrams that its line drops, in each direction
   drops = null // a test of each datagram that its line would deliver, as for a small MTU
+  largestBytes = Infinity // its uplink drops larger datagrams
   uplink = null // see limitRate()
   downlink = null
   offeredBytes = 0 // unlike `sentBytes`, with those that its line has dropped
@@ -158,7 +159,7 @@ export class Host {
   send(data, innerPort, port, address) {
     this.sentDatagrams++
     this.offeredBytes += data.length + HEADER_BYTES
-    if (this.#drawLoss()) return
+    if (this.#drawLoss() || data.length > this.largestBytes) return
     const leavesMs = this.uplink ? this.uplink.enqueue(data, this.clock.ms) : this.clock.ms
     if (leavesMs === undefined) return
     const outerPort = this.#map(innerPort, port, address)

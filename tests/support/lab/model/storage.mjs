@@ -15,6 +15,7 @@ const measure = value => value.bytes?.length ?? JSON.stringify(value).length
 class IndexedDB {
   quota = Infinity // in bytes
   isStalled = false // no transaction ends
+  hasLostFiles = false // it lists records that it cannot read, as Chromium after a disk cleaner
   tables = new Map()
   /** Returns a promise for the time that a commit takes. A program that ends before it loses it. */
   awaitDisk
@@ -62,11 +63,15 @@ class IndexedDB {
       steps.push(() => (request.result = action()))
       return request
     }
+    const read = key => {
+      if (!this.hasLostFiles || !table.has(key)) return structuredClone(table.get(key))
+      transaction.error = new DOMException('The file is missing.', 'NotReadableError')
+    }
     transaction.objectStore = name => {
       table = this.tables.get(name)
       return {
         getAllKeys: () => ask(false, () => [...table.keys()].sort()),
-        get: key => ask(false, () => structuredClone(table.get(key))),
+        get: key => ask(false, () => read(key)),
         delete: key => ask(true, () => void changes.set(key, undefined)),
         put: (value, key) => {
           const copy = structuredClone(value)
@@ -77,7 +82,7 @@ class IndexedDB {
     const end = () => {
       if (this.isStalled) return
       for (const step of steps) step()
-      transaction.error = this.#commit(table, changes)
+      transaction.error ??= this.#commit(table, changes)
       transaction[transaction.error ? 'onabort' : 'oncomplete']?.()
     }
     if (this.awaitDisk) this.awaitDisk().then(end)
