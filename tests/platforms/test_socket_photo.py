@@ -1,4 +1,4 @@
-"""A photo outlasts its program in the real Socket runtime, and arrives a day later."""
+"""Photos in the real Socket runtime: one that outlasts its program, and those of a page."""
 
 import os
 from pathlib import Path
@@ -45,6 +45,22 @@ LISTEN = """room.on('photo', value => {
     console.log(isWhole ? 'got the photo' : 'has failed: the photo is damaged')
   })"""
 
+EMIT_FILES = """const canvas = document.createElement('canvas')
+  canvas.getContext('2d').fillRect(0, 0, 20, 20)
+  const picture = await new Promise(resolve => canvas.toBlob(resolve))
+  room.emit('file', new File([photo.subarray(0, 100_000)], 'photo.jpg'))
+  room.emit('file', picture)
+  room.emit('file', 'caption')
+  await room.emit('file', new Map()).catch(error => console.log(`refuses: ${error}`))
+  await sent(peer)
+  console.log('is confirmed')"""
+LIST_FILES = """const files = []
+  room.on('file', value => {
+    const isPhoto = value.length === 100_000 && value.every((byte, at) => byte === photo[at])
+    files.push(isPhoto ? 'photo' : String.fromCharCode(...value.subarray(1, 4)))
+    if (files.length === 3) console.log(`got the files ${files.sort()}`)
+  })"""
+
 
 async def run_until(device, server, action, line):
     """Kills the program after that line. Prints its CPU time, which `pytest -s` shows."""
@@ -80,3 +96,15 @@ async def test_a_photo_that_is_emitted_offline_reaches_a_member_a_day_later(labo
 
         await scene.server(server, skew_s=DAY_S, command=("env", f"BOOT_SKEW_S={DAY_S}", SRPNODE))
         await run_until(Device(scene), server, LISTEN, "got the photo")
+
+
+@asynchronous
+async def test_a_blob_and_a_file_of_a_page_arrive_as_their_bytes(laboratory):
+    async with Scene() as scene:
+        server = await scene.server()
+
+        anns_output = await run_until(Device(scene), server, EMIT_FILES, "is confirmed")
+        bobs_output = await run_until(Device(scene), server, LIST_FILES, "got the files")
+
+    assert "refuses: TypeError: The Map would arrive as {}" in anns_output
+    assert "got the files PNG,apt,photo" in bobs_output
