@@ -1,6 +1,5 @@
 // The types that the files of the channel share.
 
-type Timers = { set(action: () => void, ms: number): unknown; clear(timer: unknown): void }
 /** What a relay needs: the cluster, and the peer IDs of the receiver and the sender. */
 type Route = { clusterId: Uint8Array; usr3: Uint8Array; usr4: Uint8Array }
 /** A relay, or the member's own endpoint with the socket that reaches it. */
@@ -9,6 +8,7 @@ type Way = Endpoint & { isDirect?: boolean; socket?: UdpSocket }
 type Paths = {
     checkOwnEndpoint(): void
     listDetours(attempt: number): Way[]
+    isDirectPathQuiet(): boolean
     findUnusedDirect(): Way | undefined
     take(way: Way): void
 }
@@ -36,5 +36,5 @@ type Part = {
     bytes: number
     state?: 'flying' | 'lost' | 'held'
     serial?: number // of its last transmission
-    sentMs?: number
+    departure?: Departure // the same
 }

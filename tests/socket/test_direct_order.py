@@ -1,0 +1,110 @@
+"""Direct messages around a reload, a dead path and the sender's events, in virtual time."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.socket.conversations import HOME, SCRIPT, cut_direct_paths, list_heard, list_noted
+from tests.socket.scenes import PHONE, SETTLED_S, list_codes, play
+from tests.support.lab.model.runner import RELEASE
+
+pytestmark = [pytest.mark.full, pytest.mark.one_version]
+
+PAIRS = pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
+RELOAD = """at(15, async () => {
+  %s
+  for (let number = 0; number < 40; number++) await partner.emit('told', `${number}`.padEnd(200))
+  await sleep(%s)
+  device.restart()
+})"""
+POSITIONS = """
+const isMoving = isSender || %d
+setTimeout(() => isMoving && setInterval(() => partner.emit('told', 'here', { ttl: 100 }), 100), 8000)
+"""
+
+
+def act(model, script, **changes):
+    return play(model, SCRIPT + script, **{"members": [HOME] * 2, "is_idle": True} | changes)
+
+
+@PAIRS
+def test_a_reload_loses_no_awaited_message_on_a_good_line(model, members):
+    run = act(model, RELOAD % ("", 0.1), members=members, length_s=20)
+
+    assert [int(text) for text in list_heard(run.journals[1])] == list(range(40))
+
+
+def test_the_next_start_is_told_of_the_messages_that_a_reload_has_lost(model):
+    run = act(
+        model,
+        RELOAD
+        % (
+            "device.loss = 1; device.clock.at(device.clock.ms + 100, () => { device.loss = 0 })",
+            0.1,
+        ),
+        length_s=20,
+    )
+
+    sender, receiver = run.journals
+    errors = [error[:2] for error in list_noted(sender, "error")]
+    assert (list_heard(receiver), errors) == ([], [("undelivered", receiver.peer_id)])
+
+
+def test_a_reload_after_the_receipts_causes_no_error(model):
+    run = act(model, RELOAD % ("", 1), length_s=20)
+
+    assert list_codes(run) == [[], []]
+
+
+@pytest.mark.parametrize("module", [True, RELEASE], ids=["current", "released"])
+@pytest.mark.parametrize("is_mutual", [False, True], ids=["one way", "both ways"])
+def test_positions_freeze_for_under_three_seconds_when_a_path_dies(model, is_mutual, module):
+    script = POSITIONS % is_mutual + cut_direct_paths(15)
+
+    run = act(model, script, members=[HOME, replace(HOME, module=module)], length_s=40)
+
+    for journal in run.journals[1 - is_mutual :]:
+        times_ms = [at_ms for *_, at_ms in list_noted(journal, "heard")] + [run.end_ms]
+        assert max(b - a for a, b in zip(times_ms, times_ms[1:], strict=False)) < 3000
+
+
+def test_positions_in_both_directions_need_no_probes(model):
+    script = """setTimeout(() => peer.on('#send', ({ type, index }) => {
+      if (type === 6 && index > 0) note(['probe'])
+    }), 10_000)"""
+
+    run = act(model, POSITIONS % True + script, length_s=20)
+
+    assert [list_noted(each, "probe") for each in run.journals] == [[], []]
+
+
+@pytest.mark.parametrize(
+    ("members", "awaits"),
+    [([HOME] * 2, "await"), ([HOME] * 2, ""), ([PHONE] * 2, ""), ([HOME] * 7, "await")],
+    ids=["awaited", "not awaited", "relayed", "larger room"],
+)
+def test_a_direct_message_does_not_overtake_an_earlier_event(model, members, awaits):
+    script = f"""at({SETTLED_S}, async () => {{
+      for (let round = 0; round < 20; round++) {{
+        {awaits} room.emit('told', `move ${{round}}`)
+        for (const member of room.peers.values()) member.emit('told', `turn ${{round}}`)
+        await sleep(0.5)
+      }}
+    }})"""
+
+    run = act(model, script, members=members, length_s=SETTLED_S + 12)
+
+    rounds = [f"{kind} {number}" for number in range(20) for kind in ("move", "turn")]
+    assert [list_heard(each) for each in run.journals[1:]] == [rounds] * (len(members) - 1)
+
+
+@PAIRS
+def test_an_event_does_not_overtake_a_snapshot_of_60_kb(model, members):
+    script = """at(10, async () => {
+      await partner.emit('told', 'snapshot'.padEnd(60_000))
+      room.emit('told', 'change')
+    })"""
+
+    run = act(model, script, members=members, length_s=12)
+
+    assert [text.strip() for text in list_heard(run.journals[1])] == ["snapshot", "change"]
