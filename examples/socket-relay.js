@@ -839,6 +839,7 @@ class LineRate {
   #safeQueueMs = Infinity
   #cutMs = -Infinity
   #heardMs = -Infinity
+  #resumedMs = -Infinity // earlier losses may be those of an outage
   /** @type {DelaySample | undefined} the sample that has ended the last round */
   #last
   #round = beginRound()
@@ -886,7 +887,8 @@ class LineRate {
   /** @type {(flow: Flow, departure: Departure, bytes: number) => void} */
   noteLoss(flow, { sentMs }, bytes) {
     const isItsOwn = flow.isLossy && [...this.#round.samples.keys()].some(each => !each.isLossy)
-    if (sentMs >= this.#cutMs && !isItsOwn) this.#round.lostBytes += bytes
+    const isNews = sentMs >= Math.max(this.#cutMs, this.#resumedMs)
+    if (isNews && !isItsOwn) this.#round.lostBytes += bytes
   }
 
   /** @type {(flow: Flow, sample: DelaySample, isGuess: boolean) => void} */
@@ -895,6 +897,7 @@ class LineRate {
     const wasIdle = sample.sentMs - this.#heardMs > IDLE_MS
     this.#heardMs = steadyMs()
     if (wasIdle) {
+      this.#resumedMs = sample.sentMs
       this.#last = sample
       this.#round = beginRound(sample.sentMs)
     } else if (!isGuess) {

@@ -44,6 +44,7 @@ export class LineRate {
   #safeQueueMs = Infinity
   #cutMs = -Infinity
   #heardMs = -Infinity
+  #resumedMs = -Infinity // earlier losses may be those of an outage
   /** @type {DelaySample | undefined} the sample that has ended the last round */
   #last
   #round = beginRound()
@@ -91,7 +92,8 @@ export class LineRate {
   /** @type {(flow: Flow, departure: Departure, bytes: number) => void} */
   noteLoss(flow, { sentMs }, bytes) {
     const isItsOwn = flow.isLossy && [...this.#round.samples.keys()].some(each => !each.isLossy)
-    if (sentMs >= this.#cutMs && !isItsOwn) this.#round.lostBytes += bytes
+    const isNews = sentMs >= Math.max(this.#cutMs, this.#resumedMs)
+    if (isNews && !isItsOwn) this.#round.lostBytes += bytes
   }
 
   /** @type {(flow: Flow, sample: DelaySample, isGuess: boolean) => void} */
@@ -100,6 +102,7 @@ export class LineRate {
     const wasIdle = sample.sentMs - this.#heardMs > IDLE_MS
     this.#heardMs = steadyMs()
     if (wasIdle) {
+      this.#resumedMs = sample.sentMs
       this.#last = sample
       this.#round = beginRound(sample.sentMs)
     } else if (!isGuess) {
