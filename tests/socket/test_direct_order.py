@@ -1,5 +1,6 @@
 """Direct messages around a reload, a dead path and the sender's events, in virtual time."""
 
+import itertools
 from dataclasses import replace
 
 import pytest
@@ -19,7 +20,8 @@ RELOAD = """at(15, async () => {
 })"""
 POSITIONS = """
 const isMoving = isSender || %d
-setTimeout(() => isMoving && setInterval(() => partner.emit('told', 'here', { ttl: 100 }), 100), 8000)
+const move = () => partner.emit('told', 'here', { ttl: 100 })
+setTimeout(() => isMoving && setInterval(move, 100), 8000)
 """
 
 
@@ -65,7 +67,7 @@ def test_positions_freeze_for_under_three_seconds_when_a_path_dies(model, is_mut
 
     for journal in run.journals[1 - is_mutual :]:
         times_ms = [at_ms for *_, at_ms in list_noted(journal, "heard")] + [run.end_ms]
-        assert max(b - a for a, b in zip(times_ms, times_ms[1:], strict=False)) < 3000
+        assert max(b - a for a, b in itertools.pairwise(times_ms)) < 3000
 
 
 def test_positions_in_both_directions_need_no_probes(model):
