@@ -616,6 +616,7 @@ class Budget {
   #giveTurn(producer) {
     this.#waiting.delete(producer)
     this.#waiting.add(producer)
+    this.rate.noteTurn()
     const bytes = producer.sendNext()
     this.#debtBytes += bytes
     this.#prepaidBytes = Math.min(this.#prepaidBytes + bytes, OVERDRAFT_BYTES)
@@ -812,7 +813,7 @@ class Flow {
 // * A delay that outlasts several pauses is no queue of ours, and becomes part of the round trip.
 
 const FIRST_BYTES_PER_MS = 100
-const LEAST_BYTES_PER_MS = 2
+const LEAST_BYTES_PER_MS = 4
 const TARGET_QUEUE_MS = 80
 const JITTER_MS = 25 // a receipt may wait for 20 ms
 const OVERFLOW_SHARE = 0.6 // of a queue that has overflowed; it becomes the target
@@ -825,6 +826,7 @@ const LEAST_STEP = 0.03
 const STEP_GROWTH = 1.5
 const RATE_MARGIN = 0.97
 const DEEPEST_CUT = 0.25
+const LEAST_FIRST_CUT_BYTES_PER_MS = 12 // the first round may be too short to tell
 const LONGEST_PAUSE_MS = 2000
 const STUBBORN_ROUNDS = 3
 const DRAINED_SHARE = 0.75 // a queue that has fallen to this share is draining
@@ -839,6 +841,8 @@ class LineRate {
   #safeQueueMs = Infinity
   #cutMs = -Infinity
   #heardMs = -Infinity
+  #turnMs = -Infinity
+  #busySinceMs = Infinity
   #resumedMs = -Infinity // earlier losses may be those of an outage
   /** @type {DelaySample | undefined} the sample that has ended the last round */
   #last
@@ -879,6 +883,16 @@ class LineRate {
     return steadyMs() - this.#heardMs > FORGOTTEN_MS
   }
 
+  get #isIdle() {
+    return steadyMs() - Math.max(this.#turnMs, this.drainedMs) > IDLE_MS
+  }
+
+  /** A flow sends a packet. */
+  noteTurn() {
+    if (this.#isIdle) this.#busySinceMs = steadyMs()
+    this.#turnMs = steadyMs()
+  }
+
   /** A flow has had to wait. */
   noteDemand() {
     this.#round.hasDemand = true
@@ -894,7 +908,8 @@ class LineRate {
   /** @type {(flow: Flow, sample: DelaySample, isGuess: boolean) => void} */
   noteSample(flow, sample, isGuess) {
     if (this.#isForgotten) this.#forget()
-    const wasIdle = sample.sentMs - this.#heardMs > IDLE_MS
+    const isAfterGap = !this.#last || this.#last.sentMs < this.#busySinceMs
+    const wasIdle = isAfterGap || (this.#isIdle && sample.sentMs > this.#turnMs + IDLE_MS)
     this.#heardMs = steadyMs()
     if (wasIdle) {
       this.#resumedMs = sample.sentMs
@@ -957,7 +972,7 @@ class LineRate {
   /** @type {(passedBytesPerMs: number, queueMs: number) => void} */
   #cut(passedBytesPerMs, queueMs) {
     const keptMs = Math.min(queueMs, this.#targetMs) / 2 // so that the line does not run dry
-    const least = this.isKnown ? DEEPEST_CUT * this.#bytesPerMs : 0
+    const least = this.isKnown ? DEEPEST_CUT * this.#bytesPerMs : LEAST_FIRST_CUT_BYTES_PER_MS
     const fitting = RATE_MARGIN * Math.min(passedBytesPerMs, this.#bytesPerMs)
     this.#bytesPerMs = Math.max(fitting, least, LEAST_BYTES_PER_MS)
     this.#step = LEAST_STEP
@@ -8312,6 +8327,7 @@ class Uploads {
 
   /** Runs once a tick. The heartbeats find a server that has been silent. */
   check() {
+    this.#endIfDone() // a response to another question may have ended the rest
     if (!isOnline() || !this.#hasOwed) return
     const hasAskedMembers = this.#server ? false : this.#sharing.wake()
     if (hasAskedMembers || !this.isCutOff) this.#resume()
@@ -8377,6 +8393,10 @@ class Uploads {
   #sendOwed() {
     this.#events = this.#outbox.list().filter(each => each.owed.size > 0)
     this.#flow.wake()
+    this.#endIfDone()
+  }
+
+  #endIfDone() {
     if (this.#listFlying().length === 0 && !this.#findOwed()) this.#server = undefined
   }
 
@@ -8422,7 +8442,7 @@ class Uploads {
   #isListDue() {
     if (!this.#open) return false
     const { packets, first } = this.#open
-    const isOld = packets.length >= BATCH_PACKETS_MIN && steadyMs() - first.sentMs >= BATCH_MS
+    const isOld = steadyMs() - first.sentMs >= BATCH_MS
     return isOld || packets.length >= this.#batchPackets || !this.#findOwed()
   }
 

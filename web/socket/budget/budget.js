@@ -98,6 +98,7 @@ export class Budget {
   #giveTurn(producer) {
     this.#waiting.delete(producer)
     this.#waiting.add(producer)
+    this.rate.noteTurn()
     const bytes = producer.sendNext()
     this.#debtBytes += bytes
     this.#prepaidBytes = Math.min(this.#prepaidBytes + bytes, OVERDRAFT_BYTES)

@@ -17,7 +17,7 @@
 import { FULL_PACKET_BYTES, steadyMs } from '../base/base.js'
 
 const FIRST_BYTES_PER_MS = 100
-const LEAST_BYTES_PER_MS = 2
+const LEAST_BYTES_PER_MS = 4
 const TARGET_QUEUE_MS = 80
 const JITTER_MS = 25 // a receipt may wait for 20 ms
 const OVERFLOW_SHARE = 0.6 // of a queue that has overflowed; it becomes the target
@@ -30,6 +30,7 @@ const LEAST_STEP = 0.03
 const STEP_GROWTH = 1.5
 const RATE_MARGIN = 0.97
 const DEEPEST_CUT = 0.25
+const LEAST_FIRST_CUT_BYTES_PER_MS = 12 // the first round may be too short to tell
 const LONGEST_PAUSE_MS = 2000
 const STUBBORN_ROUNDS = 3
 const DRAINED_SHARE = 0.75 // a queue that has fallen to this share is draining
@@ -44,6 +45,8 @@ export class LineRate {
   #safeQueueMs = Infinity
   #cutMs = -Infinity
   #heardMs = -Infinity
+  #turnMs = -Infinity
+  #busySinceMs = Infinity
   #resumedMs = -Infinity // earlier losses may be those of an outage
   /** @type {DelaySample | undefined} the sample that has ended the last round */
   #last
@@ -84,6 +87,16 @@ export class LineRate {
     return steadyMs() - this.#heardMs > FORGOTTEN_MS
   }
 
+  get #isIdle() {
+    return steadyMs() - Math.max(this.#turnMs, this.drainedMs) > IDLE_MS
+  }
+
+  /** A flow sends a packet. */
+  noteTurn() {
+    if (this.#isIdle) this.#busySinceMs = steadyMs()
+    this.#turnMs = steadyMs()
+  }
+
   /** A flow has had to wait. */
   noteDemand() {
     this.#round.hasDemand = true
@@ -99,7 +112,8 @@ export class LineRate {
   /** @type {(flow: Flow, sample: DelaySample, isGuess: boolean) => void} */
   noteSample(flow, sample, isGuess) {
     if (this.#isForgotten) this.#forget()
-    const wasIdle = sample.sentMs - this.#heardMs > IDLE_MS
+    const isAfterGap = !this.#last || this.#last.sentMs < this.#busySinceMs
+    const wasIdle = isAfterGap || (this.#isIdle && sample.sentMs > this.#turnMs + IDLE_MS)
     this.#heardMs = steadyMs()
     if (wasIdle) {
       this.#resumedMs = sample.sentMs
@@ -162,7 +176,7 @@ export class LineRate {
   /** @type {(passedBytesPerMs: number, queueMs: number) => void} */
   #cut(passedBytesPerMs, queueMs) {
     const keptMs = Math.min(queueMs, this.#targetMs) / 2 // so that the line does not run dry
-    const least = this.isKnown ? DEEPEST_CUT * this.#bytesPerMs : 0
+    const least = this.isKnown ? DEEPEST_CUT * this.#bytesPerMs : LEAST_FIRST_CUT_BYTES_PER_MS
     const fitting = RATE_MARGIN * Math.min(passedBytesPerMs, this.#bytesPerMs)
     this.#bytesPerMs = Math.max(fitting, least, LEAST_BYTES_PER_MS)
     this.#step = LEAST_STEP

@@ -69,6 +69,7 @@ export class Uploads {
 
   /** Runs once a tick. The heartbeats find a server that has been silent. */
   check() {
+    this.#endIfDone() // a response to another question may have ended the rest
     if (!isOnline() || !this.#hasOwed) return
     const hasAskedMembers = this.#server ? false : this.#sharing.wake()
     if (hasAskedMembers || !this.isCutOff) this.#resume()
@@ -134,6 +135,10 @@ export class Uploads {
   #sendOwed() {
     this.#events = this.#outbox.list().filter(each => each.owed.size > 0)
     this.#flow.wake()
+    this.#endIfDone()
+  }
+
+  #endIfDone() {
     if (this.#listFlying().length === 0 && !this.#findOwed()) this.#server = undefined
   }
 
@@ -179,7 +184,7 @@ export class Uploads {
   #isListDue() {
     if (!this.#open) return false
     const { packets, first } = this.#open
-    const isOld = packets.length >= BATCH_PACKETS_MIN && steadyMs() - first.sentMs >= BATCH_MS
+    const isOld = steadyMs() - first.sentMs >= BATCH_MS
     return isOld || packets.length >= this.#batchPackets || !this.#findOwed()
   }
 
