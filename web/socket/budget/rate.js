@@ -23,6 +23,7 @@ const JITTER_MS = 25 // a receipt may wait for 20 ms
 const OVERFLOW_SHARE = 0.6 // of a queue that has overflowed; it becomes the target
 const TARGET_RECOVERY = 1.01 // each round
 const SHORTEST_ROUND_MS = 30
+const ROUND_BYTES = 2 * FULL_PACKET_BYTES // fewer do not measure a rate
 const HEAVY_LOSS_SHARE = 0.2
 const HEAVY_LOSS_BYTES = 4 * FULL_PACKET_BYTES
 const FIRST_STEP = 1
@@ -133,8 +134,9 @@ export class LineRate {
   }
 
   /** @param {DelaySample} sample a new queue needs no proof that the last growth has taken effect */
-  #endsRound({ sentMs, queueMs }) {
+  #endsRound({ sentMs, sentBytes, queueMs }) {
     const { fromMs } = this.#round
+    if (sentBytes - this.#last.sentBytes < ROUND_BYTES) return false
     if (sentMs >= fromMs + (this.isKnown ? SHORTEST_ROUND_MS : 0)) return true
     const hasOthersHadTime = steadyMs() >= fromMs + TARGET_QUEUE_MS
     return queueMs > this.#targetMs && sentMs > this.#cutMs && hasOthersHadTime
@@ -160,7 +162,7 @@ export class LineRate {
       this.#last = { ...shortest, queueMs: 0 }
       this.#longQueuesMs = []
       this.#step = FIRST_STEP // the cuts were needless
-    } else if (hasDemand && sentBytes > 0 && passedMs > 0) {
+    } else if (hasDemand && sentBytes >= ROUND_BYTES && passedMs > 0) {
       const arrivedBytes = Math.max(sentBytes - lostBytes, sentBytes / 2)
       if (isLong || hasOverflowed) this.#cut(arrivedBytes / passedMs, queueMs)
       else this.#grow(sentBytes / passedMs, queueMs)
