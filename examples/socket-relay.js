@@ -3902,6 +3902,7 @@ const ORDERED_BYTES = 4096 // of a small event
 const ORDERED_PACKETS = 64 // of all events on their way
 const EARLIER_EMIT_MS = 100 // a direct message waits no longer for an earlier emit
 const COPY_HOPS = 2 // the member need not carry it to a server
+const NOTE_PACKETS = Symbol('note') // in the fields of an event
 
 class EventsAhead {
   #core
@@ -3919,10 +3920,14 @@ class EventsAhead {
 
   /** @type {Wrapper} for `publish` */
   noteEvents = (publish, sharedKey, fields) => {
-    const emit = publish(sharedKey, fields)
-    if (!(fields.message?.length <= ORDERED_BYTES)) return emit
+    if (!(fields.message?.length <= ORDERED_BYTES)) return publish(sharedKey, fields)
+    let packets = []
+    const emit = publish(sharedKey, {
+      ...fields,
+      [NOTE_PACKETS]: made => (packets = made.map(copyPacket))
+    })
     const noted = emit.then(
-      packets => packets.forEach(each => this.#add(each)),
+      () => packets.forEach(each => this.#add(each)),
       () => {} // the program gets the error
     )
     this.#emits.add(noted)
@@ -3958,6 +3963,19 @@ class EventsAhead {
     this.#onTheirWay.set(id, { packet, copies: new Map() })
     this.#core._setTimeout(() => this.#onTheirWay.delete(id), TICK_MS)
   }
+}
+
+/** @type {(packet: Decoded) => Decoded} the peer changes a head's `meta` when it composes an event */
+function copyPacket(packet) {
+  const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+  return { ...packet, message }
+}
+
+/** @type {Wrapper} for `_message2packets`; publish() of rc.8 returns no fragments */
+async function noteEventsPackets(split, type, message, fields) {
+  const packets = await split(type, message, fields)
+  fields[NOTE_PACKETS]?.(packets)
+  return packets
 }
 
 // --- direct/queues.js ---
@@ -12116,7 +12134,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
+  const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)

@@ -9,7 +9,7 @@ from tests.socket.conversations import HOME, SCRIPT, cut_direct_paths, list_hear
 from tests.socket.scenes import PHONE, SETTLED_S, list_codes, play
 from tests.support.lab.model.runner import RELEASE
 
-pytestmark = [pytest.mark.full, pytest.mark.one_version]
+pytestmark = pytest.mark.full
 
 PAIRS = pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
 RELOAD = """at(15, async () => {
@@ -81,14 +81,20 @@ def test_positions_in_both_directions_need_no_probes(model):
 
 
 @pytest.mark.parametrize(
-    ("members", "awaits"),
-    [([HOME] * 2, "await"), ([HOME] * 2, ""), ([PHONE] * 2, ""), ([HOME] * 7, "await")],
-    ids=["awaited", "not awaited", "relayed", "larger room"],
+    ("members", "awaits", "size"),
+    [
+        ([HOME] * 2, "await", 2000),
+        ([HOME] * 2, "await", 0),
+        ([HOME] * 2, "", 0),
+        ([PHONE] * 2, "", 0),
+        ([HOME] * 7, "await", 0),
+    ],
+    ids=["fragments", "awaited", "not awaited", "relayed", "larger room"],
 )
-def test_a_direct_message_does_not_overtake_an_earlier_event(model, members, awaits):
+def test_a_direct_message_does_not_overtake_an_earlier_event(model, members, awaits, size):
     script = f"""at({SETTLED_S}, async () => {{
       for (let round = 0; round < 20; round++) {{
-        {awaits} room.emit('told', `move ${{round}}`)
+        {awaits} room.emit('told', `move ${{round}}`.padEnd({size}))
         for (const member of room.peers.values()) member.emit('told', `turn ${{round}}`)
         await sleep(0.5)
       }}
@@ -97,7 +103,8 @@ def test_a_direct_message_does_not_overtake_an_earlier_event(model, members, awa
     run = act(model, script, members=members, length_s=SETTLED_S + 12)
 
     rounds = [f"{kind} {number}" for number in range(20) for kind in ("move", "turn")]
-    assert [list_heard(each) for each in run.journals[1:]] == [rounds] * (len(members) - 1)
+    heard = [[text.strip() for text in list_heard(each)] for each in run.journals[1:]]
+    assert heard == [rounds] * (len(members) - 1)
 
 
 @PAIRS

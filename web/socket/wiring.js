@@ -134,7 +134,7 @@ import { Copies } from './members/copies.js'
 import { Rosters } from './servers/rosters.js'
 import { Routine } from './members/routine.js'
 import { DirectMessages } from './direct/direct.js'
-import { EventsAhead } from './direct/order.js'
+import { EventsAhead, noteEventsPackets } from './direct/order.js'
 import {
   acceptReflection,
   correctDiscovery,
@@ -345,7 +345,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
+  const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)

@@ -12,6 +12,7 @@ const ORDERED_BYTES = 4096 // of a small event
 const ORDERED_PACKETS = 64 // of all events on their way
 const EARLIER_EMIT_MS = 100 // a direct message waits no longer for an earlier emit
 const COPY_HOPS = 2 // the member need not carry it to a server
+const NOTE_PACKETS = Symbol('note') // in the fields of an event
 
 export class EventsAhead {
   #core
@@ -29,10 +30,14 @@ export class EventsAhead {
 
   /** @type {Wrapper} for `publish` */
   noteEvents = (publish, sharedKey, fields) => {
-    const emit = publish(sharedKey, fields)
-    if (!(fields.message?.length <= ORDERED_BYTES)) return emit
+    if (!(fields.message?.length <= ORDERED_BYTES)) return publish(sharedKey, fields)
+    let packets = []
+    const emit = publish(sharedKey, {
+      ...fields,
+      [NOTE_PACKETS]: made => (packets = made.map(copyPacket))
+    })
     const noted = emit.then(
-      packets => packets.forEach(each => this.#add(each)),
+      () => packets.forEach(each => this.#add(each)),
       () => {} // the program gets the error
     )
     this.#emits.add(noted)
@@ -68,4 +73,17 @@ export class EventsAhead {
     this.#onTheirWay.set(id, { packet, copies: new Map() })
     this.#core._setTimeout(() => this.#onTheirWay.delete(id), TICK_MS)
   }
+}
+
+/** @type {(packet: Decoded) => Decoded} the peer changes a head's `meta` when it composes an event */
+function copyPacket(packet) {
+  const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+  return { ...packet, message }
+}
+
+/** @type {Wrapper} for `_message2packets`; publish() of rc.8 returns no fragments */
+export async function noteEventsPackets(split, type, message, fields) {
+  const packets = await split(type, message, fields)
+  fields[NOTE_PACKETS]?.(packets)
+  return packets
 }
