@@ -188,7 +188,6 @@ function measureAgeMs(held, sinceMs) {
 
 const TICK_MS = 1000
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
-const FULL_PACKET_BYTES = 1400 // on the wire
 const TYPE_AT = 4 // in a datagram
 const PING = 1
 const PONG = 2
@@ -274,14 +273,6 @@ function wrapCallback(owner, name, wrapper) {
   const set = callback => (wrapped = callback && wrapper.bind(null, callback.bind(owner)))
   set(owner[name])
   Object.defineProperty(owner, name, { get: () => wrapped, set, configurable: true })
-}
-
-/** @type {(core: Core) => Timers} for the parts that do not know the peer */
-function bindTimers(core) {
-  return {
-    set: (action, ms) => core._setTimeout(action, ms),
-    clear: timer => core._clearTimeout(timer)
-  }
 }
 
 /** @type {(core: Core) => Promise<void>} */
@@ -517,487 +508,6 @@ function shortenRoom({ subclusterId }) {
  */
 function addToSavedState(core, key, read) {
   Object.defineProperty(core.config, key, { enumerable: true, configurable: true, get: read })
-}
-
-// --- budget/budget.js ---
-// Shares the device's line among all that it sends.
-//
-// Files and photos fill the line, but keep its queue short, so a line of chat never waits long.
-// Each datagram is charged to one token bucket, whose rate rate.js finds. There are three classes:
-//
-// at once  What belongs to no flow, such as a small event, a position or a receipt, and the only
-//          packet of a flow.
-// small    A flow whose whole backlog fits into the overdraft may use that overdraft.
-// bulk     The other flows wait until the debt is paid, and then take turns, a packet each.
-//
-// Invariants:
-// * No flow waits for another one's response. A slow or silent receiver fills only the window of
-//   its own flow (flow.js), which then leaves its turns to the others.
-// * The timer runs while a flow waits, and each time lets at least one packet go. So no class
-//   starves, and the rate always gets new samples.
-
-const OVERDRAFT_MS = 250
-const OVERDRAFT_BYTES = 64 * FULL_PACKET_BYTES // also while no queue has shown the line's rate
-const SAVINGS_MS = 15 // a timer may be late
-const SHORTEST_WAIT_MS = 8 // each send postpones the timer of the peer's own queue
-const UDP_HEADER_BYTES = 28
-
-class Budget {
-  rate = new LineRate()
-  sentBytes = 0
-  #timers
-  /** @type {Set<Producer>} in the order of their turns */
-  #waiting = new Set()
-  #debtBytes = 0 // negative for savings
-  #paidMs = steadyMs()
-  #prepaidBytes = 0 // of the flows' packets that are still being encoded
-  #timer
-
-  /** @param {Timers} timers */
-  constructor(timers) {
-    this.#timers = timers
-  }
-
-  get overdraftBytes() {
-    const { isKnown, bytesPerMs } = this.rate
-    return Math.min(isKnown ? OVERDRAFT_MS * bytesPerMs : Infinity, OVERDRAFT_BYTES)
-  }
-
-  /** @type {(producer: Producer) => Flow} */
-  openFlow(producer) {
-    return new Flow(this, producer)
-  }
-
-  /** @type {Wrapper} for `send` */
-  chargeDatagrams = (send, data, ...to) => {
-    const bytes = data.length + UDP_HEADER_BYTES
-    const unpaidBytes = Math.max(bytes - this.#prepaidBytes, 0)
-    this.#prepaidBytes -= bytes - unpaidBytes
-    this.#payDebt()
-    const limitBytes = Math.max(this.#debtBytes, OVERDRAFT_MS * this.rate.bytesPerMs)
-    this.#debtBytes = Math.min(this.#debtBytes + unpaidBytes, limitBytes)
-    this.sentBytes += unpaidBytes
-    return send(data, ...to)
-  }
-
-  /** @param {Producer} producer it may have become ready */
-  wake(producer) {
-    this.#waiting.add(producer)
-    this.#serve(false)
-  }
-
-  /** @param {Departure} departure of a packet that has arrived, so earlier ones have left the line */
-  noteArrival({ sentBytes }) {
-    this.#payDebt()
-    this.#debtBytes = Math.min(this.#debtBytes, this.sentBytes - sentBytes + FULL_PACKET_BYTES)
-    this.#stopTimer() // the rate may have changed
-    this.#startTimer()
-  }
-
-  /** @param {boolean} isDue whether the next packet goes whatever the debt */
-  #serve(isDue) {
-    this.#payDebt()
-    // The loop also visits the producers that it moves to the end.
-    for (const producer of this.#waiting) {
-      if (!producer.isReady()) {
-        this.#waiting.delete(producer)
-      } else if (isDue || this.#computeWaitMs(producer) <= 0) {
-        isDue = false
-        this.#giveTurn(producer)
-      } else {
-        this.rate.noteDemand()
-      }
-    }
-    if (this.#waiting.size === 0) this.#stopTimer()
-    else this.#startTimer()
-  }
-
-  /** @param {Producer} producer */
-  #giveTurn(producer) {
-    this.#waiting.delete(producer)
-    this.#waiting.add(producer)
-    this.rate.noteTurn()
-    const bytes = producer.sendNext()
-    this.#debtBytes += bytes
-    this.#prepaidBytes = Math.min(this.#prepaidBytes + bytes, OVERDRAFT_BYTES)
-    this.sentBytes += bytes
-  }
-
-  /** @type {(producer: Producer) => number} */
-  #computeWaitMs(producer) {
-    const backlogBytes = producer.countBacklog()
-    if (backlogBytes <= FULL_PACKET_BYTES) return 0
-    const { bytesPerMs, drainedMs } = this.rate
-    const isSmall = backlogBytes <= this.overdraftBytes
-    if (isSmall) return (this.#debtBytes - this.overdraftBytes) / bytesPerMs
-    return Math.max(this.#debtBytes / bytesPerMs, drainedMs - steadyMs())
-  }
-
-  #payDebt() {
-    const { bytesPerMs } = this.rate
-    const nowMs = steadyMs()
-    const paidBytes = (nowMs - this.#paidMs) * bytesPerMs
-    this.#debtBytes = Math.max(this.#debtBytes - paidBytes, -SAVINGS_MS * bytesPerMs)
-    this.#paidMs = nowMs
-  }
-
-  #startTimer() {
-    if (this.#timer !== undefined || this.#waiting.size === 0) return
-    const waitMs = Math.min(...[...this.#waiting].map(each => this.#computeWaitMs(each)))
-    const serve = () => {
-      this.#timer = undefined
-      this.#serve(true)
-    }
-    this.#timer = this.#timers.set(serve, Math.max(waitMs, SHORTEST_WAIT_MS))
-  }
-
-  #stopTimer() {
-    if (this.#timer !== undefined) this.#timers.clear(this.#timer)
-    this.#timer = undefined
-  }
-}
-
-// --- budget/flow.js ---
-// What we send to one receiver: its round trip, and how much may be in flight.
-//
-// The budget sets the pace. The window only keeps a flow from flooding a receiver that is slower
-// than our line. It follows NewReno (RFC 9002) with the decrease of CUBIC, and a long queue at the
-// receiver counts as a loss. Until the first such sign, a small backlog need not wait for it.
-
-const LEAST_WINDOW_BYTES = 4 * FULL_PACKET_BYTES
-const LOSSY_WINDOW_BYTES = FULL_PACKET_BYTES // the least, if the receiver's queue cannot hold four
-const LOSSY_SHARE = 0.25
-const LOSS_MEMORY_BYTES = 24 * FULL_PACKET_BYTES
-const LARGEST_WINDOW_BYTES = 128 * FULL_PACKET_BYTES
-const WINDOW_DECREASE = 0.7
-const RECEIVERS_QUEUE_MS = 300 // beyond the queue of our own line
-const LONGEST_SAMPLE_MS = 4000 // a sleep is no round trip
-const RESTED_MS = 10_000 // after so long without a response, the path may be another one
-
-class Flow {
-  windowBytes = LEAST_WINDOW_BYTES
-  /** @type {number | undefined} */
-  smoothedMs
-  #deviationMs = 0
-  /** @type {number | undefined} the round trip without queues */
-  #baseMs
-  #lostShare = 0 // a moving average
-  #heardMs = -Infinity
-  #slowStartUntilBytes = LARGEST_WINDOW_BYTES
-  #shrunkMs = -Infinity
-  #budget
-  #producer
-
-  /**
-   * @param {Budget} budget
-   * @param {Producer} producer
-   */
-  constructor(budget, producer) {
-    this.#budget = budget
-    this.#producer = producer
-  }
-
-  /** @returns {number | undefined} within which a response normally comes, as in RFC 6298 */
-  get expectedMs() {
-    return this.smoothedMs === undefined ? undefined : this.smoothedMs + 4 * this.#deviationMs
-  }
-
-  get isLossy() {
-    return this.#lostShare > LOSSY_SHARE
-  }
-
-  /** The producer may have become ready. */
-  wake() {
-    this.#budget.wake(this.#producer)
-  }
-
-  /** @returns {Departure} for a packet that leaves now */
-  depart() {
-    return { sentMs: steadyMs(), sentBytes: this.#budget.sentBytes }
-  }
-
-  /** @type {(flyingBytes: number, backlogBytes?: number) => boolean} for one more packet */
-  admit(flyingBytes, backlogBytes = Infinity) {
-    const isUntroubled = steadyMs() - this.#shrunkMs > RESTED_MS
-    const isSmall = isUntroubled && backlogBytes <= this.#budget.overdraftBytes
-    if (flyingBytes >= this.windowBytes) this.#budget.rate.noteDemand()
-    return flyingBytes < this.windowBytes || isSmall
-  }
-
-  /** @param {Departure} departure of the packet that has caused a response */
-  noteResponse(departure) {
-    const { rate } = this.#budget
-    const roundTripMs = steadyMs() - departure.sentMs
-    const isFirst = this.#baseMs === undefined || departure.sentMs - this.#heardMs > RESTED_MS
-    if (isFirst) this.#baseMs = roundTripMs - Math.min(rate.queueMs, roundTripMs / 2)
-    this.#baseMs = Math.min(this.#baseMs, roundTripMs)
-    const queueMs = roundTripMs - this.#baseMs
-    this.#heardMs = steadyMs()
-    this.#smooth(Math.min(roundTripMs, LONGEST_SAMPLE_MS))
-    if (queueMs > rate.queueMs + RECEIVERS_QUEUE_MS) this.#shrink(departure)
-    rate.noteSample(this, { ...departure, queueMs }, isFirst)
-    this.#budget.noteArrival(departure)
-  }
-
-  /** @type {(departure: Departure, bytes: number, flyingBytes: number) => void} */
-  noteArrival({ sentMs }, bytes, flyingBytes) {
-    this.#noteFate(bytes, false)
-    const isUsed = 2 * flyingBytes >= this.windowBytes // a sparse chat proves nothing
-    if (!isUsed || sentMs <= this.#shrunkMs) return
-    const isSlowStart = this.windowBytes < this.#slowStartUntilBytes
-    const growthBytes = isSlowStart ? bytes : (FULL_PACKET_BYTES * bytes) / this.windowBytes
-    this.windowBytes = Math.min(this.windowBytes + growthBytes, LARGEST_WINDOW_BYTES)
-  }
-
-  /** @type {(departure: Departure, bytes: number) => void} */
-  noteLoss(departure, bytes) {
-    this.#noteFate(bytes, true)
-    this.#budget.rate.noteLoss(this, departure, bytes)
-    this.#shrink(departure)
-  }
-
-  /** @param {number} delayMs that has turned out to be no queue of ours */
-  addToBase(delayMs) {
-    this.#baseMs += delayMs
-    this.#slowStartUntilBytes = LARGEST_WINDOW_BYTES
-  }
-
-  /** The receiver has fallen silent, or the path is another one. */
-  restart() {
-    this.windowBytes = LEAST_WINDOW_BYTES
-    this.#baseMs = undefined
-    this.#shrunkMs = steadyMs()
-  }
-
-  /** @param {Departure} departure all signs of one round trip count once */
-  #shrink({ sentMs }) {
-    if (sentMs <= this.#shrunkMs) return
-    this.#shrunkMs = steadyMs()
-    const leastBytes = this.isLossy ? LOSSY_WINDOW_BYTES : LEAST_WINDOW_BYTES
-    this.windowBytes = Math.max(WINDOW_DECREASE * this.windowBytes, leastBytes)
-    this.#slowStartUntilBytes = this.windowBytes
-  }
-
-  /** @type {(bytes: number, isLost: boolean) => void} */
-  #noteFate(bytes, isLost) {
-    this.#lostShare += (Number(isLost) - this.#lostShare) * Math.min(bytes / LOSS_MEMORY_BYTES, 1)
-  }
-
-  /** @param {number} sampleMs */
-  #smooth(sampleMs) {
-    if (this.smoothedMs === undefined) {
-      this.smoothedMs = sampleMs
-      this.#deviationMs = sampleMs / 2
-      return
-    }
-    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
-    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
-  }
-}
-
-// --- budget/rate.js ---
-// Finds the rate of the device's line, from the delay and the loss that all flows report.
-//
-// A queue on our own line delays every flow, and one at a slow receiver only the flow to it. So the
-// line's queue is the shortest that any flow has seen. The rate changes once a round, which lasts
-// until a packet that has left at the new rate has its response:
-//
-// congested  The queue is longer than the target, or has overflowed. The rate falls to what has
-//            got through, and bulk pauses until most of the queue has drained.
-// clear      The rate grows, by a step that widens with each such round.
-//
-// Invariants:
-// * A round in which no flow had to wait proves nothing about the line, and changes nothing.
-// * A light loss counts only with a queue, because a radio also loses packets on an empty line.
-// * The losses of a lossy flow do not count while another flow fares well.
-// * A delay that outlasts several pauses is no queue of ours, and becomes part of the round trip.
-
-const FIRST_BYTES_PER_MS = 100
-const LEAST_BYTES_PER_MS = 4
-const TARGET_QUEUE_MS = 80
-const JITTER_MS = 25 // a receipt may wait for 20 ms
-const OVERFLOW_SHARE = 0.6 // of a queue that has overflowed; it becomes the target
-const TARGET_RECOVERY = 1.01 // each round
-const SHORTEST_ROUND_MS = 30
-const ROUND_BYTES = 2 * FULL_PACKET_BYTES // fewer do not measure a rate
-const HEAVY_LOSS_SHARE = 0.2
-const HEAVY_LOSS_BYTES = 4 * FULL_PACKET_BYTES
-const FIRST_STEP = 1
-const LEAST_STEP = 0.03
-const STEP_GROWTH = 1.5
-const RATE_MARGIN = 0.97
-const DEEPEST_CUT = 0.25
-const LEAST_FIRST_CUT_BYTES_PER_MS = 12 // the first round may be too short to tell
-const LONGEST_PAUSE_MS = 2000
-const STUBBORN_ROUNDS = 3
-const DRAINED_SHARE = 0.75 // a queue that has fallen to this share is draining
-const IDLE_MS = 1000
-const FORGOTTEN_MS = 60_000 // the device may be on another line by then
-
-class LineRate {
-  /** Until then, bulk waits for the queue to drain. */
-  drainedMs = -Infinity
-  #bytesPerMs = FIRST_BYTES_PER_MS
-  #step = FIRST_STEP
-  #safeQueueMs = Infinity
-  #cutMs = -Infinity
-  #heardMs = -Infinity
-  #turnMs = -Infinity
-  #busySinceMs = Infinity
-  #resumedMs = -Infinity // earlier losses may be those of an outage
-  /** @type {DelaySample | undefined} the sample that has ended the last round */
-  #last
-  #round = beginRound()
-  /** @type {number[]} the queue in the latest rounds, as long as it stays above the target */
-  #longQueuesMs = []
-
-  get bytesPerMs() {
-    return this.#isForgotten ? FIRST_BYTES_PER_MS : this.#bytesPerMs
-  }
-
-  /** Whether a queue has shown how much the line takes. */
-  get isKnown() {
-    return !this.#isForgotten && this.#cutMs > -Infinity
-  }
-
-  /** As of the last round. */
-  get queueMs() {
-    return steadyMs() - this.#heardMs < IDLE_MS ? this.#last.queueMs : 0
-  }
-
-  /** On a slow line, a few packets already take long. */
-  get #targetMs() {
-    const targetMs = Math.min(TARGET_QUEUE_MS + this.#packetMs, this.#safeQueueMs)
-    return Math.max(targetMs, this.#noiseMs)
-  }
-
-  /** A delay that needs no queue. */
-  get #noiseMs() {
-    return JITTER_MS + this.#packetMs
-  }
-
-  get #packetMs() {
-    return FULL_PACKET_BYTES / this.bytesPerMs
-  }
-
-  get #isForgotten() {
-    return steadyMs() - this.#heardMs > FORGOTTEN_MS
-  }
-
-  get #isIdle() {
-    return steadyMs() - Math.max(this.#turnMs, this.drainedMs) > IDLE_MS
-  }
-
-  /** A flow sends a packet. */
-  noteTurn() {
-    if (this.#isIdle) this.#busySinceMs = steadyMs()
-    this.#turnMs = steadyMs()
-  }
-
-  /** A flow has had to wait. */
-  noteDemand() {
-    this.#round.hasDemand = true
-  }
-
-  /** @type {(flow: Flow, departure: Departure, bytes: number) => void} */
-  noteLoss(flow, { sentMs }, bytes) {
-    const isItsOwn = flow.isLossy && [...this.#round.samples.keys()].some(each => !each.isLossy)
-    const isNews = sentMs >= Math.max(this.#cutMs, this.#resumedMs)
-    if (isNews && !isItsOwn) this.#round.lostBytes += bytes
-  }
-
-  /** @type {(flow: Flow, sample: DelaySample, isGuess: boolean) => void} */
-  noteSample(flow, sample, isGuess) {
-    if (this.#isForgotten) this.#forget()
-    const isAfterGap = !this.#last || this.#last.sentMs < this.#busySinceMs
-    const wasIdle = isAfterGap || (this.#isIdle && sample.sentMs > this.#turnMs + IDLE_MS)
-    this.#heardMs = steadyMs()
-    if (wasIdle) {
-      this.#resumedMs = sample.sentMs
-      this.#last = sample
-      this.#round = beginRound(sample.sentMs)
-    } else if (!isGuess) {
-      this.#round.samples.set(flow, sample)
-      if (this.#endsRound(sample)) this.#endRound()
-    }
-  }
-
-  #forget() {
-    this.#bytesPerMs = FIRST_BYTES_PER_MS
-    this.#step = FIRST_STEP
-    this.#safeQueueMs = Infinity
-    this.#cutMs = -Infinity
-  }
-
-  /** @param {DelaySample} sample a new queue needs no proof that the last growth has taken effect */
-  #endsRound({ sentMs, sentBytes, queueMs }) {
-    const { fromMs } = this.#round
-    if (sentBytes - this.#last.sentBytes < ROUND_BYTES) return false
-    if (sentMs >= fromMs + (this.isKnown ? SHORTEST_ROUND_MS : 0)) return true
-    const hasOthersHadTime = steadyMs() >= fromMs + TARGET_QUEUE_MS
-    return queueMs > this.#targetMs && sentMs > this.#cutMs && hasOthersHadTime
-  }
-
-  #endRound() {
-    const { samples, hasDemand, lostBytes } = this.#round
-    const [shortest] = [...samples.values()].sort((a, b) => a.queueMs - b.queueMs)
-    const { queueMs } = shortest
-    const sentBytes = shortest.sentBytes - this.#last.sentBytes
-    const passedMs = shortest.sentMs + queueMs - (this.#last.sentMs + this.#last.queueMs)
-    const isLong = queueMs > this.#targetMs
-    const isHeavyLoss = lostBytes > Math.max(HEAVY_LOSS_SHARE * sentBytes, HEAVY_LOSS_BYTES)
-    const peakMs = Math.max(queueMs, this.#last.queueMs) // a loss shows a round late
-    const hasOverflowed = isHeavyLoss || (lostBytes > 0 && peakMs > this.#noiseMs)
-    if (hasOverflowed) this.#safeQueueMs = OVERFLOW_SHARE * Math.max(peakMs, this.#noiseMs)
-    else this.#safeQueueMs *= TARGET_RECOVERY
-    if (lostBytes > 0 && this.isKnown) this.#step = LEAST_STEP
-    this.#longQueuesMs = isLong ? [...this.#longQueuesMs, queueMs].slice(-STUBBORN_ROUNDS) : []
-    this.#last = shortest
-    if (this.#isQueueStubborn) {
-      for (const [flow, sample] of samples) flow.addToBase(sample.queueMs)
-      this.#last = { ...shortest, queueMs: 0 }
-      this.#longQueuesMs = []
-      this.#step = FIRST_STEP // the cuts were needless
-    } else if (hasDemand && sentBytes >= ROUND_BYTES && passedMs > 0) {
-      const arrivedBytes = Math.max(sentBytes - lostBytes, sentBytes / 2)
-      if (isLong || hasOverflowed) this.#cut(arrivedBytes / passedMs, queueMs)
-      else this.#grow(sentBytes / passedMs, queueMs)
-    }
-    this.#round = beginRound(Math.max(steadyMs(), this.drainedMs))
-  }
-
-  get #isQueueStubborn() {
-    const queuesMs = this.#longQueuesMs
-    return queuesMs.length === STUBBORN_ROUNDS && queuesMs.at(-1) > DRAINED_SHARE * queuesMs.at(-2)
-  }
-
-  /** @type {(passedBytesPerMs: number, queueMs: number) => void} */
-  #cut(passedBytesPerMs, queueMs) {
-    const keptMs = Math.min(queueMs, this.#targetMs) / 2 // so that the line does not run dry
-    const least = this.isKnown ? DEEPEST_CUT * this.#bytesPerMs : LEAST_FIRST_CUT_BYTES_PER_MS
-    const fitting = RATE_MARGIN * Math.min(passedBytesPerMs, this.#bytesPerMs)
-    this.#bytesPerMs = Math.max(fitting, least, LEAST_BYTES_PER_MS)
-    this.#step = LEAST_STEP
-    this.#cutMs = steadyMs()
-    this.drainedMs = steadyMs() + Math.min(queueMs - keptMs, LONGEST_PAUSE_MS)
-  }
-
-  /** @type {(passedBytesPerMs: number, queueMs: number) => void} */
-  #grow(passedBytesPerMs, queueMs) {
-    const headroom = 1 - Math.max(queueMs - JITTER_MS, 0) / (this.#targetMs - JITTER_MS)
-    const factor = 1 + this.#step * headroom
-    // What has passed is a round behind. A rate far above it would be untested.
-    const grown = factor * Math.min(this.#bytesPerMs, factor * passedBytesPerMs)
-    this.#bytesPerMs = Math.max(grown, this.#bytesPerMs)
-    if (queueMs < JITTER_MS) this.#step = Math.min(STEP_GROWTH * this.#step, FIRST_STEP)
-  }
-}
-
-/** @param {number} [fromMs] */
-function beginRound(fromMs = 0) {
-  /** @type {Map<Flow, DelaySample>} the latest of each flow */
-  const samples = new Map()
-  return { fromMs, samples, lostBytes: 0, hasDemand: false }
 }
 
 // --- servers/discovery.js ---
@@ -3040,12 +2550,6 @@ class Partners {
     if (sender) this.#heardMs.set(sender, Date.now())
   }
 
-  /** @type {(at: Endpoint) => number} since its last packet */
-  measureSilenceMs(at) {
-    const heardMs = this.#heardMs.get(findAt(this.#core.peers, at)) ?? -Infinity
-    return Math.abs(Date.now() - heardMs) // the clock may have been set back
-  }
-
   /**
    * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
    * a dead direct path for ever, because it ignores introductions to a listed member.
@@ -3269,8 +2773,7 @@ function pauseFailingPunches(core, entries) {
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
 //   That also holds for each room that the member has not opened again after a restart.
-// * While nothing is unconfirmed, the channel sends only receipts, a few probes after a detour, and
-//   those that check the path of fleeting messages.
+// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
 
 const UNDECIDED_TICKS = 35 // until our last hello has had its response
 const ATTEMPTS_PER_HELLO = 3
@@ -3279,14 +2782,12 @@ const ATTEMPTS_PER_HELLO = 3
  * @typedef {object} ChannelHooks
  * @property {Route} route the fields that lead a packet to the member
  * @property {Timers} timers
- * @property {Budget} budget
  * @property {Paths} paths
  * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
- * @property {(isUnconfirmed: boolean) => void} noteUnconfirmed whether the open channel has a message
  */
 
 class Channel {
@@ -3357,11 +2858,6 @@ class Channel {
     this.#hasSentUnconfirmable = false
   }
 
-  /** A message has gone out past the channel. */
-  noteFleeting() {
-    if (this.isOpen) this.#pathFinder.noteFleeting()
-  }
-
   /** Ends all waiting messages. Later ones use the same channel. */
   giveUp() {
     this.#fail([...this.#waiting], this.#lossOutcome)
@@ -3378,7 +2874,6 @@ class Channel {
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
-    this.#sender?.stop()
   }
 
   /**
@@ -3397,7 +2892,6 @@ class Channel {
       return message
     }
     this.#sender?.add(message)
-    this.#noteUnconfirmed()
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
     message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
@@ -3453,7 +2947,7 @@ class Channel {
 
   /** @type {(stamps: Stamps, itsClockMs: number) => void} */
   #open(stamps, itsClockMs) {
-    const { route, timers, budget, paths, send, deliver, isOfOpenRoom } = this.#hooks
+    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
     this.#state = 'open'
     this.#stamps = stamps
     this.#receiver = new Receiver({
@@ -3464,8 +2958,6 @@ class Channel {
     })
     const senderHooks = {
       timers,
-      budget,
-      countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
       onRefused: message => this.#handleRefusal(message.room),
@@ -3476,12 +2968,7 @@ class Channel {
     this.#pathFinder = new PathFinder(paths, this.#sender)
     this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
-    this.#noteUnconfirmed()
     this.#sender.flush()
-  }
-
-  #noteUnconfirmed() {
-    if (this.#sender) this.#hooks.noteUnconfirmed(this.#waiting.size > 0)
   }
 
   #becomePlain() {
@@ -3531,7 +3018,6 @@ class Channel {
     if (outcome !== 'confirmed') this.#sender?.withdraw(message)
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
-    this.#noteUnconfirmed()
     message.settle(outcome)
     this.#unblockEmit(message)
     this.#unblockEmits()
@@ -3570,6 +3056,81 @@ class Channel {
   }
 }
 
+// --- direct/congestion.js ---
+// Decides how much a channel may have in flight, and how long it waits for a receipt.
+//
+// The window follows NewReno (RFC 9002) with the decrease of CUBIC, and the timeout RFC 6298.
+
+const FULL_PART_BYTES = 1400
+const LEAST_WINDOW_BYTES = 4 * FULL_PART_BYTES
+const LARGEST_WINDOW_BYTES = 64 * FULL_PART_BYTES // events wait behind it in the peer's send queue
+const WINDOW_DECREASE = 0.7
+const FIRST_RTO_MS = 400
+const LEAST_RTO_MS = 150
+const LONGEST_RTO_MS = 4000
+// A device finds its new endpoint within seconds, and the next attempt must follow soon.
+const EAGER_TIMEOUTS = 10
+const EAGER_RTO_MS = 700
+const RECEIPT_DELAY_MS = 20
+
+class CongestionWindow {
+  bytes = LEAST_WINDOW_BYTES
+  #slowStartUntilBytes = LARGEST_WINDOW_BYTES
+  #recoveryUntilSerial = 0
+
+  /** @type {(part: Part, flyingBytes: number) => void} */
+  noteArrival({ bytes, serial }, flyingBytes) {
+    const isUsed = 2 * flyingBytes >= this.bytes // a sparse chat proves nothing about the line
+    if (!isUsed || serial <= this.#recoveryUntilSerial) return
+    const isSlowStart = this.bytes < this.#slowStartUntilBytes
+    const growthBytes = isSlowStart ? bytes : (FULL_PART_BYTES * bytes) / this.bytes
+    this.bytes = Math.min(this.bytes + growthBytes, LARGEST_WINDOW_BYTES)
+  }
+
+  /**
+   * All losses of one round trip count once.
+   * @type {(part: Part, latestSerial: number) => void}
+   */
+  noteLoss({ serial }, latestSerial) {
+    if (serial <= this.#recoveryUntilSerial) return
+    this.#recoveryUntilSerial = latestSerial
+    this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
+    this.#slowStartUntilBytes = this.bytes
+  }
+
+  /** After a stall, the path may be another one. */
+  restart() {
+    this.bytes = LEAST_WINDOW_BYTES
+  }
+}
+
+class RoundTrip {
+  /** @type {number | undefined} */
+  smoothedMs
+  #deviationMs = 0
+
+  /** @param {number} measuredMs */
+  addSample(measuredMs) {
+    const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
+    if (this.smoothedMs === undefined) {
+      this.smoothedMs = sampleMs
+      this.#deviationMs = sampleMs / 2
+      return
+    }
+    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
+    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
+  }
+
+  /** @type {(timeouts: number) => number} after this number of timeouts in a row */
+  computeTimeoutMs(timeouts) {
+    const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
+    const firstMs =
+      this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
+    const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
+    return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
+  }
+}
+
 // --- direct/detours.js ---
 // Finds a path for a channel: a detour when it stalls, and afterwards the direct path again.
 //
@@ -3589,7 +3150,6 @@ class PathFinder {
   #unusedDirect
   #ticks = 0
   #probedSeq = 0
-  #hasSentFleeting = false // since the last probe of the direct path
 
   /**
    * @param {Paths} paths
@@ -3606,23 +3166,16 @@ class PathFinder {
     for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
   }
 
-  /** No receipt follows a fleeting message, so only a probe shows that its path has died. */
-  noteFleeting() {
-    this.#hasSentFleeting = true
-    if (this.#paths.isDirectPathQuiet()) this.#sender.checkPath()
-  }
-
   tick() {
     const direct = this.#paths.findUnusedDirect()
     if (direct !== this.#unusedDirect || this.#sender.isStalled) this.#ticks = 0
     this.#unusedDirect = direct
     if (!direct || this.#sender.isStalled) return
     this.#ticks += 1
-    const hasSent = this.#hasSentFleeting || this.#sender.nextSeq !== this.#probedSeq
+    const hasSent = this.#sender.nextSeq !== this.#probedSeq
     const isLaterTurn = hasSent && this.#ticks % LATER_RETURN_TICKS === 0
     if (!RETURN_TICKS.includes(this.#ticks) && !isLaterTurn) return
     this.#probedSeq = this.#sender.nextSeq
-    this.#hasSentFleeting = false
     this.#probe(direct)
   }
 
@@ -3630,9 +3183,7 @@ class PathFinder {
   readReceipt({ serial }) {
     const way = this.#probes.get(serial)
     this.#probes.delete(serial)
-    if (!way || !(way.isDirect || this.#sender.isStalled)) return
-    this.#paths.take(way)
-    this.#sender.changePath()
+    if (way && (way.isDirect || this.#sender.isStalled)) this.#paths.take(way)
   }
 
   /** @param {Way} way */
@@ -3664,9 +3215,6 @@ class DirectMessages {
   #core
   #partners
   #ways
-  #budget
-  #eventsAhead
-  #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
   /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
@@ -3674,18 +3222,11 @@ class DirectMessages {
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
 
-  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'budget' | 'eventsAhead'>} parts */
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor(parts) {
     this.#core = parts.core
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
-    this.#budget = parts.budget
-    this.#eventsAhead = parts.eventsAhead
-    this.#unconfirmed = new UnconfirmedMembers(parts.core)
-    for (const peerId of this.#unconfirmed.takeFormer()) {
-      // The program adds its listener after connect().
-      this.#core._setTimeout(() => this.#reportLoss(peerId), TICK_MS)
-    }
   }
 
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
@@ -3698,8 +3239,10 @@ class DirectMessages {
     let delivery = Promise.resolve()
     const hooks = {
       route: { clusterId: Buffer.from(core.clusterId, 'base64'), usr3, usr4 },
-      timers: bindTimers(core),
-      budget: this.#budget,
+      timers: {
+        set: (action, ms) => core._setTimeout(action, ms),
+        clear: timer => core._clearTimeout(timer)
+      },
       paths: this.#ways.bindTo(peerId),
       send: (packet, to) => this.#send(peerId, packet, to),
       deliver: (packets, from, ttlEndMs) => {
@@ -3707,7 +3250,6 @@ class DirectMessages {
       },
       isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
-      noteUnconfirmed: isUnconfirmed => this.#unconfirmed.note(peerId, isUnconfirmed),
       reportLoss: () => this.#reportLoss(peerId)
     }
     this.#channels.set(peerId, new Channel(hooks, former))
@@ -3760,13 +3302,8 @@ class DirectMessages {
       channel = this.#channels.get(peerId) ?? channel
       const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
       const emitWith = more => emit(name, value, { ...options, ...more })
-      if (ttlMs < FLEETING_MS) {
-        channel.noteFleeting()
-        return trackDirect(await emitWith({}), 'unconfirmable', peerId)
-      }
-      const sendEarlier = head =>
-        this.#eventsAhead.sendCopies(peerId, head, copy => this.#ways.send(peerId, copy))
-      return emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier })
+      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      return emitThrough(channel, emitWith, { ttlMs, peerId })
     }
   }
 
@@ -3843,14 +3380,13 @@ class DirectMessages {
  * The peer hashes and seals at a pace of its own, so the message gets its place before that.
  * @param {Channel} channel
  * @param {(options: object) => Promise<any>} emitWith
- * @param {{ttlMs?: number, peerId: string, sendEarlier: (head: Decoded) => Promise<void>}} details
+ * @param {{ttlMs?: number, peerId: string}} details
  */
-async function emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier }) {
+async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
   const message = channel.reserve(ttlMs)
   let taken
   const fill = async packets => {
     await Packet.encode(packets[0]) // it throws if the program's options do not fit
-    await sendEarlier(packets[0])
     taken = packets
     return channel.fill(message, packets)
   }
@@ -3891,93 +3427,6 @@ function joinParts([head, ...fragments]) {
   return Object.assign(head.copy(), { message, meta, index: -1, isComposed: true })
 }
 
-// --- direct/order.js ---
-// Keeps a direct message from overtaking the small events that were emitted before it.
-//
-// An event takes the way through a server, and a direct message often a shorter one. So a member
-// gets its own copy of each event that is still on its way, just ahead of the message. An event is
-// on its way until a server sends it back to us. One that the outbox holds back gets no copy.
-
-const ORDERED_BYTES = 4096 // of a small event
-const ORDERED_PACKETS = 64 // of all events on their way
-const EARLIER_EMIT_MS = 100 // a direct message waits no longer for an earlier emit
-const COPY_HOPS = 2 // the member need not carry it to a server
-const NOTE_PACKETS = Symbol('note') // in the fields of an event
-
-class EventsAhead {
-  #core
-  #outbox
-  /** @type {Set<Promise<unknown>>} the emits of small events that have not ended */
-  #emits = new Set()
-  /** @type {Map<string, {packet: Decoded, copies: Map<string, Promise<void>>}>} by short ID */
-  #onTheirWay = new Map()
-
-  /** @param {{core: Core, outbox: Outbox}} parts */
-  constructor({ core, outbox }) {
-    this.#core = core
-    this.#outbox = outbox
-  }
-
-  /** @type {Wrapper} for `publish` */
-  noteEvents = (publish, sharedKey, fields) => {
-    if (!(fields.message?.length <= ORDERED_BYTES)) return publish(sharedKey, fields)
-    let packets = []
-    const emit = publish(sharedKey, {
-      ...fields,
-      [NOTE_PACKETS]: made => (packets = made.map(copyPacket))
-    })
-    const noted = emit.then(
-      () => packets.forEach(each => this.#add(each)),
-      () => {} // the program gets the error
-    )
-    this.#emits.add(noted)
-    noted.finally(() => this.#emits.delete(noted))
-    return emit
-  }
-
-  /** @param {Decoded} event one that a server has sent to us */
-  noteReturned(event) {
-    this.#onTheirWay.delete(shortenId(event))
-  }
-
-  /**
-   * Resolves when the copies have left.
-   * @type {(peerId: string, message: Decoded, send: (copy: Uint8Array) => void) => Promise<void>}
-   */
-  async sendCopies(peerId, { subclusterId }, send) {
-    if (this.#emits.size > 0)
-      await waitAtMost(this.#core, Promise.all(this.#emits), EARLIER_EMIT_MS)
-    for (const { packet, copies } of [...this.#onTheirWay.values()]) {
-      if (packet.subclusterId.join() !== subclusterId.join()) continue
-      const copy = copies.get(peerId) ?? Packet.encode({ ...packet, hops: COPY_HOPS }).then(send)
-      copies.set(peerId, copy)
-      await copy
-    }
-  }
-
-  /** @param {Decoded} packet */
-  #add(packet) {
-    const id = shortenId(packet)
-    const isHeld = this.#outbox.find(id)?.event.isHeld
-    if (isHeld || this.#onTheirWay.size === ORDERED_PACKETS) return
-    this.#onTheirWay.set(id, { packet, copies: new Map() })
-    this.#core._setTimeout(() => this.#onTheirWay.delete(id), TICK_MS)
-  }
-}
-
-/** @type {(packet: Decoded) => Decoded} the peer changes a head's `meta` when it composes an event */
-function copyPacket(packet) {
-  const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
-  return { ...packet, message }
-}
-
-/** @type {Wrapper} for `_message2packets`; publish() of rc.8 returns no fragments */
-async function noteEventsPackets(split, type, message, fields) {
-  const packets = await split(type, message, fields)
-  fields[NOTE_PACKETS]?.(packets)
-  return packets
-}
-
 // --- direct/queues.js ---
 // The limits of the messages that wait for receipts.
 
@@ -4011,7 +3460,6 @@ function limitQueues(channels) {
 //   confirms a message that has expired, or one for a room that the program has not opened.
 // * At most SPAN_PARTS parts are held behind a gap, and one message is unfinished.
 
-const RECEIPT_DELAY_MS = 20
 const PARTS_PER_RECEIPT = 4
 const UNFINISHED_PARTS = 10_000 // more than the largest message has
 
@@ -4115,25 +3563,16 @@ function findTtlEndMs({ kind, timeMs }) {
 // * Parts are numbered in the order of their messages, and those of one message without a gap.
 // * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
 // * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
-// * The timer runs exactly while we await a receipt, and not while parts only wait for the budget.
+// * The timer runs exactly while a part is unconfirmed.
 
 const PART_HEADER_BYTES = 300 // on average
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
-const FIRST_RTO_MS = 400
-const LEAST_RTO_MS = 150
-const LONGEST_RTO_MS = 4000
-// A device finds its new endpoint within seconds, and the next attempt must follow soon.
-const EAGER_TIMEOUTS = 10
-const EAGER_RTO_MS = 700
-const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
- * @property {Budget} budget
- * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
  * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
@@ -4144,17 +3583,15 @@ const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 class Sender {
   nextSeq
   #hooks
-  #flow
+  #window = new CongestionWindow()
+  #roundTrip = new RoundTrip()
   /** @type {Set<DirectMessage>} those with parts that have no number yet */
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
-  /** @type {Map<number, Departure>} of the transmissions on the current path, by serial */
-  #departures = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
-  #checksUntilMs = -Infinity
   #timer
   #timeouts = 0 // in a row
   #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
@@ -4165,11 +3602,6 @@ class Sender {
    */
   constructor(hooks, { firstSeq, itsClockMs }) {
     this.#hooks = hooks
-    this.#flow = hooks.budget.openFlow({
-      isReady: () => this.#hasNext(SPAN_PARTS) && this.#fitsWindow(),
-      countBacklog: hooks.countBacklog,
-      sendNext: () => this.#sendNext()
-    })
     this.nextSeq = firstSeq
     this.#clockLeadMs = itsClockMs - steadyMs()
   }
@@ -4192,51 +3624,30 @@ class Sender {
     }
     const mayReleaseOthers = this.#floor > floor && this.#parts.size > 0
     if (mayReleaseOthers && !this.isStalled) this.probe()
-    if (this.#parts.size === 0) this.#waitedMs = 0
-    if (!this.#awaitsReceipt) this.#restartTimer()
+    if (this.#parts.size === 0) this.#restartTimer()
   }
 
-  /** Sends what the budget allows. */
+  /** Sends what the window allows. */
   flush() {
-    this.#flow.wake()
-    this.#awaitReceipt()
-  }
-
-  /** Probes the path, which stalls the channel if it is dead. */
-  checkPath() {
-    this.#checksUntilMs = steadyMs() + PATH_CHECK_MS
+    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
     if (this.#timer !== undefined) return
-    this.probe()
-    this.#awaitReceipt()
-  }
-
-  /** The channel has ended. */
-  stop() {
-    this.#checksUntilMs = -Infinity
+    this.#waitedMs = 0
+    // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
+    this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
     this.#restartTimer()
   }
 
-  /** The round trips of the former path say nothing about the new one. */
-  changePath() {
-    this.#departures.clear()
-    this.#flow.restart()
-  }
-
   /**
-   * Our peer closes, so nothing can wait for the budget. An awaited emit leaves at most this much.
+   * Our peer closes, so nothing can wait for the window. An awaited emit leaves at most this much.
    * The member takes parts beyond the span if they arrive in order.
    */
   sendRest() {
-    let flyingBytes = this.#countFlyingBytes()
-    while (flyingBytes < SHORT_QUEUE_BYTES && this.#hasNext(Infinity)) {
-      flyingBytes += this.#sendNext()
-    }
+    this.#transmitUpTo(SHORT_QUEUE_BYTES, Infinity)
   }
 
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
-    if (!way) this.#noteDeparture()
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -4247,8 +3658,8 @@ class Sender {
     if (isFresh) this.#noteEcho(serial, timeMs)
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
     if (isFresh) this.#noteLosses(awaitedSeq)
-    if (hasProgressed || this.#parts.size === 0) this.#waitedMs = 0
-    if (hasProgressed || (isFresh && (this.isStalled || !this.#awaitsReceipt))) {
+    if (hasProgressed) this.#waitedMs = 0
+    if (hasProgressed || (isFresh && this.isStalled)) {
       this.#timeouts = 0
       this.#restartTimer()
     }
@@ -4271,29 +3682,21 @@ class Sender {
     return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
   }
 
-  #fitsWindow() {
-    const backlogBytes = this.#timeouts > 0 ? Infinity : this.#hooks.countBacklog()
-    return this.#flow.admit(this.#countFlyingBytes(), backlogBytes)
+  /** @type {(windowBytes: number, spanParts: number) => void} */
+  #transmitUpTo(windowBytes, spanParts) {
+    let flyingBytes = this.#countFlyingBytes()
+    while (flyingBytes < windowBytes) {
+      const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
+      if (!part) break
+      this.#transmit(part)
+      flyingBytes += part.bytes
+    }
   }
 
-  /** @type {(spanParts: number) => boolean} */
-  #hasNext(spanParts) {
+  /** @type {(spanParts: number) => Part | undefined} */
+  #numberNextPart(spanParts) {
     const [message] = this.#unsent
-    const hasNew = Boolean(message?.packets) && this.nextSeq - this.#floor < spanParts
-    return hasNew || this.#listParts('lost').length > 0
-  }
-
-  /** @returns {number} its bytes */
-  #sendNext() {
-    const part = this.#listParts('lost')[0] ?? this.#numberNextPart()
-    this.#transmit(part)
-    this.#awaitReceipt()
-    return part.bytes
-  }
-
-  /** @returns {Part} */
-  #numberNextPart() {
-    const [message] = this.#unsent
+    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
     const packet = message.packets[message.numberedParts]
     message.numberedParts += 1
     const isLast = message.numberedParts === message.packets.length
@@ -4307,7 +3710,7 @@ class Sender {
   /** @param {Part} part */
   #transmit(part) {
     this.#serial += 1
-    Object.assign(part, { state: 'flying', serial: this.#serial, departure: this.#noteDeparture() })
+    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
     const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
     const { expiresMs } = part.message
     if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
@@ -4315,23 +3718,12 @@ class Sender {
     this.#hooks.send(part.packet, { ...stamp, timeMs })
   }
 
-  #noteDeparture() {
-    const departure = this.#flow.depart()
-    setNewest(this.#departures, this.#serial, departure, SPAN_PARTS)
-    return departure
-  }
-
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
     this.#clockLeadMs = itsClockMs - steadyMs()
-    this.#checksUntilMs = -Infinity
-    const departure = this.#departures.get(serial)
-    if (departure) this.#flow.noteResponse(departure)
-    for (const each of this.#departures.keys()) {
-      if (each > serial) break
-      this.#departures.delete(each)
-    }
+    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
+    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
   }
 
   /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
@@ -4343,7 +3735,7 @@ class Sender {
       const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
       if (!isConfirmed && !isNewlyHeld) continue
       hasProgressed = true
-      if (part.state === 'flying') this.#flow.noteArrival(part.departure, part.bytes, flyingBytes)
+      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
       part.state = 'held'
       if (isConfirmed) this.#parts.delete(part.seq)
       if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
@@ -4355,64 +3747,36 @@ class Sender {
   #noteLosses(awaitedSeq) {
     for (const part of this.#listParts('flying')) {
       const overtakenBy = this.#echoedSerial - part.serial
-      const isOverdue = steadyMs() - part.departure.sentMs >= (this.#flow.smoothedMs ?? 0)
+      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
       const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
       if (!isLost) continue
       part.state = 'lost'
-      this.#flow.noteLoss(part.departure, part.bytes)
+      this.#window.noteLoss(part, this.#serial)
     }
     // The member drops a held part that seems to have expired.
     const awaited = this.#parts.get(awaitedSeq)
     if (awaited?.state === 'held') awaited.state = 'lost'
   }
 
-  get #awaitsReceipt() {
-    const states = new Set([...this.#parts.values()].map(part => part.state))
-    if (states.has('lost')) return states.has('flying')
-    return states.size > 0 || steadyMs() < this.#checksUntilMs
-  }
-
-  #awaitReceipt() {
-    if (this.#timer !== undefined) return
-    // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
-    this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
-    this.#restartTimer()
-  }
-
   #restartTimer() {
     if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
     this.#timer = undefined
-    if (!this.#awaitsReceipt) return
-    const isFirstCheck = this.#parts.size === 0 && !this.isStalled // small probes need no backoff
-    const waitMs = computeTimeoutMs(this.#flow.expectedMs, isFirstCheck ? 0 : this.#timeouts)
+    if (this.#parts.size === 0) return
+    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
     this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
   }
 
   /** @param {number} waitMs */
   #timeOut(waitMs) {
-    const oldest = this.#parts.get(this.#floor)
-    if (oldest) this.#waitedMs += waitMs
-    if (this.#waitedMs >= GIVE_UP_MS) {
-      this.#timer = undefined
-      return this.#hooks.onHopeless()
-    }
+    this.#waitedMs += waitMs
+    if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
-    // Either receipt tells what is lost. The first timeout may only mean a longer round trip.
-    if (oldest && this.#timeouts > 1) this.#transmit(oldest)
-    else this.probe()
     this.#restartTimer()
+    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
     if (!this.isStalled) return
-    this.#flow.restart()
+    this.#window.restart()
     this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
   }
-}
-
-/** @type {(expectedMs: number | undefined, timeouts: number) => number} after so many in a row */
-function computeTimeoutMs(expectedMs, timeouts) {
-  const firstMs =
-    expectedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs + RECEIPT_DELAY_MS, LEAST_RTO_MS)
-  const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
-  return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
 }
 
 /** @type {(packet: Decoded) => number} about its bytes on the wire; a head has no buffer */
@@ -4538,40 +3902,6 @@ function isHeldIn(bits, offset) {
   return Boolean(bits[offset >> 3] & (1 << (offset & 7)))
 }
 
-// --- direct/unconfirmed.js ---
-// Tells the next start which members had not confirmed all direct messages.
-//
-// A reload ends the page without a close, and direct messages are not stored. So localStorage lists
-// these members, for each cluster and window, until they confirm or the program is told.
-
-class UnconfirmedMembers {
-  #key
-  /** @type {Set<string>} */
-  #peerIds = new Set()
-
-  /** @param {Core} core */
-  constructor({ clusterId }) {
-    const cluster = Buffer.from(clusterId ?? '').toString('base64')
-    this.#key = `srpUnconfirmed ${cluster} ${globalThis.__args?.index ?? 0}`
-  }
-
-  /** @returns {string[]} the peer IDs that the last start has left behind */
-  takeFormer() {
-    const peerIds = readItem(this.#key)?.split(' ') ?? []
-    if (peerIds.length > 0) removeItem(this.#key)
-    return peerIds
-  }
-
-  /** @type {(peerId: string, isUnconfirmed: boolean) => void} */
-  note(peerId, isUnconfirmed) {
-    if (this.#peerIds.has(peerId) === isUnconfirmed) return
-    if (isUnconfirmed) this.#peerIds.add(peerId)
-    else this.#peerIds.delete(peerId)
-    if (this.#peerIds.size > 0) writeItem(this.#key, [...this.#peerIds].join(' '))
-    else removeItem(this.#key)
-  }
-}
-
 // --- direct/ways.js ---
 // Knows the ways to each member, for its channel: the relays, and the direct path that it has had.
 //
@@ -4579,7 +3909,6 @@ class UnconfirmedMembers {
 // never punches towards a member that it lists, although NATs close a path that is not used.
 
 const FURTHER_PUNCHES = 2 // for each direct path that is lost
-const QUIET_PATH_MS = 1000
 const PING_EVERY_MS = 2000 // for all stalled channels together
 
 class Ways {
@@ -4607,7 +3936,6 @@ class Ways {
     return {
       checkOwnEndpoint: () => this.#checkOwnEndpoint(),
       listDetours: attempt => this.#listDetours(peerId, attempt),
-      isDirectPathQuiet: () => this.#isDirectPathQuiet(peerId),
       findUnusedDirect: () => this.#findUnusedDirect(peerId),
       take: way => this.#partners.takePath(peerId, way)
     }
@@ -4674,14 +4002,6 @@ class Ways {
     if (steadyMs() - this.#pingedMs < PING_EVERY_MS) return
     this.#pingedMs = steadyMs()
     findLive(this.#core, this.#entries)?.ping(this.#core)
-  }
-
-  /** @type {(peerId: string) => boolean} whether we use it, and nothing has come on it lately */
-  #isDirectPathQuiet(peerId) {
-    const partner = this.#partners.find(peerId)
-    const way = partner?.proxy ?? partner
-    if (!way || this.#partners.measureSilenceMs(way) < QUIET_PATH_MS) return false
-    return !this.#isRelay(peerId, way)
   }
 
   /** @type {(peerId: string) => Way | undefined} */
@@ -7120,65 +6440,6 @@ function nameLoss(cluster, reason, user) {
   return `${LOSS_KEY}${cluster} ${reason} ${user}`
 }
 
-// --- sending/offers.js ---
-// Sends the packets that a comparison of caches has asked for, at the rate that the budget has.
-//
-// A server that has lost its archive invites our whole cache, and the peer would send it at once.
-// Nothing confirms these packets. If some are lost, the next comparison asks for them again.
-
-const OFFERED_PACKETS = 16_000 // at most 22 MB
-
-class Offers {
-  #outbox
-  #flow
-  /** @type {Set<{endpoint: string}>} those that the peer is responding to */
-  #comparisons = new Set()
-  /** @type {Map<string, () => number>} sends a packet and returns its bytes, by receiver and ID */
-  #waiting = new Map()
-
-  /** @param {{core: Core, outbox: Outbox, budget: Budget}} parts */
-  constructor({ core, outbox, budget }) {
-    this.#outbox = outbox
-    this.#flow = budget.openFlow({
-      isReady: () => this.#waiting.size > 0 && !core.closing,
-      countBacklog: () => Infinity,
-      sendNext: () => {
-        const [[key, send]] = this.#waiting
-        this.#waiting.delete(key)
-        return send()
-      }
-    })
-  }
-
-  /** @type {Wrapper} for `_onSync` */
-  noteComparisons = async (onSync, packet, port, address) => {
-    const comparison = { endpoint: endpointOf({ address, port }) }
-    this.#comparisons.add(comparison)
-    try {
-      await onSync(packet, port, address)
-    } finally {
-      this.#comparisons.delete(comparison)
-    }
-  }
-
-  /** @type {Wrapper} for `send` */
-  takePackets = (send, data, port, address, socket) => {
-    const sendNow = () => {
-      send(data, port, address, socket)
-      return data.length
-    }
-    const endpoint = endpointOf({ address, port })
-    const isComparing = [...this.#comparisons].some(each => each.endpoint === endpoint)
-    const packet = isComparing && data[TYPE_AT] === PUBLISH && Packet.decode(data)
-    const id = packet && shortenId(packet)
-    const waiting = id && this.#outbox.find(id)
-    const isOwnSending = waiting && (waiting.isInFlight || !waiting.event.isBulky)
-    if (!id || isOwnSending) return void sendNow()
-    if (this.#waiting.size < OFFERED_PACKETS) this.#waiting.set(`${endpoint} ${id}`, sendNow)
-    this.#flow.wake()
-  }
-}
-
 // --- sending/outbox.js ---
 // Keeps each of the program's events until a server has confirmed it, even if the program closes.
 //
@@ -7768,11 +7029,13 @@ class RestoredCopies {
 // A silent server may mean that our own line is down. An event that we sent now could then be the
 // first to get through, and overtake the earlier ones. So we ping some members too. If one responds
 // and no server does, the members get all waiting events in order, and each new one at once, until
-// a server responds again. Nothing tells us what they get, so bulky events leave at the rate that
-// the budget has.
+// a server responds again.
 
 const ASKED_MEMBERS = 3
 const SERVERS_TURN_MS = 700 // after a member's response
+// Nothing tells us what the members get, so bulky events leave at a pace that most lines can bear.
+const SHARED_FRAGMENTS = 4
+const SHARING_PAUSE_MS = 100
 
 class Sharing {
   #core
@@ -7782,22 +7045,17 @@ class Sharing {
   #askedMs = -Infinity
   #serverHeardMs = -Infinity
   #hasOnlyMembers = false
-  #flow
+  #isPausing = false
 
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {{outbox: Outbox, budget: Budget}} parts
+   * @param {Outbox} outbox
    */
-  constructor(core, entries, { outbox, budget }) {
+  constructor(core, entries, outbox) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
-    this.#flow = budget.openFlow({
-      isReady: () => Boolean(this.#findBulky()),
-      countBacklog: () => Infinity,
-      sendNext: () => this.#shareNext(this.#findBulky())
-    })
   }
 
   /** A server that admits us has responded. */
@@ -7845,31 +7103,28 @@ class Sharing {
 
   #share() {
     if (!this.#hasOnlyMembers || this.#core.closing) return
-    for (const each of this.#listEvents()) {
-      while (!each.isBulky && this.#canShare(each)) this.#shareNext(each)
+    const events = this.#listEvents()
+    for (const each of events) if (!each.isBulky) this.#shareSome(each, Infinity)
+    const bulky = events.find(each => each.isBulky)
+    if (!bulky || this.#isPausing || !this.#shareSome(bulky, SHARED_FRAGMENTS)) return
+    this.#isPausing = true
+    this.#core._setTimeout(() => {
+      this.#isPausing = false
+      this.#share()
+    }, SHARING_PAUSE_MS)
+  }
+
+  /** @type {(event: WaitingEvent, count: number) => boolean} false if no member is there */
+  #shareSome({ unshared }, count) {
+    let shared = 0
+    for (const packet of unshared) {
+      const members = this.#chooseMembers(packet)
+      if (members.length === 0) return false
+      for (const { port, address } of members) this.#core.send(packet.data, port, address)
+      unshared.delete(packet)
+      if (++shared === count) break
     }
-    this.#flow.wake()
-  }
-
-  /** @returns {WaitingEvent | undefined} the bulky event whose next packet can leave now */
-  #findBulky() {
-    if (!this.#hasOnlyMembers || this.#core.closing) return undefined
-    const bulky = this.#listEvents().find(each => each.isBulky)
-    return bulky && this.#canShare(bulky) ? bulky : undefined
-  }
-
-  /** @param {WaitingEvent} event */
-  #canShare({ unshared: [packet] }) {
-    return Boolean(packet) && this.#chooseMembers(packet).length > 0
-  }
-
-  /** @type {(event: WaitingEvent) => number} the bytes of all copies of its next packet */
-  #shareNext({ unshared }) {
-    const [packet] = unshared
-    const members = this.#chooseMembers(packet)
-    for (const { port, address } of members) this.#core.send(packet.data, port, address)
-    unshared.delete(packet)
-    return members.length * packet.data.length
+    return true
   }
 }
 
@@ -8286,24 +7541,48 @@ function splitRecord({ id, addedMs, user }, value) {
 //   idle      While packets are owed, we ping a server once a tick. That also lets a server that
 //             has forgotten us validate us. Its echo begins the upload, and so does its response
 //             that it lacks a packet.
-//   sending   Packets leave at the pace of the budget, in batches. A list of their IDs follows each
-//             batch, and the response tells which have come. A list whose response is late or has
-//             been overtaken is repeated. The upload ends when nothing is owed, or the server is
-//             silent.
+//   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
+//             which have come. A full queue often drops the last list, so a late response gets one
+//             more. The upload ends when nothing is owed, or a response is overdue.
 //
-// A server whose disk lags delays its responses, which slows the upload as a queue would.
+// A window limits the packets without a response. It grows with each response, and shrinks at a
+// loss or when the line's queue grows, so that the program's other messages do not wait.
 // A server that takes no lists gets a ping after each batch, and a small, fixed window.
 
-const BATCH_PACKETS_MIN = 4
-const BATCH_PACKETS_MAX = 64 // a server delays no longer list
-const BATCH_MS = 400 // the budget needs samples, however slow the line
-const BATCHES_PER_WINDOW = 2
-const FIRST_REPEAT_MS = 500
-const LEAST_REPEAT_MS = 100
-const LEAST_SILENCE_MS = 1000
-const LONGEST_SILENCE_MS = 16_000
-const REPEATS_PER_SILENCE = 2
-const QUESTION_BYTES = 200 // without its IDs
+const BATCH_PACKETS_MIN = 4 // also the smallest window
+const BATCHES_PER_WINDOW = 4
+const UPLOAD_WINDOW_MAX = 128
+const UPLOAD_WINDOW_FIXED = 8
+const UPLOAD_WINDOW_CUT = 0.7
+const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
+const BATCH_TIMEOUT_MIN_MS = 1000
+const BATCH_TIMEOUT_MAX_MS = 16_000
+const ROUND_TRIPS_PER_TIMEOUT = 3
+const ROUND_TRIPS_PER_PROBE = 2
+const TAIL_PROBE_MIN_MS = 100
+
+/** The congestion window of one upload, in packets. */
+class UploadWindow {
+  size = BATCH_PACKETS_MIN
+  #shortestMs = Infinity
+  #cutMs = -Infinity
+
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  noteResponse({ packets, sentMs }, hasLoss) {
+    const roundTripMs = steadyMs() - sentMs
+    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs)
+    const isCongested = hasLoss || roundTripMs > this.#shortestMs + QUEUE_DELAY_MS
+    if (sentMs < this.#cutMs) return // the last cut has had no effect on this batch
+    if (isCongested) {
+      this.size = Math.max(this.size * UPLOAD_WINDOW_CUT, BATCH_PACKETS_MIN)
+      this.#cutMs = steadyMs()
+    } else {
+      const isSlowStart = this.#cutMs === -Infinity
+      const growth = isSlowStart ? packets.length : packets.length / this.size
+      this.size = Math.min(this.size + growth, UPLOAD_WINDOW_MAX)
+    }
+  }
+}
 
 class Uploads {
   #core
@@ -8312,17 +7591,12 @@ class Uploads {
   #sharing
   /** @type {Entry | undefined} none while we are idle */
   #server
-  #budget
-  /** @type {Flow} a new one for each upload */
-  #flow
-  /** @type {WaitingEvent[]} those that were owed when we last looked, in their order */
-  #events = []
-  /** @type {Batch | undefined} the one that has no list yet */
-  #open
-  /** @type {Batch[]} those without a response, in the order of their latest lists */
+  #window = new UploadWindow()
+  /** @type {Batch[]} those without a response, oldest first */
   #batches = []
   #timer
-  #silenceMs = LEAST_SILENCE_MS // it doubles with each upload that ends so
+  #timeoutMs = BATCH_TIMEOUT_MIN_MS
+  #roundTripMs = Infinity
   #challenge = makeChallenge()
   #pingedMs = -Infinity
   #pings = 0 // since the last echo
@@ -8330,14 +7604,13 @@ class Uploads {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {{outbox: Outbox, sharing: Sharing, budget: Budget}} parts
+   * @param {{outbox: Outbox, sharing: Sharing}} parts
    */
-  constructor(core, entries, { outbox, sharing, budget }) {
+  constructor(core, entries, { outbox, sharing }) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
     this.#sharing = sharing
-    this.#budget = budget
   }
 
   /** Whether an event that left now would probably reach no server. */
@@ -8347,7 +7620,6 @@ class Uploads {
 
   /** Runs once a tick. The heartbeats find a server that has been silent. */
   check() {
-    this.#endIfDone() // a response to another question may have ended the rest
     if (!isOnline() || !this.#hasOwed) return
     const hasAskedMembers = this.#server ? false : this.#sharing.wake()
     if (hasAskedMembers || !this.isCutOff) this.#resume()
@@ -8365,7 +7637,7 @@ class Uploads {
   }
 
   #resume() {
-    if (this.#server) return this.#sendOwed()
+    if (this.#server) return this.#fillWindow()
     if (steadyMs() < this.#pingedMs + TICK_MS / 2) return
     const live = findLive(this.#core, this.#entries)
     const usable = this.#entries.filter(each => each.address && !each.verdict.refusesAll)
@@ -8386,8 +7658,9 @@ class Uploads {
     if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
     this.#sharing.noteServer()
     const echo = pong.message.reflectionId
-    const hasEnded = this.#end(entry, echo, 0)
-    if (hasEnded || echo === this.#challenge) this.sendTo(entry)
+    const batch = entry === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, false)
+    if (batch || echo === this.#challenge) this.sendTo(entry)
     else if (!this.#server && this.#hasOwed) this.#ping(entry, this.#challenge)
   }
 
@@ -8396,107 +7669,54 @@ class Uploads {
     this.#sharing.noteServer()
     this.#pings = 0
     this.#pingedMs = -Infinity
-    if (!this.#server) this.#begin(server)
-    this.#sendOwed()
+    if (!this.#server) this.#window = new UploadWindow()
+    this.#server ??= server
+    this.#fillWindow()
   }
 
-  /** @param {Entry} server */
-  #begin(server) {
-    this.#server = server
-    this.#flow = this.#budget.openFlow({
-      isReady: () => !this.#core.closing && (Boolean(this.#open) || this.#canOpenBatch()),
-      countBacklog: () => this.#countBacklog(),
-      sendNext: () => (this.#isListDue() ? this.#closeBatch() : this.#sendPacket())
-    })
+  #fillWindow() {
+    const hasLists = takesLists(this.#server) && Boolean(this.#core.natType)
+    const window = hasLists ? this.#window.size : UPLOAD_WINDOW_FIXED
+    const size = Math.max(Math.floor(window / BATCHES_PER_WINDOW), BATCH_PACKETS_MIN)
+    let free = window - this.#batches.reduce((sum, each) => sum + each.packets.length, 0)
+    for (; free >= size; free -= size) {
+      const packets = this.#takeOwed(size)
+      if (packets.length === 0) break
+      this.#sendBatch(packets, hasLists)
+    }
+    if (this.#batches.length === 0) this.#server = undefined
   }
 
-  #sendOwed() {
-    this.#events = this.#outbox.list().filter(each => each.owed.size > 0)
-    this.#flow.wake()
-    this.#endIfDone()
+  /** @type {(count: number) => WaitingPacket[]} */
+  #takeOwed(count) {
+    const packets = []
+    for (const { owed } of this.#outbox.list()) {
+      for (const each of owed) {
+        owed.delete(each)
+        if (packets.push(each) === count) return packets
+      }
+    }
+    return packets
   }
 
-  #endIfDone() {
-    if (this.#listFlying().length === 0 && !this.#findOwed()) this.#server = undefined
-  }
-
-  /** @returns {WaitingPacket | undefined} */
-  #findOwed() {
-    while (this.#events[0]?.owed.size === 0) this.#events.shift()
-    const [packet] = this.#events[0]?.owed ?? []
-    return packet
-  }
-
-  #listFlying() {
-    return this.#open ? [...this.#batches, this.#open] : this.#batches
-  }
-
-  #countFlyingBytes() {
-    return this.#listFlying().reduce((sum, each) => sum + each.bytes, 0)
-  }
-
-  #countBacklog() {
-    const next = this.#findOwed()
-    const isBulky = (next ?? this.#open?.packets[0])?.event.isBulky
-    return isBulky ? Infinity : this.#countFlyingBytes() + (next?.data.length ?? 0)
-  }
-
-  get #hasLists() {
-    return takesLists(this.#server) && Boolean(this.#core.natType)
-  }
-
-  get #batchPackets() {
-    if (!this.#hasLists) return BATCH_PACKETS_MIN
-    const packets = Math.floor(this.#flow.windowBytes / FULL_PACKET_BYTES / BATCHES_PER_WINDOW)
-    return Math.min(Math.max(packets, BATCH_PACKETS_MIN), BATCH_PACKETS_MAX)
-  }
-
-  /** The window must have room for a whole batch, or the batches would become ever smaller. */
-  #canOpenBatch() {
-    if (!this.#server || !this.#findOwed()) return false
-    if (!this.#hasLists) return this.#batches.length < BATCHES_PER_WINDOW
-    if (this.#batches.length === 0) return true
-    return this.#flow.admit(this.#countFlyingBytes() + (this.#batchPackets - 1) * FULL_PACKET_BYTES)
-  }
-
-  #isListDue() {
-    if (!this.#open) return false
-    const { packets, first } = this.#open
-    const isOld = steadyMs() - first.sentMs >= BATCH_MS
-    return isOld || packets.length >= this.#batchPackets || !this.#findOwed()
-  }
-
-  /** @returns {number} its bytes */
-  #sendPacket() {
-    const packet = this.#findOwed()
-    packet.event.owed.delete(packet)
-    packet.isInFlight = true
-    this.#open ??= { packets: [], bytes: 0, first: this.#flow.depart(), questions: new Map() }
-    this.#open.packets.push(packet)
-    this.#open.bytes += packet.data.length
-    this.#core.send(packet.data, this.#server.port, this.#server.address)
-    return packet.data.length
-  }
-
-  /** @returns {number} about the bytes of its list */
-  #closeBatch() {
-    this.#askAbout(this.#open)
-    this.#open = undefined
-    if (this.#batches.length === 1) this.#restartTimer()
-    return QUESTION_BYTES
-  }
-
-  /** @param {Batch} batch each of its lists begins with another ID, which tells their responses apart */
-  async #askAbout(batch) {
-    const { packets, questions } = batch
+  /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
+  #sendBatch(packets, hasLists) {
     const server = this.#server
-    const hasLists = this.#hasLists
-    const turn = questions.size % packets.length
-    const listed = [...packets.slice(turn), ...packets.slice(0, turn)]
-    const echo = hasLists ? listIds(listed.map(each => each.id)) : makeChallenge()
-    questions.set(echo, questions.has(echo) ? undefined : this.#flow.depart())
-    this.#batches = [...this.#batches.filter(each => each !== batch), batch]
-    if (hasLists) this.#core.send(await encodeList(listed), server.port, server.address)
+    const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
+    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    this.#batches.push(batch)
+    if (this.#batches.length === 1) this.#restartTimer()
+    for (const each of packets) {
+      each.isInFlight = true
+      this.#core.send(each.data, server.port, server.address)
+    }
+    return this.#askAbout(batch)
+  }
+
+  /** @param {Batch} batch */
+  async #askAbout({ packets, echo, hasLists }) {
+    const server = this.#server
+    if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
     else await this.#ping(server, echo)
   }
 
@@ -8505,51 +7725,57 @@ class Uploads {
    * @type {(server: Entry, states: Map<string, number>) => boolean}
    */
   endBatch(server, states) {
-    const lacking = [...states.values()].filter(state => state === LACKING)
-    return this.#end(server, listIds([...states.keys()]), lacking.length / states.size)
+    const echo = listIds([...states.keys()])
+    const batch = server === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, [...states.values()].includes(LACKING))
+    return Boolean(batch)
   }
 
-  /** @type {(server: Entry, echo: string, lostShare: number) => boolean} */
-  #end(server, echo, lostShare) {
-    const batch = server === this.#server && this.#batches.find(each => each.questions.has(echo))
-    if (!batch) return false
-    const departure = batch.questions.get(echo)
-    if (lostShare > 0) this.#flow.noteLoss(batch.first, lostShare * batch.bytes)
-    this.#flow.noteArrival(batch.first, (1 - lostShare) * batch.bytes, this.#countFlyingBytes())
-    if (departure) this.#flow.noteResponse(departure)
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  #end(batch, hasLoss) {
+    const skipped = this.#batches.splice(0, this.#batches.indexOf(batch))
+    this.#batches.shift()
+    this.#takeBack(skipped)
     for (const each of batch.packets) {
       each.isInFlight = false
       each.copies += 1
     }
-    const earlier = this.#batches.slice(0, this.#batches.indexOf(batch))
-    const isLatestList = echo === [...batch.questions.keys()].at(-1)
-    this.#batches = this.#batches.filter(each => each !== batch)
-    if (isLatestList) for (const each of earlier) this.#askAbout(each)
-    this.#silenceMs = LEAST_SILENCE_MS
+    this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
+    this.#roundTripMs = steadyMs() - batch.sentMs
+    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
     this.#restartTimer()
-    return true
+  }
+
+  /** @param {Batch[]} batches whose fate we will not learn */
+  #takeBack(batches) {
+    for (const each of batches.flatMap(batch => batch.packets)) {
+      each.isInFlight = false
+      each.owe()
+    }
+  }
+
+  /** @param {number} ms */
+  #setTimeout(ms) {
+    this.#timeoutMs = Math.min(Math.max(ms, BATCH_TIMEOUT_MIN_MS), BATCH_TIMEOUT_MAX_MS)
   }
 
   #restartTimer() {
     if (this.#timer) this.#core._clearTimeout(this.#timer)
-    const repeatMs = Math.max(this.#flow.expectedMs ?? FIRST_REPEAT_MS, LEAST_REPEAT_MS)
-    const silenceMs = Math.max(REPEATS_PER_SILENCE * repeatMs, this.#silenceMs)
-    const repeat = () => {
-      this.#timer = this.#core._setTimeout(() => this.#abort(), silenceMs)
-      if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
-    }
-    this.#timer = this.#batches.length > 0 && this.#core._setTimeout(repeat, repeatMs)
+    const lateMs = Math.max(ROUND_TRIPS_PER_PROBE * this.#roundTripMs, TAIL_PROBE_MIN_MS)
+    const probeMs = Math.min(lateMs, this.#timeoutMs / 2)
+    const isAwaiting = this.#batches.length > 0
+    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#probeTail(probeMs), probeMs)
   }
 
-  /** We will not learn the fate of the packets in flight. */
+  /** @param {number} waitedMs */
+  #probeTail(waitedMs) {
+    this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
+    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
+  }
+
   #abort() {
-    for (const each of this.#listFlying().flatMap(batch => batch.packets)) {
-      each.isInFlight = false
-      each.owe()
-    }
-    this.#batches = []
-    this.#open = undefined
-    this.#silenceMs = Math.min(2 * this.#silenceMs, LONGEST_SILENCE_MS)
+    this.#takeBack(this.#batches.splice(0))
+    this.#setTimeout(2 * this.#timeoutMs)
     this.#server = undefined
     if (!this.#core.closing) this.wake()
   }
@@ -11895,14 +11121,12 @@ function listen(core) {
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
 //                        emits.js        One user's event would leave under the next one's token,
 //                                        and a late one with its whole ttl.
-//                        budget.js       Nothing tells how much the device sends.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
 //                                        that the receiver does not know, or that is closed.
 // mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
 // publish                emits.js        Nothing limits an event, or tells what has become of it.
-//                        order.js        A direct message overtakes an earlier event.
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
 // each emit, a room's    payloads.js     A Blob, a Map or a promise arrives as `{}`.
 //   stream
@@ -11947,7 +11171,6 @@ function listen(core) {
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms, in
 //                                        the order of their IDs.
-// _onSync, send          offers.js       A comparison of caches floods the line.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
 // _onSync, mcast, rates, catchup.js      The peer never asks for the events that it has missed.
 //   firewall
@@ -12001,9 +11224,8 @@ function attachParts(peer, core, entries, credential, given) {
   const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
   trackSending(peer, () => awaitBlobs().then(() => outbox.awaitConfirmations()))
-  const budget = new Budget(bindTimers(core))
-  const sharing = new Sharing(core, entries, { outbox, budget })
-  const uploads = new Uploads(core, entries, { outbox, sharing, budget })
+  const sharing = new Sharing(core, entries, outbox)
+  const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
   const memory = new Memory(core, { credential, outbox }, given)
   const notices = new Notices(peer, core)
@@ -12016,15 +11238,12 @@ function attachParts(peer, core, entries, credential, given) {
   const gossip = new Gossip(core, entries)
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
-  const eventsAhead = new EventsAhead({ core, outbox })
-  const direct = new DirectMessages({ core, entries, relays, partners, budget, eventsAhead })
+  const direct = new DirectMessages({ core, entries, relays, partners })
   /** @type {Parts} */
   const parts = {
     core,
     entries,
     credential,
-    budget,
-    eventsAhead,
     outbox,
     uploads,
     confirmations,
@@ -12068,17 +11287,14 @@ function wrapMethods(parts) {
   const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
     parts
   const { beats, copies, rosters, routine } = parts
-  const offers = new Offers(parts)
   const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
   wrap(
     core,
     'send',
     queuePunchesApart(core),
-    offers.takePackets,
     releaseEvents(core, outbox),
     proveAndRoute(core, prover),
-    dropAfterClose(core),
-    parts.budget.chargeDatagrams
+    dropAfterClose(core)
   )
   wrap(
     core,
@@ -12089,7 +11305,7 @@ function wrapMethods(parts) {
     skipHeldEvents(outbox),
     copies.holdOwnCopies
   )
-  wrap(core, 'publish', parts.eventsAhead.noteEvents, admitEvents(core, outbox, parts.uploads))
+  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
   wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
   wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
@@ -12107,8 +11323,7 @@ function wrapMethods(parts) {
     beats.takeBeats,
     rosters.takeRosters,
     ...readers,
-    compareInOutage(core, gossip),
-    offers.noteComparisons
+    compareInOutage(core, gossip)
   )
   wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
   const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
@@ -12134,7 +11349,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]
+  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
@@ -12183,7 +11398,6 @@ function readPacket(peer, parts, packet, from) {
   } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
     moves.noteEvent()
     if (entry) parts.copies.read(packet, entry)
-    if (entry) parts.eventsAhead.noteReturned(packet)
   } else if (type === JOIN) {
     partners.expireDeadPath(packet)
   }

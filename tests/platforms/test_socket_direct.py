@@ -48,27 +48,6 @@ room.on('#join', async member => {
   console.log('has closed')
 })
 """
-# Each page counts its loads. Only the first one sends, and then reloads.
-RELOAD = """
-const loads = (sessionStorage.loads = Number(sessionStorage.loads ?? 0) + 1)
-if (loads > 1) setTimeout(() => console.log('has reloaded'), 3000)
-else room.on('#join', async member => {
-  await relay.sent(member.emit('greeting', 'hello'))
-  await new Promise(resolve => setTimeout(resolve, 3000))
-  for (let number = 0; number < 40; number++) await member.emit('number', `${number}`.padEnd(200))
-  setTimeout(() => location.reload(), 100)
-})
-"""
-PHOTO_PACKETS = 295
-UPLOAD = f"""
-let lists = 0
-peer.on('#send', ({{ type, usr1 }}) => (lists += type === 7 && usr1[0] === 9))
-peer.once('#ready', () => setTimeout(async () => {{
-  const startMs = Date.now()
-  await relay.sent(room.emit('photo', new Uint8Array({1024 * (PHOTO_PACKETS - 2)})))
-  console.log(`has sent ${{lists}} lists in ${{Date.now() - startMs}} ms`)
-}}, 3000))
-"""
 COUNT = """
 let count = 0
 room.on('number', () => console.log(`has ${++count} messages`))
@@ -95,36 +74,6 @@ async def test_two_programs_exchange_a_thousand_messages_and_a_picture(laborator
             assert f"has the numbers {MESSAGES}" in receiver.output
             assert receiver.output.count(f"has the picture {digest} cat.jpg true") == 1
             assert "undelivered" not in sender.output
-
-
-@asynchronous
-async def test_a_reload_amid_direct_messages_loses_none(laboratory):
-    async with Scene() as scene:
-        lossless = scene.world.site("server", NatKind.NONE)
-        entries = await fetch_entries(scene, await scene.server(lossless))
-        home = {"kind": NatKind.PORT_RESTRICTED, "link": LINE.but(loss=0)}
-        ann, bob = (Device(scene, user, **home) for user in ("ann", "bob"))
-
-        bob.start(STABLE, entries, after=COUNT, pause_ms=SLOW_PACE_MS)
-        ann.start(RUNTIME, entries, after=RELOAD, pause_ms=SLOW_PACE_MS)
-
-        await ann.wait_for("has reloaded")
-        await bob.wait_for("has 40 messages")
-
-
-@asynchronous
-async def test_a_photo_needs_few_lists(laboratory):
-    async with Scene() as scene:
-        lossless = scene.world.site("server", NatKind.NONE)
-        entries = await fetch_entries(scene, await scene.server(lossless))
-        ann = Device(scene, "ann", link=LINE.but(loss=0))
-
-        ann.start(RUNTIME, entries, after=UPLOAD, pause_ms=SLOW_PACE_MS)
-
-        await ann.wait_for("lists in")
-        ((lists, ms),) = re.findall(r"has sent (\d+) lists in (\d+) ms", ann.output)
-        print(lists, "lists,", ms, "ms")
-        assert int(lists) <= PHOTO_PACKETS / 15
 
 
 @asynchronous

@@ -24,14 +24,12 @@
 // send                   punches.js      All messages wait behind 1024 datagrams for each punch.
 //                        emits.js        One user's event would leave under the next one's token,
 //                                        and a late one with its whole ttl.
-//                        budget.js       Nothing tells how much the device sends.
 //                        outgoing.js     The peer cannot prove a token, and often chooses a socket
 //                                        that the receiver does not know, or that is closed.
 // mcast                  eviction.js     rc.8 sends each expired packet to everybody again.
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
 // publish                emits.js        Nothing limits an event, or tells what has become of it.
-//                        order.js        A direct message overtakes an earlier event.
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
 // each emit, a room's    payloads.js     A Blob, a Map or a promise arrives as `{}`.
 //   stream
@@ -76,7 +74,6 @@
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
 // sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms, in
 //                                        the order of their IDs.
-// _onSync, send          offers.js       A comparison of caches floods the line.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
 // _onSync, mcast, rates, catchup.js      The peer never asks for the events that it has missed.
 //   firewall
@@ -118,13 +115,11 @@ import {
   PONG,
   PUBLISH,
   STREAM,
-  bindTimers,
   findAt,
   runEachTick,
   wrap,
   wrapCallback
 } from './base/base.js'
-import { Budget } from './budget/budget.js'
 import { CatchUp, takeListings } from './catchup/catchup.js'
 import { compareInOutage, offerInOutage, withholdRetained } from './catchup/comparisons.js'
 import { Confirmations, takeConfirmations } from './sending/confirmations.js'
@@ -134,7 +129,6 @@ import { Copies } from './members/copies.js'
 import { Rosters } from './servers/rosters.js'
 import { Routine } from './members/routine.js'
 import { DirectMessages } from './direct/direct.js'
-import { EventsAhead, noteEventsPackets } from './direct/order.js'
 import {
   acceptReflection,
   correctDiscovery,
@@ -165,7 +159,6 @@ import { awaitBlobs, convertPayload } from './messages/payloads.js'
 import { Moves } from './members/moves.js'
 import { followNames, moveEntry } from './servers/names.js'
 import { noticeOutages } from './servers/outages.js'
-import { Offers } from './sending/offers.js'
 import { Outbox } from './sending/outbox.js'
 import {
   dropAfterClose,
@@ -212,9 +205,8 @@ export function attachParts(peer, core, entries, credential, given) {
   const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
   trackSending(peer, () => awaitBlobs().then(() => outbox.awaitConfirmations()))
-  const budget = new Budget(bindTimers(core))
-  const sharing = new Sharing(core, entries, { outbox, budget })
-  const uploads = new Uploads(core, entries, { outbox, sharing, budget })
+  const sharing = new Sharing(core, entries, outbox)
+  const uploads = new Uploads(core, entries, { outbox, sharing })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
   const memory = new Memory(core, { credential, outbox }, given)
   const notices = new Notices(peer, core)
@@ -227,15 +219,12 @@ export function attachParts(peer, core, entries, credential, given) {
   const gossip = new Gossip(core, entries)
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
-  const eventsAhead = new EventsAhead({ core, outbox })
-  const direct = new DirectMessages({ core, entries, relays, partners, budget, eventsAhead })
+  const direct = new DirectMessages({ core, entries, relays, partners })
   /** @type {Parts} */
   const parts = {
     core,
     entries,
     credential,
-    budget,
-    eventsAhead,
     outbox,
     uploads,
     confirmations,
@@ -279,17 +268,14 @@ function wrapMethods(parts) {
   const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
     parts
   const { beats, copies, rosters, routine } = parts
-  const offers = new Offers(parts)
   const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
   wrap(
     core,
     'send',
     queuePunchesApart(core),
-    offers.takePackets,
     releaseEvents(core, outbox),
     proveAndRoute(core, prover),
-    dropAfterClose(core),
-    parts.budget.chargeDatagrams
+    dropAfterClose(core)
   )
   wrap(
     core,
@@ -300,7 +286,7 @@ function wrapMethods(parts) {
     skipHeldEvents(outbox),
     copies.holdOwnCopies
   )
-  wrap(core, 'publish', parts.eventsAhead.noteEvents, admitEvents(core, outbox, parts.uploads))
+  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
   wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
   wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
@@ -318,8 +304,7 @@ function wrapMethods(parts) {
     beats.takeBeats,
     rosters.takeRosters,
     ...readers,
-    compareInOutage(core, gossip),
-    offers.noteComparisons
+    compareInOutage(core, gossip)
   )
   wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
   const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
@@ -345,7 +330,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]
+  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
@@ -394,7 +379,6 @@ function readPacket(peer, parts, packet, from) {
   } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
     moves.noteEvent()
     if (entry) parts.copies.read(packet, entry)
-    if (entry) parts.eventsAhead.noteReturned(packet)
   } else if (type === JOIN) {
     partners.expireDeadPath(packet)
   }

@@ -4,7 +4,6 @@ import { Buffer } from 'socket:buffer'
 
 export const TICK_MS = 1000
 export const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
-export const FULL_PACKET_BYTES = 1400 // on the wire
 export const TYPE_AT = 4 // in a datagram
 export const PING = 1
 export const PONG = 2
@@ -90,14 +89,6 @@ export function wrapCallback(owner, name, wrapper) {
   const set = callback => (wrapped = callback && wrapper.bind(null, callback.bind(owner)))
   set(owner[name])
   Object.defineProperty(owner, name, { get: () => wrapped, set, configurable: true })
-}
-
-/** @type {(core: Core) => Timers} for the parts that do not know the peer */
-export function bindTimers(core) {
-  return {
-    set: (action, ms) => core._setTimeout(action, ms),
-    clear: timer => core._clearTimeout(timer)
-  }
 }
 
 /** @type {(core: Core) => Promise<void>} */

@@ -14,8 +14,7 @@
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
 //   That also holds for each room that the member has not opened again after a restart.
-// * While nothing is unconfirmed, the channel sends only receipts, a few probes after a detour, and
-//   those that check the path of fleeting messages.
+// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
 
 import { Buffer } from 'socket:buffer'
 import { steadyMs } from '../base/base.js'
@@ -32,14 +31,12 @@ const ATTEMPTS_PER_HELLO = 3
  * @typedef {object} ChannelHooks
  * @property {Route} route the fields that lead a packet to the member
  * @property {Timers} timers
- * @property {Budget} budget
  * @property {Paths} paths
  * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
- * @property {(isUnconfirmed: boolean) => void} noteUnconfirmed whether the open channel has a message
  */
 
 export class Channel {
@@ -110,11 +107,6 @@ export class Channel {
     this.#hasSentUnconfirmable = false
   }
 
-  /** A message has gone out past the channel. */
-  noteFleeting() {
-    if (this.isOpen) this.#pathFinder.noteFleeting()
-  }
-
   /** Ends all waiting messages. Later ones use the same channel. */
   giveUp() {
     this.#fail([...this.#waiting], this.#lossOutcome)
@@ -131,7 +123,6 @@ export class Channel {
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
-    this.#sender?.stop()
   }
 
   /**
@@ -150,7 +141,6 @@ export class Channel {
       return message
     }
     this.#sender?.add(message)
-    this.#noteUnconfirmed()
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
     message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
@@ -206,7 +196,7 @@ export class Channel {
 
   /** @type {(stamps: Stamps, itsClockMs: number) => void} */
   #open(stamps, itsClockMs) {
-    const { route, timers, budget, paths, send, deliver, isOfOpenRoom } = this.#hooks
+    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
     this.#state = 'open'
     this.#stamps = stamps
     this.#receiver = new Receiver({
@@ -217,8 +207,6 @@ export class Channel {
     })
     const senderHooks = {
       timers,
-      budget,
-      countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
       onRefused: message => this.#handleRefusal(message.room),
@@ -229,12 +217,7 @@ export class Channel {
     this.#pathFinder = new PathFinder(paths, this.#sender)
     this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
-    this.#noteUnconfirmed()
     this.#sender.flush()
-  }
-
-  #noteUnconfirmed() {
-    if (this.#sender) this.#hooks.noteUnconfirmed(this.#waiting.size > 0)
   }
 
   #becomePlain() {
@@ -284,7 +267,6 @@ export class Channel {
     if (outcome !== 'confirmed') this.#sender?.withdraw(message)
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
-    this.#noteUnconfirmed()
     message.settle(outcome)
     this.#unblockEmit(message)
     this.#unblockEmits()

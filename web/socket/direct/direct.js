@@ -5,13 +5,12 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { REMEMBERED_MEMBERS, TICK_MS, bindTimers, setNewest, warnOnce } from '../base/base.js'
+import { REMEMBERED_MEMBERS, setNewest, warnOnce } from '../base/base.js'
 import { Channel } from './channel.js'
 import { limitQueues } from './queues.js'
 import { isStamped } from './stamps.js'
 import { liftRateLimit } from '../messages/reassembly.js'
 import { makeSendError, trackSending } from '../messages/sent.js'
-import { UnconfirmedMembers } from './unconfirmed.js'
 import { Ways } from './ways.js'
 
 /** In a received message that has come through a channel, as by `steadyMs()`. */
@@ -31,9 +30,6 @@ export class DirectMessages {
   #core
   #partners
   #ways
-  #budget
-  #eventsAhead
-  #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
   /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
@@ -41,18 +37,11 @@ export class DirectMessages {
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
 
-  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'budget' | 'eventsAhead'>} parts */
+  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
   constructor(parts) {
     this.#core = parts.core
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
-    this.#budget = parts.budget
-    this.#eventsAhead = parts.eventsAhead
-    this.#unconfirmed = new UnconfirmedMembers(parts.core)
-    for (const peerId of this.#unconfirmed.takeFormer()) {
-      // The program adds its listener after connect().
-      this.#core._setTimeout(() => this.#reportLoss(peerId), TICK_MS)
-    }
   }
 
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
@@ -65,8 +54,10 @@ export class DirectMessages {
     let delivery = Promise.resolve()
     const hooks = {
       route: { clusterId: Buffer.from(core.clusterId, 'base64'), usr3, usr4 },
-      timers: bindTimers(core),
-      budget: this.#budget,
+      timers: {
+        set: (action, ms) => core._setTimeout(action, ms),
+        clear: timer => core._clearTimeout(timer)
+      },
       paths: this.#ways.bindTo(peerId),
       send: (packet, to) => this.#send(peerId, packet, to),
       deliver: (packets, from, ttlEndMs) => {
@@ -74,7 +65,6 @@ export class DirectMessages {
       },
       isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
-      noteUnconfirmed: isUnconfirmed => this.#unconfirmed.note(peerId, isUnconfirmed),
       reportLoss: () => this.#reportLoss(peerId)
     }
     this.#channels.set(peerId, new Channel(hooks, former))
@@ -127,13 +117,8 @@ export class DirectMessages {
       channel = this.#channels.get(peerId) ?? channel
       const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
       const emitWith = more => emit(name, value, { ...options, ...more })
-      if (ttlMs < FLEETING_MS) {
-        channel.noteFleeting()
-        return trackDirect(await emitWith({}), 'unconfirmable', peerId)
-      }
-      const sendEarlier = head =>
-        this.#eventsAhead.sendCopies(peerId, head, copy => this.#ways.send(peerId, copy))
-      return emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier })
+      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      return emitThrough(channel, emitWith, { ttlMs, peerId })
     }
   }
 
@@ -210,14 +195,13 @@ export class DirectMessages {
  * The peer hashes and seals at a pace of its own, so the message gets its place before that.
  * @param {Channel} channel
  * @param {(options: object) => Promise<any>} emitWith
- * @param {{ttlMs?: number, peerId: string, sendEarlier: (head: Decoded) => Promise<void>}} details
+ * @param {{ttlMs?: number, peerId: string}} details
  */
-async function emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier }) {
+async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
   const message = channel.reserve(ttlMs)
   let taken
   const fill = async packets => {
     await Packet.encode(packets[0]) // it throws if the program's options do not fit
-    await sendEarlier(packets[0])
     taken = packets
     return channel.fill(message, packets)
   }

@@ -11,30 +11,21 @@
 // * Parts are numbered in the order of their messages, and those of one message without a gap.
 // * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
 // * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
-// * The timer runs exactly while we await a receipt, and not while parts only wait for the budget.
+// * The timer runs exactly while a part is unconfirmed.
 
-import { setNewest, steadyMs } from '../base/base.js'
+import { steadyMs } from '../base/base.js'
+import { CongestionWindow, RoundTrip } from './congestion.js'
 import { SHORT_QUEUE_BYTES } from './queues.js'
-import { RECEIPT_DELAY_MS } from './receiver.js'
 import { KIND, SPAN_PARTS, isHeldIn } from './stamps.js'
 
 const PART_HEADER_BYTES = 300 // on average
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
-const FIRST_RTO_MS = 400
-const LEAST_RTO_MS = 150
-const LONGEST_RTO_MS = 4000
-// A device finds its new endpoint within seconds, and the next attempt must follow soon.
-const EAGER_TIMEOUTS = 10
-const EAGER_RTO_MS = 700
-const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
- * @property {Budget} budget
- * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
  * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
@@ -45,17 +36,15 @@ const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 export class Sender {
   nextSeq
   #hooks
-  #flow
+  #window = new CongestionWindow()
+  #roundTrip = new RoundTrip()
   /** @type {Set<DirectMessage>} those with parts that have no number yet */
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
-  /** @type {Map<number, Departure>} of the transmissions on the current path, by serial */
-  #departures = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
-  #checksUntilMs = -Infinity
   #timer
   #timeouts = 0 // in a row
   #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
@@ -66,11 +55,6 @@ export class Sender {
    */
   constructor(hooks, { firstSeq, itsClockMs }) {
     this.#hooks = hooks
-    this.#flow = hooks.budget.openFlow({
-      isReady: () => this.#hasNext(SPAN_PARTS) && this.#fitsWindow(),
-      countBacklog: hooks.countBacklog,
-      sendNext: () => this.#sendNext()
-    })
     this.nextSeq = firstSeq
     this.#clockLeadMs = itsClockMs - steadyMs()
   }
@@ -93,51 +77,30 @@ export class Sender {
     }
     const mayReleaseOthers = this.#floor > floor && this.#parts.size > 0
     if (mayReleaseOthers && !this.isStalled) this.probe()
-    if (this.#parts.size === 0) this.#waitedMs = 0
-    if (!this.#awaitsReceipt) this.#restartTimer()
+    if (this.#parts.size === 0) this.#restartTimer()
   }
 
-  /** Sends what the budget allows. */
+  /** Sends what the window allows. */
   flush() {
-    this.#flow.wake()
-    this.#awaitReceipt()
-  }
-
-  /** Probes the path, which stalls the channel if it is dead. */
-  checkPath() {
-    this.#checksUntilMs = steadyMs() + PATH_CHECK_MS
+    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
     if (this.#timer !== undefined) return
-    this.probe()
-    this.#awaitReceipt()
-  }
-
-  /** The channel has ended. */
-  stop() {
-    this.#checksUntilMs = -Infinity
+    this.#waitedMs = 0
+    // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
+    this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
     this.#restartTimer()
   }
 
-  /** The round trips of the former path say nothing about the new one. */
-  changePath() {
-    this.#departures.clear()
-    this.#flow.restart()
-  }
-
   /**
-   * Our peer closes, so nothing can wait for the budget. An awaited emit leaves at most this much.
+   * Our peer closes, so nothing can wait for the window. An awaited emit leaves at most this much.
    * The member takes parts beyond the span if they arrive in order.
    */
   sendRest() {
-    let flyingBytes = this.#countFlyingBytes()
-    while (flyingBytes < SHORT_QUEUE_BYTES && this.#hasNext(Infinity)) {
-      flyingBytes += this.#sendNext()
-    }
+    this.#transmitUpTo(SHORT_QUEUE_BYTES, Infinity)
   }
 
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
-    if (!way) this.#noteDeparture()
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -148,8 +111,8 @@ export class Sender {
     if (isFresh) this.#noteEcho(serial, timeMs)
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
     if (isFresh) this.#noteLosses(awaitedSeq)
-    if (hasProgressed || this.#parts.size === 0) this.#waitedMs = 0
-    if (hasProgressed || (isFresh && (this.isStalled || !this.#awaitsReceipt))) {
+    if (hasProgressed) this.#waitedMs = 0
+    if (hasProgressed || (isFresh && this.isStalled)) {
       this.#timeouts = 0
       this.#restartTimer()
     }
@@ -172,29 +135,21 @@ export class Sender {
     return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
   }
 
-  #fitsWindow() {
-    const backlogBytes = this.#timeouts > 0 ? Infinity : this.#hooks.countBacklog()
-    return this.#flow.admit(this.#countFlyingBytes(), backlogBytes)
+  /** @type {(windowBytes: number, spanParts: number) => void} */
+  #transmitUpTo(windowBytes, spanParts) {
+    let flyingBytes = this.#countFlyingBytes()
+    while (flyingBytes < windowBytes) {
+      const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
+      if (!part) break
+      this.#transmit(part)
+      flyingBytes += part.bytes
+    }
   }
 
-  /** @type {(spanParts: number) => boolean} */
-  #hasNext(spanParts) {
+  /** @type {(spanParts: number) => Part | undefined} */
+  #numberNextPart(spanParts) {
     const [message] = this.#unsent
-    const hasNew = Boolean(message?.packets) && this.nextSeq - this.#floor < spanParts
-    return hasNew || this.#listParts('lost').length > 0
-  }
-
-  /** @returns {number} its bytes */
-  #sendNext() {
-    const part = this.#listParts('lost')[0] ?? this.#numberNextPart()
-    this.#transmit(part)
-    this.#awaitReceipt()
-    return part.bytes
-  }
-
-  /** @returns {Part} */
-  #numberNextPart() {
-    const [message] = this.#unsent
+    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
     const packet = message.packets[message.numberedParts]
     message.numberedParts += 1
     const isLast = message.numberedParts === message.packets.length
@@ -208,7 +163,7 @@ export class Sender {
   /** @param {Part} part */
   #transmit(part) {
     this.#serial += 1
-    Object.assign(part, { state: 'flying', serial: this.#serial, departure: this.#noteDeparture() })
+    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
     const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
     const { expiresMs } = part.message
     if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
@@ -216,23 +171,12 @@ export class Sender {
     this.#hooks.send(part.packet, { ...stamp, timeMs })
   }
 
-  #noteDeparture() {
-    const departure = this.#flow.depart()
-    setNewest(this.#departures, this.#serial, departure, SPAN_PARTS)
-    return departure
-  }
-
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
     this.#clockLeadMs = itsClockMs - steadyMs()
-    this.#checksUntilMs = -Infinity
-    const departure = this.#departures.get(serial)
-    if (departure) this.#flow.noteResponse(departure)
-    for (const each of this.#departures.keys()) {
-      if (each > serial) break
-      this.#departures.delete(each)
-    }
+    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
+    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
   }
 
   /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
@@ -244,7 +188,7 @@ export class Sender {
       const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
       if (!isConfirmed && !isNewlyHeld) continue
       hasProgressed = true
-      if (part.state === 'flying') this.#flow.noteArrival(part.departure, part.bytes, flyingBytes)
+      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
       part.state = 'held'
       if (isConfirmed) this.#parts.delete(part.seq)
       if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
@@ -256,64 +200,36 @@ export class Sender {
   #noteLosses(awaitedSeq) {
     for (const part of this.#listParts('flying')) {
       const overtakenBy = this.#echoedSerial - part.serial
-      const isOverdue = steadyMs() - part.departure.sentMs >= (this.#flow.smoothedMs ?? 0)
+      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
       const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
       if (!isLost) continue
       part.state = 'lost'
-      this.#flow.noteLoss(part.departure, part.bytes)
+      this.#window.noteLoss(part, this.#serial)
     }
     // The member drops a held part that seems to have expired.
     const awaited = this.#parts.get(awaitedSeq)
     if (awaited?.state === 'held') awaited.state = 'lost'
   }
 
-  get #awaitsReceipt() {
-    const states = new Set([...this.#parts.values()].map(part => part.state))
-    if (states.has('lost')) return states.has('flying')
-    return states.size > 0 || steadyMs() < this.#checksUntilMs
-  }
-
-  #awaitReceipt() {
-    if (this.#timer !== undefined) return
-    // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
-    this.#timeouts = Math.min(this.#timeouts, STALL_TIMEOUTS)
-    this.#restartTimer()
-  }
-
   #restartTimer() {
     if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
     this.#timer = undefined
-    if (!this.#awaitsReceipt) return
-    const isFirstCheck = this.#parts.size === 0 && !this.isStalled // small probes need no backoff
-    const waitMs = computeTimeoutMs(this.#flow.expectedMs, isFirstCheck ? 0 : this.#timeouts)
+    if (this.#parts.size === 0) return
+    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
     this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
   }
 
   /** @param {number} waitMs */
   #timeOut(waitMs) {
-    const oldest = this.#parts.get(this.#floor)
-    if (oldest) this.#waitedMs += waitMs
-    if (this.#waitedMs >= GIVE_UP_MS) {
-      this.#timer = undefined
-      return this.#hooks.onHopeless()
-    }
+    this.#waitedMs += waitMs
+    if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
-    // Either receipt tells what is lost. The first timeout may only mean a longer round trip.
-    if (oldest && this.#timeouts > 1) this.#transmit(oldest)
-    else this.probe()
     this.#restartTimer()
+    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
     if (!this.isStalled) return
-    this.#flow.restart()
+    this.#window.restart()
     this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
   }
-}
-
-/** @type {(expectedMs: number | undefined, timeouts: number) => number} after so many in a row */
-function computeTimeoutMs(expectedMs, timeouts) {
-  const firstMs =
-    expectedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs + RECEIPT_DELAY_MS, LEAST_RTO_MS)
-  const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
-  return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
 }
 
 /** @type {(packet: Decoded) => number} about its bytes on the wire; a head has no buffer */

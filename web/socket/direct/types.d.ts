@@ -1,5 +1,6 @@
 // The types that the files of the channel share.
 
+type Timers = { set(action: () => void, ms: number): unknown; clear(timer: unknown): void }
 /** What a relay needs: the cluster, and the peer IDs of the receiver and the sender. */
 type Route = { clusterId: Uint8Array; usr3: Uint8Array; usr4: Uint8Array }
 /** A relay, or the member's own endpoint with the socket that reaches it. */
@@ -8,7 +9,6 @@ type Way = Endpoint & { isDirect?: boolean; socket?: UdpSocket }
 type Paths = {
     checkOwnEndpoint(): void
     listDetours(attempt: number): Way[]
-    isDirectPathQuiet(): boolean
     findUnusedDirect(): Way | undefined
     take(way: Way): void
 }
@@ -36,5 +36,5 @@ type Part = {
     bytes: number
     state?: 'flying' | 'lost' | 'held'
     serial?: number // of its last transmission
-    departure?: Departure // the same
+    sentMs?: number
 }

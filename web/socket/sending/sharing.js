@@ -3,8 +3,7 @@
 // A silent server may mean that our own line is down. An event that we sent now could then be the
 // first to get through, and overtake the earlier ones. So we ping some members too. If one responds
 // and no server does, the members get all waiting events in order, and each new one at once, until
-// a server responds again. Nothing tells us what they get, so bulky events leave at the rate that
-// the budget has.
+// a server responds again.
 
 import { Packet } from 'socket:network'
 import { TICK_MS, findAt, steadyMs } from '../base/base.js'
@@ -12,6 +11,9 @@ import { makeChallenge } from '../servers/entry.js'
 
 const ASKED_MEMBERS = 3
 const SERVERS_TURN_MS = 700 // after a member's response
+// Nothing tells us what the members get, so bulky events leave at a pace that most lines can bear.
+const SHARED_FRAGMENTS = 4
+const SHARING_PAUSE_MS = 100
 
 export class Sharing {
   #core
@@ -21,22 +23,17 @@ export class Sharing {
   #askedMs = -Infinity
   #serverHeardMs = -Infinity
   #hasOnlyMembers = false
-  #flow
+  #isPausing = false
 
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {{outbox: Outbox, budget: Budget}} parts
+   * @param {Outbox} outbox
    */
-  constructor(core, entries, { outbox, budget }) {
+  constructor(core, entries, outbox) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
-    this.#flow = budget.openFlow({
-      isReady: () => Boolean(this.#findBulky()),
-      countBacklog: () => Infinity,
-      sendNext: () => this.#shareNext(this.#findBulky())
-    })
   }
 
   /** A server that admits us has responded. */
@@ -84,30 +81,27 @@ export class Sharing {
 
   #share() {
     if (!this.#hasOnlyMembers || this.#core.closing) return
-    for (const each of this.#listEvents()) {
-      while (!each.isBulky && this.#canShare(each)) this.#shareNext(each)
+    const events = this.#listEvents()
+    for (const each of events) if (!each.isBulky) this.#shareSome(each, Infinity)
+    const bulky = events.find(each => each.isBulky)
+    if (!bulky || this.#isPausing || !this.#shareSome(bulky, SHARED_FRAGMENTS)) return
+    this.#isPausing = true
+    this.#core._setTimeout(() => {
+      this.#isPausing = false
+      this.#share()
+    }, SHARING_PAUSE_MS)
+  }
+
+  /** @type {(event: WaitingEvent, count: number) => boolean} false if no member is there */
+  #shareSome({ unshared }, count) {
+    let shared = 0
+    for (const packet of unshared) {
+      const members = this.#chooseMembers(packet)
+      if (members.length === 0) return false
+      for (const { port, address } of members) this.#core.send(packet.data, port, address)
+      unshared.delete(packet)
+      if (++shared === count) break
     }
-    this.#flow.wake()
-  }
-
-  /** @returns {WaitingEvent | undefined} the bulky event whose next packet can leave now */
-  #findBulky() {
-    if (!this.#hasOnlyMembers || this.#core.closing) return undefined
-    const bulky = this.#listEvents().find(each => each.isBulky)
-    return bulky && this.#canShare(bulky) ? bulky : undefined
-  }
-
-  /** @param {WaitingEvent} event */
-  #canShare({ unshared: [packet] }) {
-    return Boolean(packet) && this.#chooseMembers(packet).length > 0
-  }
-
-  /** @type {(event: WaitingEvent) => number} the bytes of all copies of its next packet */
-  #shareNext({ unshared }) {
-    const [packet] = unshared
-    const members = this.#chooseMembers(packet)
-    for (const { port, address } of members) this.#core.send(packet.data, port, address)
-    unshared.delete(packet)
-    return members.length * packet.data.length
+    return true
   }
 }

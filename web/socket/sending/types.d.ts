@@ -17,14 +17,8 @@ type Admission = {
     user?: string
     serial: number
 }
-/** Packets that we upload, and ask about together. */
-type Batch = {
-    packets: WaitingPacket[]
-    bytes: number
-    first: Departure
-    /** By what their responses will repeat. Two that are alike have no departure. */
-    questions: Map<string, Departure | undefined>
-}
+/** Packets that we have uploaded, and what the response will repeat. */
+type Batch = { packets: WaitingPacket[]; echo: string; hasLists: boolean; sentMs: number }
 
 // storage.js describes the following ones.
 type SavedPacket = {

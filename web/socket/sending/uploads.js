@@ -3,29 +3,53 @@
 //   idle      While packets are owed, we ping a server once a tick. That also lets a server that
 //             has forgotten us validate us. Its echo begins the upload, and so does its response
 //             that it lacks a packet.
-//   sending   Packets leave at the pace of the budget, in batches. A list of their IDs follows each
-//             batch, and the response tells which have come. A list whose response is late or has
-//             been overtaken is repeated. The upload ends when nothing is owed, or the server is
-//             silent.
+//   sending   Packets leave in batches. A list of their IDs follows each, and the response tells
+//             which have come. A full queue often drops the last list, so a late response gets one
+//             more. The upload ends when nothing is owed, or a response is overdue.
 //
-// A server whose disk lags delays its responses, which slows the upload as a queue would.
+// A window limits the packets without a response. It grows with each response, and shrinks at a
+// loss or when the line's queue grows, so that the program's other messages do not wait.
 // A server that takes no lists gets a ping after each batch, and a small, fixed window.
 
-import { FULL_PACKET_BYTES, TICK_MS, isOnline, steadyMs } from '../base/base.js'
+import { TICK_MS, isOnline, steadyMs } from '../base/base.js'
 import { makeChallenge } from '../servers/entry.js'
 import { LACKING, encodeList, takesLists } from './lists.js'
 import { findLive } from '../servers/servers.js'
 
-const BATCH_PACKETS_MIN = 4
-const BATCH_PACKETS_MAX = 64 // a server delays no longer list
-const BATCH_MS = 400 // the budget needs samples, however slow the line
-const BATCHES_PER_WINDOW = 2
-const FIRST_REPEAT_MS = 500
-const LEAST_REPEAT_MS = 100
-const LEAST_SILENCE_MS = 1000
-const LONGEST_SILENCE_MS = 16_000
-const REPEATS_PER_SILENCE = 2
-const QUESTION_BYTES = 200 // without its IDs
+const BATCH_PACKETS_MIN = 4 // also the smallest window
+const BATCHES_PER_WINDOW = 4
+const UPLOAD_WINDOW_MAX = 128
+const UPLOAD_WINDOW_FIXED = 8
+const UPLOAD_WINDOW_CUT = 0.7
+const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
+const BATCH_TIMEOUT_MIN_MS = 1000
+const BATCH_TIMEOUT_MAX_MS = 16_000
+const ROUND_TRIPS_PER_TIMEOUT = 3
+const ROUND_TRIPS_PER_PROBE = 2
+const TAIL_PROBE_MIN_MS = 100
+
+/** The congestion window of one upload, in packets. */
+class UploadWindow {
+  size = BATCH_PACKETS_MIN
+  #shortestMs = Infinity
+  #cutMs = -Infinity
+
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  noteResponse({ packets, sentMs }, hasLoss) {
+    const roundTripMs = steadyMs() - sentMs
+    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs)
+    const isCongested = hasLoss || roundTripMs > this.#shortestMs + QUEUE_DELAY_MS
+    if (sentMs < this.#cutMs) return // the last cut has had no effect on this batch
+    if (isCongested) {
+      this.size = Math.max(this.size * UPLOAD_WINDOW_CUT, BATCH_PACKETS_MIN)
+      this.#cutMs = steadyMs()
+    } else {
+      const isSlowStart = this.#cutMs === -Infinity
+      const growth = isSlowStart ? packets.length : packets.length / this.size
+      this.size = Math.min(this.size + growth, UPLOAD_WINDOW_MAX)
+    }
+  }
+}
 
 export class Uploads {
   #core
@@ -34,17 +58,12 @@ export class Uploads {
   #sharing
   /** @type {Entry | undefined} none while we are idle */
   #server
-  #budget
-  /** @type {Flow} a new one for each upload */
-  #flow
-  /** @type {WaitingEvent[]} those that were owed when we last looked, in their order */
-  #events = []
-  /** @type {Batch | undefined} the one that has no list yet */
-  #open
-  /** @type {Batch[]} those without a response, in the order of their latest lists */
+  #window = new UploadWindow()
+  /** @type {Batch[]} those without a response, oldest first */
   #batches = []
   #timer
-  #silenceMs = LEAST_SILENCE_MS // it doubles with each upload that ends so
+  #timeoutMs = BATCH_TIMEOUT_MIN_MS
+  #roundTripMs = Infinity
   #challenge = makeChallenge()
   #pingedMs = -Infinity
   #pings = 0 // since the last echo
@@ -52,14 +71,13 @@ export class Uploads {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {{outbox: Outbox, sharing: Sharing, budget: Budget}} parts
+   * @param {{outbox: Outbox, sharing: Sharing}} parts
    */
-  constructor(core, entries, { outbox, sharing, budget }) {
+  constructor(core, entries, { outbox, sharing }) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
     this.#sharing = sharing
-    this.#budget = budget
   }
 
   /** Whether an event that left now would probably reach no server. */
@@ -69,7 +87,6 @@ export class Uploads {
 
   /** Runs once a tick. The heartbeats find a server that has been silent. */
   check() {
-    this.#endIfDone() // a response to another question may have ended the rest
     if (!isOnline() || !this.#hasOwed) return
     const hasAskedMembers = this.#server ? false : this.#sharing.wake()
     if (hasAskedMembers || !this.isCutOff) this.#resume()
@@ -87,7 +104,7 @@ export class Uploads {
   }
 
   #resume() {
-    if (this.#server) return this.#sendOwed()
+    if (this.#server) return this.#fillWindow()
     if (steadyMs() < this.#pingedMs + TICK_MS / 2) return
     const live = findLive(this.#core, this.#entries)
     const usable = this.#entries.filter(each => each.address && !each.verdict.refusesAll)
@@ -108,8 +125,9 @@ export class Uploads {
     if (!entry.verdict.isAdmitted && entry.verdict.refusal !== 'cluster') return
     this.#sharing.noteServer()
     const echo = pong.message.reflectionId
-    const hasEnded = this.#end(entry, echo, 0)
-    if (hasEnded || echo === this.#challenge) this.sendTo(entry)
+    const batch = entry === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, false)
+    if (batch || echo === this.#challenge) this.sendTo(entry)
     else if (!this.#server && this.#hasOwed) this.#ping(entry, this.#challenge)
   }
 
@@ -118,107 +136,54 @@ export class Uploads {
     this.#sharing.noteServer()
     this.#pings = 0
     this.#pingedMs = -Infinity
-    if (!this.#server) this.#begin(server)
-    this.#sendOwed()
+    if (!this.#server) this.#window = new UploadWindow()
+    this.#server ??= server
+    this.#fillWindow()
   }
 
-  /** @param {Entry} server */
-  #begin(server) {
-    this.#server = server
-    this.#flow = this.#budget.openFlow({
-      isReady: () => !this.#core.closing && (Boolean(this.#open) || this.#canOpenBatch()),
-      countBacklog: () => this.#countBacklog(),
-      sendNext: () => (this.#isListDue() ? this.#closeBatch() : this.#sendPacket())
-    })
+  #fillWindow() {
+    const hasLists = takesLists(this.#server) && Boolean(this.#core.natType)
+    const window = hasLists ? this.#window.size : UPLOAD_WINDOW_FIXED
+    const size = Math.max(Math.floor(window / BATCHES_PER_WINDOW), BATCH_PACKETS_MIN)
+    let free = window - this.#batches.reduce((sum, each) => sum + each.packets.length, 0)
+    for (; free >= size; free -= size) {
+      const packets = this.#takeOwed(size)
+      if (packets.length === 0) break
+      this.#sendBatch(packets, hasLists)
+    }
+    if (this.#batches.length === 0) this.#server = undefined
   }
 
-  #sendOwed() {
-    this.#events = this.#outbox.list().filter(each => each.owed.size > 0)
-    this.#flow.wake()
-    this.#endIfDone()
+  /** @type {(count: number) => WaitingPacket[]} */
+  #takeOwed(count) {
+    const packets = []
+    for (const { owed } of this.#outbox.list()) {
+      for (const each of owed) {
+        owed.delete(each)
+        if (packets.push(each) === count) return packets
+      }
+    }
+    return packets
   }
 
-  #endIfDone() {
-    if (this.#listFlying().length === 0 && !this.#findOwed()) this.#server = undefined
-  }
-
-  /** @returns {WaitingPacket | undefined} */
-  #findOwed() {
-    while (this.#events[0]?.owed.size === 0) this.#events.shift()
-    const [packet] = this.#events[0]?.owed ?? []
-    return packet
-  }
-
-  #listFlying() {
-    return this.#open ? [...this.#batches, this.#open] : this.#batches
-  }
-
-  #countFlyingBytes() {
-    return this.#listFlying().reduce((sum, each) => sum + each.bytes, 0)
-  }
-
-  #countBacklog() {
-    const next = this.#findOwed()
-    const isBulky = (next ?? this.#open?.packets[0])?.event.isBulky
-    return isBulky ? Infinity : this.#countFlyingBytes() + (next?.data.length ?? 0)
-  }
-
-  get #hasLists() {
-    return takesLists(this.#server) && Boolean(this.#core.natType)
-  }
-
-  get #batchPackets() {
-    if (!this.#hasLists) return BATCH_PACKETS_MIN
-    const packets = Math.floor(this.#flow.windowBytes / FULL_PACKET_BYTES / BATCHES_PER_WINDOW)
-    return Math.min(Math.max(packets, BATCH_PACKETS_MIN), BATCH_PACKETS_MAX)
-  }
-
-  /** The window must have room for a whole batch, or the batches would become ever smaller. */
-  #canOpenBatch() {
-    if (!this.#server || !this.#findOwed()) return false
-    if (!this.#hasLists) return this.#batches.length < BATCHES_PER_WINDOW
-    if (this.#batches.length === 0) return true
-    return this.#flow.admit(this.#countFlyingBytes() + (this.#batchPackets - 1) * FULL_PACKET_BYTES)
-  }
-
-  #isListDue() {
-    if (!this.#open) return false
-    const { packets, first } = this.#open
-    const isOld = steadyMs() - first.sentMs >= BATCH_MS
-    return isOld || packets.length >= this.#batchPackets || !this.#findOwed()
-  }
-
-  /** @returns {number} its bytes */
-  #sendPacket() {
-    const packet = this.#findOwed()
-    packet.event.owed.delete(packet)
-    packet.isInFlight = true
-    this.#open ??= { packets: [], bytes: 0, first: this.#flow.depart(), questions: new Map() }
-    this.#open.packets.push(packet)
-    this.#open.bytes += packet.data.length
-    this.#core.send(packet.data, this.#server.port, this.#server.address)
-    return packet.data.length
-  }
-
-  /** @returns {number} about the bytes of its list */
-  #closeBatch() {
-    this.#askAbout(this.#open)
-    this.#open = undefined
-    if (this.#batches.length === 1) this.#restartTimer()
-    return QUESTION_BYTES
-  }
-
-  /** @param {Batch} batch each of its lists begins with another ID, which tells their responses apart */
-  async #askAbout(batch) {
-    const { packets, questions } = batch
+  /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
+  #sendBatch(packets, hasLists) {
     const server = this.#server
-    const hasLists = this.#hasLists
-    const turn = questions.size % packets.length
-    const listed = [...packets.slice(turn), ...packets.slice(0, turn)]
-    const echo = hasLists ? listIds(listed.map(each => each.id)) : makeChallenge()
-    questions.set(echo, questions.has(echo) ? undefined : this.#flow.depart())
-    this.#batches = [...this.#batches.filter(each => each !== batch), batch]
-    if (hasLists) this.#core.send(await encodeList(listed), server.port, server.address)
+    const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
+    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    this.#batches.push(batch)
+    if (this.#batches.length === 1) this.#restartTimer()
+    for (const each of packets) {
+      each.isInFlight = true
+      this.#core.send(each.data, server.port, server.address)
+    }
+    return this.#askAbout(batch)
+  }
+
+  /** @param {Batch} batch */
+  async #askAbout({ packets, echo, hasLists }) {
+    const server = this.#server
+    if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
     else await this.#ping(server, echo)
   }
 
@@ -227,51 +192,57 @@ export class Uploads {
    * @type {(server: Entry, states: Map<string, number>) => boolean}
    */
   endBatch(server, states) {
-    const lacking = [...states.values()].filter(state => state === LACKING)
-    return this.#end(server, listIds([...states.keys()]), lacking.length / states.size)
+    const echo = listIds([...states.keys()])
+    const batch = server === this.#server && this.#batches.find(each => each.echo === echo)
+    if (batch) this.#end(batch, [...states.values()].includes(LACKING))
+    return Boolean(batch)
   }
 
-  /** @type {(server: Entry, echo: string, lostShare: number) => boolean} */
-  #end(server, echo, lostShare) {
-    const batch = server === this.#server && this.#batches.find(each => each.questions.has(echo))
-    if (!batch) return false
-    const departure = batch.questions.get(echo)
-    if (lostShare > 0) this.#flow.noteLoss(batch.first, lostShare * batch.bytes)
-    this.#flow.noteArrival(batch.first, (1 - lostShare) * batch.bytes, this.#countFlyingBytes())
-    if (departure) this.#flow.noteResponse(departure)
+  /** @type {(batch: Batch, hasLoss: boolean) => void} */
+  #end(batch, hasLoss) {
+    const skipped = this.#batches.splice(0, this.#batches.indexOf(batch))
+    this.#batches.shift()
+    this.#takeBack(skipped)
     for (const each of batch.packets) {
       each.isInFlight = false
       each.copies += 1
     }
-    const earlier = this.#batches.slice(0, this.#batches.indexOf(batch))
-    const isLatestList = echo === [...batch.questions.keys()].at(-1)
-    this.#batches = this.#batches.filter(each => each !== batch)
-    if (isLatestList) for (const each of earlier) this.#askAbout(each)
-    this.#silenceMs = LEAST_SILENCE_MS
+    this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
+    this.#roundTripMs = steadyMs() - batch.sentMs
+    this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
     this.#restartTimer()
-    return true
+  }
+
+  /** @param {Batch[]} batches whose fate we will not learn */
+  #takeBack(batches) {
+    for (const each of batches.flatMap(batch => batch.packets)) {
+      each.isInFlight = false
+      each.owe()
+    }
+  }
+
+  /** @param {number} ms */
+  #setTimeout(ms) {
+    this.#timeoutMs = Math.min(Math.max(ms, BATCH_TIMEOUT_MIN_MS), BATCH_TIMEOUT_MAX_MS)
   }
 
   #restartTimer() {
     if (this.#timer) this.#core._clearTimeout(this.#timer)
-    const repeatMs = Math.max(this.#flow.expectedMs ?? FIRST_REPEAT_MS, LEAST_REPEAT_MS)
-    const silenceMs = Math.max(REPEATS_PER_SILENCE * repeatMs, this.#silenceMs)
-    const repeat = () => {
-      this.#timer = this.#core._setTimeout(() => this.#abort(), silenceMs)
-      if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
-    }
-    this.#timer = this.#batches.length > 0 && this.#core._setTimeout(repeat, repeatMs)
+    const lateMs = Math.max(ROUND_TRIPS_PER_PROBE * this.#roundTripMs, TAIL_PROBE_MIN_MS)
+    const probeMs = Math.min(lateMs, this.#timeoutMs / 2)
+    const isAwaiting = this.#batches.length > 0
+    this.#timer = isAwaiting && this.#core._setTimeout(() => this.#probeTail(probeMs), probeMs)
   }
 
-  /** We will not learn the fate of the packets in flight. */
+  /** @param {number} waitedMs */
+  #probeTail(waitedMs) {
+    this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
+    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
+  }
+
   #abort() {
-    for (const each of this.#listFlying().flatMap(batch => batch.packets)) {
-      each.isInFlight = false
-      each.owe()
-    }
-    this.#batches = []
-    this.#open = undefined
-    this.#silenceMs = Math.min(2 * this.#silenceMs, LONGEST_SILENCE_MS)
+    this.#takeBack(this.#batches.splice(0))
+    this.#setTimeout(2 * this.#timeoutMs)
     this.#server = undefined
     if (!this.#core.closing) this.wake()
   }
