@@ -3589,6 +3589,8 @@ class Sender {
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
+  /** @type {Map<number, number>} when each part left, by serial; a repeat has another serial */
+  #sentMs = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
@@ -3711,6 +3713,7 @@ class Sender {
   #transmit(part) {
     this.#serial += 1
     Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
+    setNewest(this.#sentMs, part.serial, part.sentMs, SPAN_PARTS)
     const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
     const { expiresMs } = part.message
     if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
@@ -3722,8 +3725,8 @@ class Sender {
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
     this.#clockLeadMs = itsClockMs - steadyMs()
-    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
-    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
+    const sentMs = this.#sentMs.get(serial)
+    if (sentMs !== undefined) this.#roundTrip.addSample(steadyMs() - sentMs)
   }
 
   /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
@@ -3775,6 +3778,7 @@ class Sender {
     this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
     if (!this.isStalled) return
     this.#window.restart()
+    this.#sentMs.clear() // a stall is no round trip
     this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
   }
 }

@@ -141,3 +141,17 @@ def test_silent_members_give_way_when_all_queues_together_are_full(model):
     assert list(map_outcomes(sender).values()) == ["confirmed"] * 2
     ((code, peer_id, _),) = list_noted(sender, "error")
     assert (code, peer_id != witness.peer_id) == ("undelivered", True)
+
+
+@pytest.mark.parametrize(("from_s", "round_trip_ms"), [(0, 600), (15, 200)])
+def test_only_the_first_message_on_a_longer_round_trip_is_sent_twice(model, from_s, round_trip_ms):
+    script = f"""
+    at({from_s}, () => (device.delayMs = {round_trip_ms / 2}))
+    for (let number = 0; number < 20; number++) at(10 + number, () => tell(`${{number}}`))
+    peer.on('#send', ({{ type, index }}) => type === 6 && index < 0 && note(['message']))"""
+
+    run = play(model, SCRIPT + script, members=[HOME] * 2, is_idle=True, length_s=35)
+
+    sender, receiver = run.journals
+    assert len(list_heard(receiver)) == 20
+    assert len(list_noted(sender, "message")) <= 21
