@@ -2788,6 +2788,7 @@ const ATTEMPTS_PER_HELLO = 3
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
+ * @property {(isUnconfirmed: boolean) => void} noteUnconfirmed whether a message awaits a receipt
  */
 
 class Channel {
@@ -2892,6 +2893,7 @@ class Channel {
       return message
     }
     this.#sender?.add(message)
+    this.#noteUnconfirmed()
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
     message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
@@ -2958,6 +2960,7 @@ class Channel {
     })
     const senderHooks = {
       timers,
+      countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
       onRefused: message => this.#handleRefusal(message.room),
@@ -2968,7 +2971,12 @@ class Channel {
     this.#pathFinder = new PathFinder(paths, this.#sender)
     this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
+    this.#noteUnconfirmed()
     this.#sender.flush()
+  }
+
+  #noteUnconfirmed() {
+    if (this.#sender) this.#hooks.noteUnconfirmed(this.#waiting.size > 0)
   }
 
   #becomePlain() {
@@ -3018,6 +3026,7 @@ class Channel {
     if (outcome !== 'confirmed') this.#sender?.withdraw(message)
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
+    this.#noteUnconfirmed()
     message.settle(outcome)
     this.#unblockEmit(message)
     this.#unblockEmits()
@@ -3077,6 +3086,17 @@ class CongestionWindow {
   bytes = LEAST_WINDOW_BYTES
   #slowStartUntilBytes = LARGEST_WINDOW_BYTES
   #recoveryUntilSerial = 0
+  #isUntroubled = true
+
+  /**
+   * Until the first sign of trouble, a backlog that fits the largest window leaves at once. A reload
+   * would lose what waits, and a later event would overtake it. A file begins slowly.
+   * @type {(backlogBytes: number) => number}
+   */
+  computeLimitBytes(backlogBytes) {
+    const isSmall = this.#isUntroubled && backlogBytes <= LARGEST_WINDOW_BYTES
+    return isSmall ? LARGEST_WINDOW_BYTES : this.bytes
+  }
 
   /** @type {(part: Part, flyingBytes: number) => void} */
   noteArrival({ bytes, serial }, flyingBytes) {
@@ -3093,6 +3113,7 @@ class CongestionWindow {
    */
   noteLoss({ serial }, latestSerial) {
     if (serial <= this.#recoveryUntilSerial) return
+    this.#isUntroubled = false
     this.#recoveryUntilSerial = latestSerial
     this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
     this.#slowStartUntilBytes = this.bytes
@@ -3100,6 +3121,7 @@ class CongestionWindow {
 
   /** After a stall, the path may be another one. */
   restart() {
+    this.#isUntroubled = false
     this.bytes = LEAST_WINDOW_BYTES
   }
 }
@@ -3215,6 +3237,7 @@ class DirectMessages {
   #core
   #partners
   #ways
+  #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
   /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
@@ -3227,6 +3250,11 @@ class DirectMessages {
     this.#core = parts.core
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
+    this.#unconfirmed = new UnconfirmedMembers(parts.core)
+    for (const peerId of this.#unconfirmed.takeFormer()) {
+      // The program adds its listener after connect().
+      this.#core._setTimeout(() => this.#reportLoss(peerId), TICK_MS)
+    }
   }
 
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
@@ -3250,6 +3278,7 @@ class DirectMessages {
       },
       isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
+      noteUnconfirmed: isUnconfirmed => this.#unconfirmed.note(peerId, isUnconfirmed),
       reportLoss: () => this.#reportLoss(peerId)
     }
     this.#channels.set(peerId, new Channel(hooks, former))
@@ -3573,6 +3602,7 @@ const REORDERED_SERIALS = 3
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
+ * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
  * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
@@ -3631,7 +3661,7 @@ class Sender {
 
   /** Sends what the window allows. */
   flush() {
-    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    this.#transmitUpTo(this.#window.computeLimitBytes(this.#hooks.countBacklog()), SPAN_PARTS)
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
@@ -3904,6 +3934,40 @@ function encodeHeld(awaitedSeq, heldSeqs) {
 /** @type {(bits: Uint8Array, offset: number) => boolean} */
 function isHeldIn(bits, offset) {
   return Boolean(bits[offset >> 3] & (1 << (offset & 7)))
+}
+
+// --- direct/unconfirmed.js ---
+// Tells the next start which members had not confirmed all direct messages.
+//
+// A reload ends the page without a close, and direct messages are not stored. So localStorage lists
+// these members, for each cluster and window, until they confirm or the program is told.
+
+class UnconfirmedMembers {
+  #key
+  /** @type {Set<string>} */
+  #peerIds = new Set()
+
+  /** @param {Core} core */
+  constructor({ clusterId }) {
+    const cluster = Buffer.from(clusterId ?? '').toString('base64')
+    this.#key = `srpUnconfirmed ${cluster} ${globalThis.__args?.index ?? 0}`
+  }
+
+  /** @returns {string[]} the peer IDs that the last start has left behind */
+  takeFormer() {
+    const peerIds = readItem(this.#key)?.split(' ') ?? []
+    if (peerIds.length > 0) removeItem(this.#key)
+    return peerIds
+  }
+
+  /** @type {(peerId: string, isUnconfirmed: boolean) => void} */
+  note(peerId, isUnconfirmed) {
+    if (this.#peerIds.has(peerId) === isUnconfirmed) return
+    if (isUnconfirmed) this.#peerIds.add(peerId)
+    else this.#peerIds.delete(peerId)
+    if (this.#peerIds.size > 0) writeItem(this.#key, [...this.#peerIds].join(' '))
+    else removeItem(this.#key)
+  }
 }
 
 // --- direct/ways.js ---

@@ -48,6 +48,17 @@ room.on('#join', async member => {
   console.log('has closed')
 })
 """
+# Each page counts its loads. Only the first one sends, and then reloads.
+RELOAD = """
+const loads = (sessionStorage.loads = Number(sessionStorage.loads ?? 0) + 1)
+if (loads > 1) setTimeout(() => console.log('has reloaded'), 3000)
+else room.on('#join', async member => {
+  await relay.sent(member.emit('greeting', 'hello'))
+  await new Promise(resolve => setTimeout(resolve, 3000))
+  for (let number = 0; number < 40; number++) await member.emit('number', `${number}`.padEnd(200))
+  setTimeout(() => location.reload(), 100)
+})
+"""
 COUNT = """
 let count = 0
 room.on('number', () => console.log(`has ${++count} messages`))
@@ -74,6 +85,21 @@ async def test_two_programs_exchange_a_thousand_messages_and_a_picture(laborator
             assert f"has the numbers {MESSAGES}" in receiver.output
             assert receiver.output.count(f"has the picture {digest} cat.jpg true") == 1
             assert "undelivered" not in sender.output
+
+
+@asynchronous
+async def test_a_reload_amid_direct_messages_loses_none(laboratory):
+    async with Scene() as scene:
+        lossless = scene.world.site("server", NatKind.NONE)
+        entries = await fetch_entries(scene, await scene.server(lossless))
+        home = {"kind": NatKind.PORT_RESTRICTED, "link": LINE.but(loss=0)}
+        ann, bob = (Device(scene, user, **home) for user in ("ann", "bob"))
+
+        bob.start(STABLE, entries, after=COUNT, pause_ms=SLOW_PACE_MS)
+        ann.start(RUNTIME, entries, after=RELOAD, pause_ms=SLOW_PACE_MS)
+
+        await ann.wait_for("has reloaded")
+        await bob.wait_for("has 40 messages")
 
 
 @asynchronous

@@ -290,7 +290,13 @@ def judge_reports(
             yield "a direct message is lost without an `#error`", each.emitted_s
 
     departures = set()
+    untold_s = [each.emitted_s for each in messages if each.outcome is None]
     for at_s in reports_s:
+        # A start is told once of the messages that an earlier one has left unconfirmed.
+        if any(each < at_s and overlaps(mishaps.sender_closed, each, at_s) for each in untold_s):
+            untold_s = [each for each in untold_s if each > at_s]
+            if not any(at_s - 0.01 <= each.settled_s <= at_s for each in failed):
+                continue
         since_s = find_last_confirmation_s(at_s)
         losses = [each for each in failed if since_s <= each.settled_s <= at_s]
         if not losses:

@@ -37,6 +37,7 @@ const ATTEMPTS_PER_HELLO = 3
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
+ * @property {(isUnconfirmed: boolean) => void} noteUnconfirmed whether a message awaits a receipt
  */
 
 export class Channel {
@@ -141,6 +142,7 @@ export class Channel {
       return message
     }
     this.#sender?.add(message)
+    this.#noteUnconfirmed()
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
     message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
@@ -207,6 +209,7 @@ export class Channel {
     })
     const senderHooks = {
       timers,
+      countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
       onRefused: message => this.#handleRefusal(message.room),
@@ -217,7 +220,12 @@ export class Channel {
     this.#pathFinder = new PathFinder(paths, this.#sender)
     this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
+    this.#noteUnconfirmed()
     this.#sender.flush()
+  }
+
+  #noteUnconfirmed() {
+    if (this.#sender) this.#hooks.noteUnconfirmed(this.#waiting.size > 0)
   }
 
   #becomePlain() {
@@ -267,6 +275,7 @@ export class Channel {
     if (outcome !== 'confirmed') this.#sender?.withdraw(message)
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
+    this.#noteUnconfirmed()
     message.settle(outcome)
     this.#unblockEmit(message)
     this.#unblockEmits()

@@ -18,6 +18,17 @@ export class CongestionWindow {
   bytes = LEAST_WINDOW_BYTES
   #slowStartUntilBytes = LARGEST_WINDOW_BYTES
   #recoveryUntilSerial = 0
+  #isUntroubled = true
+
+  /**
+   * Until the first sign of trouble, a backlog that fits the largest window leaves at once. A reload
+   * would lose what waits, and a later event would overtake it. A file begins slowly.
+   * @type {(backlogBytes: number) => number}
+   */
+  computeLimitBytes(backlogBytes) {
+    const isSmall = this.#isUntroubled && backlogBytes <= LARGEST_WINDOW_BYTES
+    return isSmall ? LARGEST_WINDOW_BYTES : this.bytes
+  }
 
   /** @type {(part: Part, flyingBytes: number) => void} */
   noteArrival({ bytes, serial }, flyingBytes) {
@@ -34,6 +45,7 @@ export class CongestionWindow {
    */
   noteLoss({ serial }, latestSerial) {
     if (serial <= this.#recoveryUntilSerial) return
+    this.#isUntroubled = false
     this.#recoveryUntilSerial = latestSerial
     this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
     this.#slowStartUntilBytes = this.bytes
@@ -41,6 +53,7 @@ export class CongestionWindow {
 
   /** After a stall, the path may be another one. */
   restart() {
+    this.#isUntroubled = false
     this.bytes = LEAST_WINDOW_BYTES
   }
 }

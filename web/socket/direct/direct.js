@@ -5,12 +5,13 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { REMEMBERED_MEMBERS, setNewest, warnOnce } from '../base/base.js'
+import { REMEMBERED_MEMBERS, TICK_MS, setNewest, warnOnce } from '../base/base.js'
 import { Channel } from './channel.js'
 import { limitQueues } from './queues.js'
 import { isStamped } from './stamps.js'
 import { liftRateLimit } from '../messages/reassembly.js'
 import { makeSendError, trackSending } from '../messages/sent.js'
+import { UnconfirmedMembers } from './unconfirmed.js'
 import { Ways } from './ways.js'
 
 /** In a received message that has come through a channel, as by `steadyMs()`. */
@@ -30,6 +31,7 @@ export class DirectMessages {
   #core
   #partners
   #ways
+  #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
   /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
@@ -42,6 +44,11 @@ export class DirectMessages {
     this.#core = parts.core
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
+    this.#unconfirmed = new UnconfirmedMembers(parts.core)
+    for (const peerId of this.#unconfirmed.takeFormer()) {
+      // The program adds its listener after connect().
+      this.#core._setTimeout(() => this.#reportLoss(peerId), TICK_MS)
+    }
   }
 
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
@@ -65,6 +72,7 @@ export class DirectMessages {
       },
       isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
+      noteUnconfirmed: isUnconfirmed => this.#unconfirmed.note(peerId, isUnconfirmed),
       reportLoss: () => this.#reportLoss(peerId)
     }
     this.#channels.set(peerId, new Channel(hooks, former))

@@ -26,6 +26,7 @@ const REORDERED_SERIALS = 3
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
+ * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
  * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
@@ -84,7 +85,7 @@ export class Sender {
 
   /** Sends what the window allows. */
   flush() {
-    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    this.#transmitUpTo(this.#window.computeLimitBytes(this.#hooks.countBacklog()), SPAN_PARTS)
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.

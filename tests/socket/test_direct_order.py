@@ -1,0 +1,70 @@
+"""Direct messages around a reload, a dead path and the sender's events, in virtual time."""
+
+import itertools
+from dataclasses import replace
+
+import pytest
+
+from tests.socket.conversations import HOME, SCRIPT, cut_direct_paths, list_heard, list_noted
+from tests.socket.scenes import PHONE, SETTLED_S, list_codes, play
+from tests.support.lab.model.runner import RELEASE
+
+pytestmark = pytest.mark.full
+
+PAIRS = pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
+RELOAD = """at(15, async () => {
+  %s
+  for (let number = 0; number < 40; number++) await partner.emit('told', `${number}`.padEnd(200))
+  await sleep(%s)
+  device.restart()
+})"""
+POSITIONS = """
+const isMoving = isSender || %d
+const move = () => partner.emit('told', 'here', { ttl: 100 })
+setTimeout(() => isMoving && setInterval(move, 100), 8000)
+"""
+
+
+def act(model, script, **changes):
+    return play(model, SCRIPT + script, **{"members": [HOME] * 2, "is_idle": True} | changes)
+
+
+@PAIRS
+def test_a_reload_loses_no_awaited_message_on_a_good_line(model, members):
+    run = act(model, RELOAD % ("", 0.1), members=members, length_s=20)
+
+    assert [int(text) for text in list_heard(run.journals[1])] == list(range(40))
+
+
+def test_the_next_start_is_told_of_the_messages_that_a_reload_has_lost(model):
+    run = act(
+        model,
+        RELOAD
+        % (
+            "device.loss = 1; device.clock.at(device.clock.ms + 100, () => { device.loss = 0 })",
+            0.1,
+        ),
+        length_s=20,
+    )
+
+    sender, receiver = run.journals
+    errors = [error[:2] for error in list_noted(sender, "error")]
+    assert (list_heard(receiver), errors) == ([], [("undelivered", receiver.peer_id)])
+
+
+def test_a_reload_after_the_receipts_causes_no_error(model):
+    run = act(model, RELOAD % ("", 1), length_s=20)
+
+    assert list_codes(run) == [[], []]
+
+
+@PAIRS
+def test_an_event_does_not_overtake_a_snapshot_of_60_kb(model, members):
+    script = """at(10, async () => {
+      await partner.emit('told', 'snapshot'.padEnd(60_000))
+      room.emit('told', 'change')
+    })"""
+
+    run = act(model, script, members=members, length_s=12)
+
+    assert [text.strip() for text in list_heard(run.journals[1])] == ["snapshot", "change"]
