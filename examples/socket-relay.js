@@ -2550,6 +2550,12 @@ class Partners {
     if (sender) this.#heardMs.set(sender, Date.now())
   }
 
+  /** @type {(at: Endpoint) => number} since its last packet */
+  measureSilenceMs(at) {
+    const heardMs = this.#heardMs.get(findAt(this.#core.peers, at)) ?? -Infinity
+    return Math.abs(Date.now() - heardMs) // the clock may have been set back
+  }
+
   /**
    * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
    * a dead direct path for ever, because it ignores introductions to a listed member.
@@ -2773,7 +2779,8 @@ function pauseFailingPunches(core, entries) {
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
 //   That also holds for each room that the member has not opened again after a restart.
-// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
+// * While nothing is unconfirmed, the channel sends only receipts, a few probes after a detour, and
+//   those that check the path of fleeting messages.
 
 const UNDECIDED_TICKS = 35 // until our last hello has had its response
 const ATTEMPTS_PER_HELLO = 3
@@ -2859,6 +2866,11 @@ class Channel {
     this.#hasSentUnconfirmable = false
   }
 
+  /** A message has gone out past the channel. */
+  noteFleeting() {
+    if (this.isOpen) this.#pathFinder.noteFleeting()
+  }
+
   /** Ends all waiting messages. Later ones use the same channel. */
   giveUp() {
     this.#fail([...this.#waiting], this.#lossOutcome)
@@ -2875,6 +2887,7 @@ class Channel {
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
+    this.#sender?.stop()
   }
 
   /**
@@ -3172,6 +3185,7 @@ class PathFinder {
   #unusedDirect
   #ticks = 0
   #probedSeq = 0
+  #hasSentFleeting = false // since the last probe of the direct path
 
   /**
    * @param {Paths} paths
@@ -3188,16 +3202,23 @@ class PathFinder {
     for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
   }
 
+  /** No receipt follows a fleeting message, so only a probe shows that its path has died. */
+  noteFleeting() {
+    this.#hasSentFleeting = true
+    if (this.#paths.isDirectPathQuiet()) this.#sender.checkPath()
+  }
+
   tick() {
     const direct = this.#paths.findUnusedDirect()
     if (direct !== this.#unusedDirect || this.#sender.isStalled) this.#ticks = 0
     this.#unusedDirect = direct
     if (!direct || this.#sender.isStalled) return
     this.#ticks += 1
-    const hasSent = this.#sender.nextSeq !== this.#probedSeq
+    const hasSent = this.#hasSentFleeting || this.#sender.nextSeq !== this.#probedSeq
     const isLaterTurn = hasSent && this.#ticks % LATER_RETURN_TICKS === 0
     if (!RETURN_TICKS.includes(this.#ticks) && !isLaterTurn) return
     this.#probedSeq = this.#sender.nextSeq
+    this.#hasSentFleeting = false
     this.#probe(direct)
   }
 
@@ -3331,7 +3352,10 @@ class DirectMessages {
       channel = this.#channels.get(peerId) ?? channel
       const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
       const emitWith = more => emit(name, value, { ...options, ...more })
-      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      if (ttlMs < FLEETING_MS) {
+        channel.noteFleeting()
+        return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      }
       return emitThrough(channel, emitWith, { ttlMs, peerId })
     }
   }
@@ -3592,12 +3616,13 @@ function findTtlEndMs({ kind, timeMs }) {
 // * Parts are numbered in the order of their messages, and those of one message without a gap.
 // * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
 // * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
-// * The timer runs exactly while a part is unconfirmed.
+// * The timer runs exactly while a part is unconfirmed, or a check of the path has no receipt.
 
 const PART_HEADER_BYTES = 300 // on average
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
+const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 
 /**
  * @typedef {object} SenderHooks
@@ -3619,11 +3644,12 @@ class Sender {
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
-  /** @type {Map<number, number>} when each part left, by serial; a repeat has another serial */
+  /** @type {Map<number, number>} when each packet on the current path left, by serial */
   #sentMs = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
+  #checksUntilMs = -Infinity
   #timer
   #timeouts = 0 // in a row
   #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
@@ -3662,6 +3688,23 @@ class Sender {
   /** Sends what the window allows. */
   flush() {
     this.#transmitUpTo(this.#window.computeLimitBytes(this.#hooks.countBacklog()), SPAN_PARTS)
+    this.#startTimer()
+  }
+
+  /** Probes the path, which stalls the channel if it is dead. */
+  checkPath() {
+    this.#checksUntilMs = steadyMs() + PATH_CHECK_MS
+    if (this.#timer === undefined) this.probe()
+    this.#startTimer()
+  }
+
+  /** The channel has ended. */
+  stop() {
+    this.#checksUntilMs = -Infinity
+    this.#restartTimer()
+  }
+
+  #startTimer() {
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
@@ -3680,6 +3723,7 @@ class Sender {
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
+    if (!way) setNewest(this.#sentMs, this.#serial, steadyMs(), SPAN_PARTS)
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -3691,7 +3735,7 @@ class Sender {
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
-    if (hasProgressed || (isFresh && this.isStalled)) {
+    if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
       this.#timeouts = 0
       this.#restartTimer()
     }
@@ -3754,6 +3798,7 @@ class Sender {
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
+    this.#checksUntilMs = -Infinity
     this.#clockLeadMs = itsClockMs - steadyMs()
     const sentMs = this.#sentMs.get(serial)
     if (sentMs !== undefined) this.#roundTrip.addSample(steadyMs() - sentMs)
@@ -3794,18 +3839,22 @@ class Sender {
   #restartTimer() {
     if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
     this.#timer = undefined
-    if (this.#parts.size === 0) return
-    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
+    const isIdle = this.#parts.size === 0
+    if (isIdle && steadyMs() >= this.#checksUntilMs) return
+    const needsBackoff = !isIdle || this.isStalled // a few probes burden no line
+    const waitMs = this.#roundTrip.computeTimeoutMs(needsBackoff ? this.#timeouts : 0)
     this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
   }
 
   /** @param {number} waitMs */
   #timeOut(waitMs) {
-    this.#waitedMs += waitMs
+    const oldest = this.#parts.get(this.#floor)
+    this.#waitedMs = oldest ? this.#waitedMs + waitMs : 0
     if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
     this.#restartTimer()
-    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
+    if (oldest) this.#transmit(oldest) // its receipt tells what else is lost
+    else this.probe()
     if (!this.isStalled) return
     this.#window.restart()
     this.#sentMs.clear() // a stall is no round trip
@@ -3977,6 +4026,7 @@ class UnconfirmedMembers {
 // never punches towards a member that it lists, although NATs close a path that is not used.
 
 const FURTHER_PUNCHES = 2 // for each direct path that is lost
+const QUIET_PATH_MS = 1000
 const PING_EVERY_MS = 2000 // for all stalled channels together
 
 class Ways {
@@ -4004,6 +4054,7 @@ class Ways {
     return {
       checkOwnEndpoint: () => this.#checkOwnEndpoint(),
       listDetours: attempt => this.#listDetours(peerId, attempt),
+      isDirectPathQuiet: () => this.#isDirectPathQuiet(peerId),
       findUnusedDirect: () => this.#findUnusedDirect(peerId),
       take: way => this.#partners.takePath(peerId, way)
     }
@@ -4070,6 +4121,14 @@ class Ways {
     if (steadyMs() - this.#pingedMs < PING_EVERY_MS) return
     this.#pingedMs = steadyMs()
     findLive(this.#core, this.#entries)?.ping(this.#core)
+  }
+
+  /** @type {(peerId: string) => boolean} whether we use it, and nothing has come on it lately */
+  #isDirectPathQuiet(peerId) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (!way || this.#partners.measureSilenceMs(way) < QUIET_PATH_MS) return false
+    return !this.#isRelay(peerId, way)
   }
 
   /** @type {(peerId: string) => Way | undefined} */

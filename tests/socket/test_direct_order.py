@@ -68,3 +68,25 @@ def test_an_event_does_not_overtake_a_snapshot_of_60_kb(model, members):
     run = act(model, script, members=members, length_s=12)
 
     assert [text.strip() for text in list_heard(run.journals[1])] == ["snapshot", "change"]
+
+
+@pytest.mark.parametrize("module", [True, RELEASE], ids=["current", "released"])
+@pytest.mark.parametrize("is_mutual", [False, True], ids=["one way", "both ways"])
+def test_positions_freeze_for_under_three_seconds_when_a_path_dies(model, is_mutual, module):
+    script = POSITIONS % is_mutual + cut_direct_paths(15)
+
+    run = act(model, script, members=[HOME, replace(HOME, module=module)], length_s=40)
+
+    for journal in run.journals[1 - is_mutual :]:
+        times_ms = [at_ms for *_, at_ms in list_noted(journal, "heard")] + [run.end_ms]
+        assert max(b - a for a, b in itertools.pairwise(times_ms)) < 3000
+
+
+def test_positions_in_both_directions_need_no_probes(model):
+    script = """setTimeout(() => peer.on('#send', ({ type, index }) => {
+      if (type === 6 && index > 0) note(['probe'])
+    }), 10_000)"""
+
+    run = act(model, POSITIONS % True + script, length_s=20)
+
+    assert [list_noted(each, "probe") for each in run.journals] == [[], []]

@@ -11,6 +11,7 @@ from tests.socket.scenes import (
     Servers,
     assert_no_loss,
     list_notes,
+    list_prompt_copies,
     measure_gap_s,
     play,
 )
@@ -84,7 +85,7 @@ def test_a_phone_and_a_home_keep_their_direct_path_between_rare_messages(model):
 
 
 def test_a_direct_path_that_dies_gives_way_to_the_relay(model):
-    """These messages go out once, so no missing receipt shows that the path has died."""
+    """These messages go out once, so only a probe shows that the path has died."""
     habit = """
     room.on('#join', member => {
       const { emit } = member
@@ -94,12 +95,17 @@ def test_a_direct_path_that_dies_gives_way_to_the_relay(model):
     setTimeout(() => {
       device.send = (...datagram) => datagram[3].startsWith('198.18.') || send(...datagram)
     }, 15_000)"""
-    scene = {"members": [PHONE, HOME], "every_s": 3, "length_s": 240}
+    scene = {"members": [PHONE, HOME], "every_s": 3, "length_s": 120}
 
     runs = [play(model, habit, seed=seed, **scene) for seed in range(3)]
 
-    assert max(map(measure_gap_s, runs)) > 0  # one pair in eight is relayed from the start
-    assert [measure_gap_s(run, from_s=190) for run in runs] == [0] * 3
+    copies = [
+        list_prompt_copies(*run.journals) + list_prompt_copies(*run.journals[::-1]) for run in runs
+    ]
+    assert any(
+        0 in dict(each).values() for each in copies
+    )  # one pair in eight is relayed from the start
+    assert [measure_gap_s(run) for run in runs] == [0] * 3  # no two in a row are lost
 
 
 @pytest.mark.parametrize("nat", NAT_TYPES)

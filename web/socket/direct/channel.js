@@ -14,7 +14,8 @@
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
 //   That also holds for each room that the member has not opened again after a restart.
-// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
+// * While nothing is unconfirmed, the channel sends only receipts, a few probes after a detour, and
+//   those that check the path of fleeting messages.
 
 import { Buffer } from 'socket:buffer'
 import { steadyMs } from '../base/base.js'
@@ -108,6 +109,11 @@ export class Channel {
     this.#hasSentUnconfirmable = false
   }
 
+  /** A message has gone out past the channel. */
+  noteFleeting() {
+    if (this.isOpen) this.#pathFinder.noteFleeting()
+  }
+
   /** Ends all waiting messages. Later ones use the same channel. */
   giveUp() {
     this.#fail([...this.#waiting], this.#lossOutcome)
@@ -124,6 +130,7 @@ export class Channel {
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
+    this.#sender?.stop()
   }
 
   /**

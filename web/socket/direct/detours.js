@@ -18,6 +18,7 @@ export class PathFinder {
   #unusedDirect
   #ticks = 0
   #probedSeq = 0
+  #hasSentFleeting = false // since the last probe of the direct path
 
   /**
    * @param {Paths} paths
@@ -34,16 +35,23 @@ export class PathFinder {
     for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
   }
 
+  /** No receipt follows a fleeting message, so only a probe shows that its path has died. */
+  noteFleeting() {
+    this.#hasSentFleeting = true
+    if (this.#paths.isDirectPathQuiet()) this.#sender.checkPath()
+  }
+
   tick() {
     const direct = this.#paths.findUnusedDirect()
     if (direct !== this.#unusedDirect || this.#sender.isStalled) this.#ticks = 0
     this.#unusedDirect = direct
     if (!direct || this.#sender.isStalled) return
     this.#ticks += 1
-    const hasSent = this.#sender.nextSeq !== this.#probedSeq
+    const hasSent = this.#hasSentFleeting || this.#sender.nextSeq !== this.#probedSeq
     const isLaterTurn = hasSent && this.#ticks % LATER_RETURN_TICKS === 0
     if (!RETURN_TICKS.includes(this.#ticks) && !isLaterTurn) return
     this.#probedSeq = this.#sender.nextSeq
+    this.#hasSentFleeting = false
     this.#probe(direct)
   }
 

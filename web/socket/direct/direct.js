@@ -125,7 +125,10 @@ export class DirectMessages {
       channel = this.#channels.get(peerId) ?? channel
       const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
       const emitWith = more => emit(name, value, { ...options, ...more })
-      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      if (ttlMs < FLEETING_MS) {
+        channel.noteFleeting()
+        return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+      }
       return emitThrough(channel, emitWith, { ttlMs, peerId })
     }
   }

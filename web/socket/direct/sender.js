@@ -11,7 +11,7 @@
 // * Parts are numbered in the order of their messages, and those of one message without a gap.
 // * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
 // * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
-// * The timer runs exactly while a part is unconfirmed.
+// * The timer runs exactly while a part is unconfirmed, or a check of the path has no receipt.
 
 import { setNewest, steadyMs } from '../base/base.js'
 import { CongestionWindow, RoundTrip } from './congestion.js'
@@ -22,6 +22,7 @@ const PART_HEADER_BYTES = 300 // on average
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
+const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 
 /**
  * @typedef {object} SenderHooks
@@ -43,11 +44,12 @@ export class Sender {
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
-  /** @type {Map<number, number>} when each part left, by serial; a repeat has another serial */
+  /** @type {Map<number, number>} when each packet on the current path left, by serial */
   #sentMs = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
+  #checksUntilMs = -Infinity
   #timer
   #timeouts = 0 // in a row
   #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
@@ -86,6 +88,23 @@ export class Sender {
   /** Sends what the window allows. */
   flush() {
     this.#transmitUpTo(this.#window.computeLimitBytes(this.#hooks.countBacklog()), SPAN_PARTS)
+    this.#startTimer()
+  }
+
+  /** Probes the path, which stalls the channel if it is dead. */
+  checkPath() {
+    this.#checksUntilMs = steadyMs() + PATH_CHECK_MS
+    if (this.#timer === undefined) this.probe()
+    this.#startTimer()
+  }
+
+  /** The channel has ended. */
+  stop() {
+    this.#checksUntilMs = -Infinity
+    this.#restartTimer()
+  }
+
+  #startTimer() {
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
@@ -104,6 +123,7 @@ export class Sender {
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
+    if (!way) setNewest(this.#sentMs, this.#serial, steadyMs(), SPAN_PARTS)
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -115,7 +135,7 @@ export class Sender {
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
-    if (hasProgressed || (isFresh && this.isStalled)) {
+    if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
       this.#timeouts = 0
       this.#restartTimer()
     }
@@ -178,6 +198,7 @@ export class Sender {
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
+    this.#checksUntilMs = -Infinity
     this.#clockLeadMs = itsClockMs - steadyMs()
     const sentMs = this.#sentMs.get(serial)
     if (sentMs !== undefined) this.#roundTrip.addSample(steadyMs() - sentMs)
@@ -218,18 +239,22 @@ export class Sender {
   #restartTimer() {
     if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
     this.#timer = undefined
-    if (this.#parts.size === 0) return
-    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
+    const isIdle = this.#parts.size === 0
+    if (isIdle && steadyMs() >= this.#checksUntilMs) return
+    const needsBackoff = !isIdle || this.isStalled // a few probes burden no line
+    const waitMs = this.#roundTrip.computeTimeoutMs(needsBackoff ? this.#timeouts : 0)
     this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
   }
 
   /** @param {number} waitMs */
   #timeOut(waitMs) {
-    this.#waitedMs += waitMs
+    const oldest = this.#parts.get(this.#floor)
+    this.#waitedMs = oldest ? this.#waitedMs + waitMs : 0
     if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
     this.#restartTimer()
-    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
+    if (oldest) this.#transmit(oldest) // its receipt tells what else is lost
+    else this.probe()
     if (!this.isStalled) return
     this.#window.restart()
     this.#sentMs.clear() // a stall is no round trip

@@ -9,6 +9,7 @@ type Way = Endpoint & { isDirect?: boolean; socket?: UdpSocket }
 type Paths = {
     checkOwnEndpoint(): void
     listDetours(attempt: number): Way[]
+    isDirectPathQuiet(): boolean
     findUnusedDirect(): Way | undefined
     take(way: Way): void
 }

@@ -8,6 +8,7 @@ import { REMEMBERED_MEMBERS, findAt, setNewest, steadyMs } from '../base/base.js
 import { findLive, isLost } from '../servers/servers.js'
 
 const FURTHER_PUNCHES = 2 // for each direct path that is lost
+const QUIET_PATH_MS = 1000
 const PING_EVERY_MS = 2000 // for all stalled channels together
 
 export class Ways {
@@ -35,6 +36,7 @@ export class Ways {
     return {
       checkOwnEndpoint: () => this.#checkOwnEndpoint(),
       listDetours: attempt => this.#listDetours(peerId, attempt),
+      isDirectPathQuiet: () => this.#isDirectPathQuiet(peerId),
       findUnusedDirect: () => this.#findUnusedDirect(peerId),
       take: way => this.#partners.takePath(peerId, way)
     }
@@ -101,6 +103,14 @@ export class Ways {
     if (steadyMs() - this.#pingedMs < PING_EVERY_MS) return
     this.#pingedMs = steadyMs()
     findLive(this.#core, this.#entries)?.ping(this.#core)
+  }
+
+  /** @type {(peerId: string) => boolean} whether we use it, and nothing has come on it lately */
+  #isDirectPathQuiet(peerId) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (!way || this.#partners.measureSilenceMs(way) < QUIET_PATH_MS) return false
+    return !this.#isRelay(peerId, way)
   }
 
   /** @type {(peerId: string) => Way | undefined} */

@@ -156,6 +156,12 @@ export class Partners {
     if (sender) this.#heardMs.set(sender, Date.now())
   }
 
+  /** @type {(at: Endpoint) => number} since its last packet */
+  measureSilenceMs(at) {
+    const heardMs = this.#heardMs.get(findAt(this.#core.peers, at)) ?? -Infinity
+    return Math.abs(Date.now() - heardMs) // the clock may have been set back
+  }
+
   /**
    * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
    * a dead direct path for ever, because it ignores introductions to a listed member.
