@@ -3258,6 +3258,7 @@ class DirectMessages {
   #core
   #partners
   #ways
+  #eventsAhead
   #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
@@ -3266,11 +3267,12 @@ class DirectMessages {
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
 
-  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'eventsAhead'>} parts */
   constructor(parts) {
     this.#core = parts.core
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
+    this.#eventsAhead = parts.eventsAhead
     this.#unconfirmed = new UnconfirmedMembers(parts.core)
     for (const peerId of this.#unconfirmed.takeFormer()) {
       // The program adds its listener after connect().
@@ -3356,7 +3358,9 @@ class DirectMessages {
         channel.noteFleeting()
         return trackDirect(await emitWith({}), 'unconfirmable', peerId)
       }
-      return emitThrough(channel, emitWith, { ttlMs, peerId })
+      const sendEarlier = head =>
+        this.#eventsAhead.sendCopies(peerId, head, copy => this.#ways.send(peerId, copy))
+      return emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier })
     }
   }
 
@@ -3433,13 +3437,14 @@ class DirectMessages {
  * The peer hashes and seals at a pace of its own, so the message gets its place before that.
  * @param {Channel} channel
  * @param {(options: object) => Promise<any>} emitWith
- * @param {{ttlMs?: number, peerId: string}} details
+ * @param {{ttlMs?: number, peerId: string, sendEarlier: (head: Decoded) => Promise<void>}} details
  */
-async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
+async function emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier }) {
   const message = channel.reserve(ttlMs)
   let taken
   const fill = async packets => {
     await Packet.encode(packets[0]) // it throws if the program's options do not fit
+    await sendEarlier(packets[0])
     taken = packets
     return channel.fill(message, packets)
   }
@@ -3478,6 +3483,93 @@ function joinParts([head, ...fragments]) {
   meta.ts ||= ts
   const message = Buffer.concat(fragments.map(each => each.message))
   return Object.assign(head.copy(), { message, meta, index: -1, isComposed: true })
+}
+
+// --- direct/order.js ---
+// Keeps a direct message from overtaking the small events that were emitted before it.
+//
+// An event takes the way through a server, and a direct message often a shorter one. So a member
+// gets its own copy of each event that is still on its way, just ahead of the message. An event is
+// on its way until a server sends it back to us. One that the outbox holds back gets no copy.
+
+const ORDERED_BYTES = 4096 // of a small event
+const ORDERED_PACKETS = 64 // of all events on their way
+const EARLIER_EMIT_MS = 100 // a direct message waits no longer for an earlier emit
+const COPY_HOPS = 2 // the member need not carry it to a server
+const NOTE_PACKETS = Symbol('note') // in the fields of an event
+
+class EventsAhead {
+  #core
+  #outbox
+  /** @type {Set<Promise<unknown>>} the emits of small events that have not ended */
+  #emits = new Set()
+  /** @type {Map<string, {packet: Decoded, copies: Map<string, Promise<void>>}>} by short ID */
+  #onTheirWay = new Map()
+
+  /** @param {{core: Core, outbox: Outbox}} parts */
+  constructor({ core, outbox }) {
+    this.#core = core
+    this.#outbox = outbox
+  }
+
+  /** @type {Wrapper} for `publish` */
+  noteEvents = (publish, sharedKey, fields) => {
+    if (!(fields.message?.length <= ORDERED_BYTES)) return publish(sharedKey, fields)
+    let packets = []
+    const emit = publish(sharedKey, {
+      ...fields,
+      [NOTE_PACKETS]: made => (packets = made.map(copyPacket))
+    })
+    const noted = emit.then(
+      () => packets.forEach(each => this.#add(each)),
+      () => {} // the program gets the error
+    )
+    this.#emits.add(noted)
+    noted.finally(() => this.#emits.delete(noted))
+    return emit
+  }
+
+  /** @param {Decoded} event one that a server has sent to us */
+  noteReturned(event) {
+    this.#onTheirWay.delete(shortenId(event))
+  }
+
+  /**
+   * Resolves when the copies have left.
+   * @type {(peerId: string, message: Decoded, send: (copy: Uint8Array) => void) => Promise<void>}
+   */
+  async sendCopies(peerId, { subclusterId }, send) {
+    if (this.#emits.size > 0)
+      await waitAtMost(this.#core, Promise.all(this.#emits), EARLIER_EMIT_MS)
+    for (const { packet, copies } of [...this.#onTheirWay.values()]) {
+      if (packet.subclusterId.join() !== subclusterId.join()) continue
+      const copy = copies.get(peerId) ?? Packet.encode({ ...packet, hops: COPY_HOPS }).then(send)
+      copies.set(peerId, copy)
+      await copy
+    }
+  }
+
+  /** @param {Decoded} packet */
+  #add(packet) {
+    const id = shortenId(packet)
+    const isHeld = this.#outbox.find(id)?.event.isHeld
+    if (isHeld || this.#onTheirWay.size === ORDERED_PACKETS) return
+    this.#onTheirWay.set(id, { packet, copies: new Map() })
+    this.#core._setTimeout(() => this.#onTheirWay.delete(id), TICK_MS)
+  }
+}
+
+/** @type {(packet: Decoded) => Decoded} the peer changes a head's `meta` when it composes an event */
+function copyPacket(packet) {
+  const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+  return { ...packet, message }
+}
+
+/** @type {Wrapper} for `_message2packets`; publish() of rc.8 returns no fragments */
+async function noteEventsPackets(split, type, message, fields) {
+  const packets = await split(type, message, fields)
+  fields[NOTE_PACKETS]?.(packets)
+  return packets
 }
 
 // --- direct/queues.js ---
@@ -11254,6 +11346,7 @@ function listen(core) {
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
 // publish                emits.js        Nothing limits an event, or tells what has become of it.
+//                        order.js        A direct message overtakes an earlier event.
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
 // each emit, a room's    payloads.js     A Blob, a Map or a promise arrives as `{}`.
 //   stream
@@ -11365,12 +11458,14 @@ function attachParts(peer, core, entries, credential, given) {
   const gossip = new Gossip(core, entries)
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
-  const direct = new DirectMessages({ core, entries, relays, partners })
+  const eventsAhead = new EventsAhead({ core, outbox })
+  const direct = new DirectMessages({ core, entries, relays, partners, eventsAhead })
   /** @type {Parts} */
   const parts = {
     core,
     entries,
     credential,
+    eventsAhead,
     outbox,
     uploads,
     confirmations,
@@ -11432,7 +11527,7 @@ function wrapMethods(parts) {
     skipHeldEvents(outbox),
     copies.holdOwnCopies
   )
-  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
+  wrap(core, 'publish', parts.eventsAhead.noteEvents, admitEvents(core, outbox, parts.uploads))
   wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
   wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
@@ -11476,7 +11571,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
+  const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
@@ -11525,6 +11620,7 @@ function readPacket(peer, parts, packet, from) {
   } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
     moves.noteEvent()
     if (entry) parts.copies.read(packet, entry)
+    if (entry) parts.eventsAhead.noteReturned(packet)
   } else if (type === JOIN) {
     partners.expireDeadPath(packet)
   }

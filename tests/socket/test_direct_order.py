@@ -58,18 +58,6 @@ def test_a_reload_after_the_receipts_causes_no_error(model):
     assert list_codes(run) == [[], []]
 
 
-@PAIRS
-def test_an_event_does_not_overtake_a_snapshot_of_60_kb(model, members):
-    script = """at(10, async () => {
-      await partner.emit('told', 'snapshot'.padEnd(60_000))
-      room.emit('told', 'change')
-    })"""
-
-    run = act(model, script, members=members, length_s=12)
-
-    assert [text.strip() for text in list_heard(run.journals[1])] == ["snapshot", "change"]
-
-
 @pytest.mark.parametrize("module", [True, RELEASE], ids=["current", "released"])
 @pytest.mark.parametrize("is_mutual", [False, True], ids=["one way", "both ways"])
 def test_positions_freeze_for_under_three_seconds_when_a_path_dies(model, is_mutual, module):
@@ -90,3 +78,42 @@ def test_positions_in_both_directions_need_no_probes(model):
     run = act(model, POSITIONS % True + script, length_s=20)
 
     assert [list_noted(each, "probe") for each in run.journals] == [[], []]
+
+
+@pytest.mark.parametrize(
+    ("members", "awaits", "size"),
+    [
+        ([HOME] * 2, "await", 2000),
+        ([HOME] * 2, "await", 0),
+        ([HOME] * 2, "", 0),
+        ([PHONE] * 2, "", 0),
+        ([HOME] * 7, "await", 0),
+    ],
+    ids=["fragments", "awaited", "not awaited", "relayed", "larger room"],
+)
+def test_a_direct_message_does_not_overtake_an_earlier_event(model, members, awaits, size):
+    script = f"""at({SETTLED_S}, async () => {{
+      for (let round = 0; round < 20; round++) {{
+        {awaits} room.emit('told', `move ${{round}}`.padEnd({size}))
+        for (const member of room.peers.values()) member.emit('told', `turn ${{round}}`)
+        await sleep(0.5)
+      }}
+    }})"""
+
+    run = act(model, script, members=members, length_s=SETTLED_S + 12)
+
+    rounds = [f"{kind} {number}" for number in range(20) for kind in ("move", "turn")]
+    heard = [[text.strip() for text in list_heard(each)] for each in run.journals[1:]]
+    assert heard == [rounds] * (len(members) - 1)
+
+
+@PAIRS
+def test_an_event_does_not_overtake_a_snapshot_of_60_kb(model, members):
+    script = """at(10, async () => {
+      await partner.emit('told', 'snapshot'.padEnd(60_000))
+      room.emit('told', 'change')
+    })"""
+
+    run = act(model, script, members=members, length_s=12)
+
+    assert [text.strip() for text in list_heard(run.journals[1])] == ["snapshot", "change"]

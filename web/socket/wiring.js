@@ -30,6 +30,7 @@
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
 // publish                emits.js        Nothing limits an event, or tells what has become of it.
+//                        order.js        A direct message overtakes an earlier event.
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
 // each emit, a room's    payloads.js     A Blob, a Map or a promise arrives as `{}`.
 //   stream
@@ -129,6 +130,7 @@ import { Copies } from './members/copies.js'
 import { Rosters } from './servers/rosters.js'
 import { Routine } from './members/routine.js'
 import { DirectMessages } from './direct/direct.js'
+import { EventsAhead, noteEventsPackets } from './direct/order.js'
 import {
   acceptReflection,
   correctDiscovery,
@@ -219,12 +221,14 @@ export function attachParts(peer, core, entries, credential, given) {
   const gossip = new Gossip(core, entries)
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
-  const direct = new DirectMessages({ core, entries, relays, partners })
+  const eventsAhead = new EventsAhead({ core, outbox })
+  const direct = new DirectMessages({ core, entries, relays, partners, eventsAhead })
   /** @type {Parts} */
   const parts = {
     core,
     entries,
     credential,
+    eventsAhead,
     outbox,
     uploads,
     confirmations,
@@ -286,7 +290,7 @@ function wrapMethods(parts) {
     skipHeldEvents(outbox),
     copies.holdOwnCopies
   )
-  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
+  wrap(core, 'publish', parts.eventsAhead.noteEvents, admitEvents(core, outbox, parts.uploads))
   wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
   wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
@@ -330,7 +334,7 @@ function wrapMessages(peer, parts, signing) {
   wrap(peer, 'emit', convertPayload, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent]
+  const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]
   wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
   wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
@@ -379,6 +383,7 @@ function readPacket(peer, parts, packet, from) {
   } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
     moves.noteEvent()
     if (entry) parts.copies.read(packet, entry)
+    if (entry) parts.eventsAhead.noteReturned(packet)
   } else if (type === JOIN) {
     partners.expireDeadPath(packet)
   }

@@ -31,6 +31,7 @@ export class DirectMessages {
   #core
   #partners
   #ways
+  #eventsAhead
   #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
@@ -39,11 +40,12 @@ export class DirectMessages {
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
 
-  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'eventsAhead'>} parts */
   constructor(parts) {
     this.#core = parts.core
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
+    this.#eventsAhead = parts.eventsAhead
     this.#unconfirmed = new UnconfirmedMembers(parts.core)
     for (const peerId of this.#unconfirmed.takeFormer()) {
       // The program adds its listener after connect().
@@ -129,7 +131,9 @@ export class DirectMessages {
         channel.noteFleeting()
         return trackDirect(await emitWith({}), 'unconfirmable', peerId)
       }
-      return emitThrough(channel, emitWith, { ttlMs, peerId })
+      const sendEarlier = head =>
+        this.#eventsAhead.sendCopies(peerId, head, copy => this.#ways.send(peerId, copy))
+      return emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier })
     }
   }
 
@@ -206,13 +210,14 @@ export class DirectMessages {
  * The peer hashes and seals at a pace of its own, so the message gets its place before that.
  * @param {Channel} channel
  * @param {(options: object) => Promise<any>} emitWith
- * @param {{ttlMs?: number, peerId: string}} details
+ * @param {{ttlMs?: number, peerId: string, sendEarlier: (head: Decoded) => Promise<void>}} details
  */
-async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
+async function emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier }) {
   const message = channel.reserve(ttlMs)
   let taken
   const fill = async packets => {
     await Packet.encode(packets[0]) // it throws if the program's options do not fit
+    await sendEarlier(packets[0])
     taken = packets
     return channel.fill(message, packets)
   }
