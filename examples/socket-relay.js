@@ -6222,9 +6222,8 @@ class Confirmations {
   #planNextQuestion(packet) {
     const { event, misses, questions } = packet
     const pauseTicks = PAUSE_TICKS[misses + questions]
-    const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
     if (!pauseTicks && event.isCarried) this.#outbox.stopCarrying(packet.id)
-    packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
+    packet.dueTick = this.#servedTicks + (pauseTicks ?? chooseLongPause(event))
     packet.questions += 1
   }
 
@@ -6286,10 +6285,15 @@ class Confirmations {
     if (event.isCarried) return this.#outbox.stopCarrying(packet.id)
     warnOnce(STUCK)
     const [first] = event.packets.values()
-    if (packet !== first) return
-    packet.dueTick = this.#servedTicks + LONG_PAUSE_TICKS
-    packet.owe()
+    const pauseTicks = packet === first ? LONG_PAUSE_TICKS : chooseLongPause(event)
+    packet.dueTick = this.#servedTicks + pauseTicks
+    if (packet === first) packet.owe()
   }
+}
+
+/** @type {(event: WaitingEvent) => number} in ticks */
+function chooseLongPause({ isBulky }) {
+  return isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
 }
 
 /** @type {(packet: WaitingPacket) => boolean} */
@@ -6928,7 +6932,7 @@ class Outbox {
     event.settle(edition.outcome)
     await this.#storage.put(edition)
     this.#end(event, 'confirmed')
-    if (edition.isUnstored && edition.packets.size > 0) await this.#storage.put(edition)
+    if (edition.isUnstored) await this.#storage.put(edition)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
@@ -7462,7 +7466,8 @@ class OutboxStorage {
    * @param {WaitingEvent} event a new one, or one with a new user
    */
   async put(event) {
-    if (!this.exists) return
+    const hasEnded = event.packets.size === 0
+    if (!this.exists || hasEnded) return
     this.#calendar.readClock()
     event.isUnstored = false
     if (!event.isBulky && this.#writePackets(event)) this.#removeElsewhere(event.id)

@@ -7,6 +7,7 @@ import pytest
 from tests.socket.scenes import (
     ANN,
     DRAW_ID,
+    FROM_SAVED_STATE,
     PHONE,
     SENDER,
     SETTLED_S,
@@ -78,6 +79,18 @@ def test_a_stuck_photo_costs_one_packet_a_minute(model):
     run = act(model, habit, length_s=800)
 
     assert 8 <= len(run.journals[0].notes) <= 11
+
+
+def test_a_stuck_photo_causes_few_questions(model):
+    habit = """
+    at(10, () => (device.largestBytes = 1200))
+    at(11, () => emitPhoto(100_000))
+    at(200, () => note(device.offeredBytes))
+    at(400, () => note(device.offeredBytes))"""
+
+    before, after = list_notes(act(model, habit, length_s=401).journals[0])
+
+    assert after - before < 25_000  # an idle device sends 12 kB
 
 
 # --- thirty days
@@ -173,6 +186,22 @@ def test_commands_that_expire_unwatched_in_an_outage_cause_an_error(model):
     run = act(model, habit, disruptions=[disrupt("disconnect", 5, 100)], length_s=80)
 
     assert list_codes(run) == [["expired"] * 2, []]
+
+
+def test_an_expired_event_of_a_state_without_an_outbox_is_told_once(model):
+    """A program without the module saves such a state."""
+    rewrite = """
+    delete state.config.srpOutbox
+    localStorage.clear()
+    for (const [id, { type }] of state.data) if (type === 5) state.unpublished[id] = 1
+    const peer ="""
+    members = [replace(PHONE, start=FROM_SAVED_STATE.replace("const peer =", rewrite)), PHONE]
+    habit = "at(12, () => room.emit('said', 'command', { ttl: 60_000 }))"
+    mishaps = [disrupt("disconnect", 5, 20), disrupt("restart", 15, 70)]
+
+    run = act(model, habit, members=members, disruptions=mishaps, length_s=130)
+
+    assert list_codes(run) == [["expired"], []]
 
 
 def test_positions_on_a_sound_line_cause_no_error(model):

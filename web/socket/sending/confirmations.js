@@ -119,9 +119,8 @@ export class Confirmations {
   #planNextQuestion(packet) {
     const { event, misses, questions } = packet
     const pauseTicks = PAUSE_TICKS[misses + questions]
-    const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
     if (!pauseTicks && event.isCarried) this.#outbox.stopCarrying(packet.id)
-    packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
+    packet.dueTick = this.#servedTicks + (pauseTicks ?? chooseLongPause(event))
     packet.questions += 1
   }
 
@@ -183,10 +182,15 @@ export class Confirmations {
     if (event.isCarried) return this.#outbox.stopCarrying(packet.id)
     warnOnce(STUCK)
     const [first] = event.packets.values()
-    if (packet !== first) return
-    packet.dueTick = this.#servedTicks + LONG_PAUSE_TICKS
-    packet.owe()
+    const pauseTicks = packet === first ? LONG_PAUSE_TICKS : chooseLongPause(event)
+    packet.dueTick = this.#servedTicks + pauseTicks
+    if (packet === first) packet.owe()
   }
+}
+
+/** @type {(event: WaitingEvent) => number} in ticks */
+function chooseLongPause({ isBulky }) {
+  return isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
 }
 
 /** @type {(packet: WaitingPacket) => boolean} */

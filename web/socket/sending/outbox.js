@@ -285,7 +285,7 @@ export class Outbox {
     event.settle(edition.outcome)
     await this.#storage.put(edition)
     this.#end(event, 'confirmed')
-    if (edition.isUnstored && edition.packets.size > 0) await this.#storage.put(edition)
+    if (edition.isUnstored) await this.#storage.put(edition)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */

@@ -128,7 +128,8 @@ export class OutboxStorage {
    * @param {WaitingEvent} event a new one, or one with a new user
    */
   async put(event) {
-    if (!this.exists) return
+    const hasEnded = event.packets.size === 0
+    if (!this.exists || hasEnded) return
     this.#calendar.readClock()
     event.isUnstored = false
     if (!event.isBulky && this.#writePackets(event)) this.#removeElsewhere(event.id)
