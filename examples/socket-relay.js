@@ -497,6 +497,12 @@ function shortenId(packet) {
   return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
 }
 
+/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
+function findEventId(packet) {
+  const id = packet.index > 0 ? packet.previousId : packet.packetId
+  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
 /** @type {(room: {subclusterId: Uint8Array}) => string} */
 function shortenRoom({ subclusterId }) {
   return Buffer.from(subclusterId).toString('hex').slice(-SHORT_ID_DIGITS)
@@ -4363,6 +4369,7 @@ const RELAYED_HOPS = 2 // what such a copy would have had
 const HOLD_MS = 1800 // the outbox asks for the event within a tick
 const FIRST_RETURN_MS = 200 // until an event has returned
 const RETURN_SLACK_MS = 100
+const LATEST_RETURN_MS = HOLD_MS - RETURN_SLACK_MS
 const SKIPPED_MS = 40_000
 const SKIPPED_COPIES = 1000 // a member fetches any others from the server
 const WHOLE_EVENT = -1 // as an index
@@ -4373,7 +4380,7 @@ class Copies {
   #servers = new WeakMap()
   /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
   #held = new Map()
-  /** @type {Map<string, number>} when each of those events has left, until it returns */
+  /** @type {Map<string, number>} when each of those events has left, until a packet returns */
   #unreturned = new Map()
   #returnMs = FIRST_RETURN_MS
   /** @type {Map<string, number>} how often the servers have sent each event of the last second */
@@ -4393,7 +4400,7 @@ class Copies {
     if (isServed) this.#servers.set(event, entry)
     else this.#release(shortenId(event))
     this.#countCopy(event, isServed)
-    this.#noteReturn(shortenId(event))
+    this.#noteReturn(findEventId(event)) // a server returns only the first few fragments
   }
 
   /** @param {string} id a slow return counts at once, and a quick one little by little */
@@ -4431,9 +4438,10 @@ class Copies {
       this.#servers.delete(packet)
       return mcast(Object.assign(packet, { hops: 0 }), ...rest)
     })
-    this.#unreturned.set(id, steadyMs())
-    const overdueMs = 2 * this.#returnMs + RETURN_SLACK_MS
-    core._setTimeout(() => this.#unreturned.has(id) && this.#release(id), overdueMs)
+    const eventId = findEventId(packet)
+    if (eventId === id) this.#unreturned.set(id, steadyMs())
+    const overdueMs = Math.min(2 * this.#returnMs + RETURN_SLACK_MS, LATEST_RETURN_MS)
+    core._setTimeout(() => this.#unreturned.has(eventId) && this.#release(id), overdueMs)
     core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
     return mcast(packet, ...rest)
   }
@@ -4443,7 +4451,7 @@ class Copies {
     const { outbox, rosters } = this.#parts
     const waiting = outbox.find(id)
     if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
-    if (!rosters.find(server, event)?.isWhole || this.#unreturned.has(id)) this.#release(id)
+    if (!rosters.find(server, event)?.isWhole) this.#release(id)
     this.#held.delete(id)
     this.#unreturned.delete(id)
   }
@@ -8163,12 +8171,6 @@ class WaitingPacket {
   owe() {
     if (this.isWaiting) this.event.owed.add(this)
   }
-}
-
-/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
-function findEventId(packet) {
-  const id = packet.index > 0 ? packet.previousId : packet.packetId
-  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
 }
 
 /**

@@ -355,3 +355,21 @@ def test_a_member_gets_the_last_event_of_a_sender_whose_server_has_just_failed(m
     run = act(model, habit, members=[HOME] * 2, length_s=emit_s + 5, **changes)
 
     assert run.journals[1].received == ["goodbye"]
+
+
+@pytest.mark.parametrize("rate", [1_000_000, 100_000_000])
+def test_a_large_event_does_not_make_a_sound_server_seem_failed(model, rate):
+    """Only its first fragments return. The members' copies would triple the bytes."""
+    habit = f"""
+    at({SETTLED_S}, async () => {{
+      device.limitRate({rate}, 20_000)
+      const before = device.offeredBytes
+      await sent(emitPhoto(60_000))
+      note(device.offeredBytes - before)
+    }})"""
+
+    run = act(model, habit, members=[HOME] * 4, length_s=SETTLED_S + 20)
+
+    (sent_bytes,), *photos = list_all_notes(run)
+    assert photos == [[60_000]] * 3
+    assert sent_bytes < 180_000  # each of the server's two identities gets 82 kB

@@ -9,6 +9,12 @@ export function shortenId(packet) {
   return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
 }
 
+/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
+export function findEventId(packet) {
+  const id = packet.index > 0 ? packet.previousId : packet.packetId
+  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
 /** @type {(room: {subclusterId: Uint8Array}) => string} */
 export function shortenRoom({ subclusterId }) {
   return Buffer.from(subclusterId).toString('hex').slice(-SHORT_ID_DIGITS)

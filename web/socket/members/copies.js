@@ -16,7 +16,7 @@
 
 import { Packet } from 'socket:network'
 import { PUBLISH, TICK_MS, steadyMs } from '../base/base.js'
-import { shortenId } from '../base/saved.js'
+import { findEventId, shortenId } from '../base/saved.js'
 import { shortenPeerId } from '../servers/polls.js'
 import { findLive, isLost } from '../servers/servers.js'
 
@@ -25,6 +25,7 @@ const RELAYED_HOPS = 2 // what such a copy would have had
 const HOLD_MS = 1800 // the outbox asks for the event within a tick
 const FIRST_RETURN_MS = 200 // until an event has returned
 const RETURN_SLACK_MS = 100
+const LATEST_RETURN_MS = HOLD_MS - RETURN_SLACK_MS
 const SKIPPED_MS = 40_000
 const SKIPPED_COPIES = 1000 // a member fetches any others from the server
 const WHOLE_EVENT = -1 // as an index
@@ -35,7 +36,7 @@ export class Copies {
   #servers = new WeakMap()
   /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
   #held = new Map()
-  /** @type {Map<string, number>} when each of those events has left, until it returns */
+  /** @type {Map<string, number>} when each of those events has left, until a packet returns */
   #unreturned = new Map()
   #returnMs = FIRST_RETURN_MS
   /** @type {Map<string, number>} how often the servers have sent each event of the last second */
@@ -55,7 +56,7 @@ export class Copies {
     if (isServed) this.#servers.set(event, entry)
     else this.#release(shortenId(event))
     this.#countCopy(event, isServed)
-    this.#noteReturn(shortenId(event))
+    this.#noteReturn(findEventId(event)) // a server returns only the first few fragments
   }
 
   /** @param {string} id a slow return counts at once, and a quick one little by little */
@@ -93,9 +94,10 @@ export class Copies {
       this.#servers.delete(packet)
       return mcast(Object.assign(packet, { hops: 0 }), ...rest)
     })
-    this.#unreturned.set(id, steadyMs())
-    const overdueMs = 2 * this.#returnMs + RETURN_SLACK_MS
-    core._setTimeout(() => this.#unreturned.has(id) && this.#release(id), overdueMs)
+    const eventId = findEventId(packet)
+    if (eventId === id) this.#unreturned.set(id, steadyMs())
+    const overdueMs = Math.min(2 * this.#returnMs + RETURN_SLACK_MS, LATEST_RETURN_MS)
+    core._setTimeout(() => this.#unreturned.has(eventId) && this.#release(id), overdueMs)
     core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
     return mcast(packet, ...rest)
   }
@@ -105,7 +107,7 @@ export class Copies {
     const { outbox, rosters } = this.#parts
     const waiting = outbox.find(id)
     if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
-    if (!rosters.find(server, event)?.isWhole || this.#unreturned.has(id)) this.#release(id)
+    if (!rosters.find(server, event)?.isWhole) this.#release(id)
     this.#held.delete(id)
     this.#unreturned.delete(id)
   }

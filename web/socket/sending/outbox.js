@@ -21,21 +21,14 @@
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { reportError, setNewest, waitOneTick } from '../base/base.js'
-import { addToSavedState, shortenId } from '../base/saved.js'
+import { addToSavedState, findEventId, shortenId } from '../base/saved.js'
 import { makeSendError } from '../messages/sent.js'
 import { Calendar } from './calendar.js'
 import { makeNewEdition, needsNewEdition } from './editions.js'
 import { Losses } from './losses.js'
 import { RestoredCopies } from './restored.js'
 import { OutboxStorage } from './storage.js'
-import {
-  BULKY_FRAGMENTS,
-  OVERDUE_MS,
-  REPORTED_TTL_MS,
-  WaitingEvent,
-  findEventId,
-  isTooLate
-} from './waiting.js'
+import { BULKY_FRAGMENTS, OVERDUE_MS, REPORTED_TTL_MS, WaitingEvent, isTooLate } from './waiting.js'
 
 const WAITING_PACKETS = 10_000 // at most 14 MB
 const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size

@@ -35,8 +35,8 @@ import {
   useStorage,
   writeItem
 } from '../base/items.js'
-import { shortenId } from '../base/saved.js'
-import { OVERDUE_MS, findEventId, isTooLate, reportsStoredExpiry } from './waiting.js'
+import { findEventId, shortenId } from '../base/saved.js'
+import { OVERDUE_MS, isTooLate, reportsStoredExpiry } from './waiting.js'
 
 const PACKET_KEY = 'srpOutbox '
 const CLAIM_KEY = 'srpClaim '

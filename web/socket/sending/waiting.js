@@ -2,7 +2,7 @@
 
 import { Packet } from 'socket:network'
 import { measureAgeMs, startAge } from '../base/ages.js'
-import { SHORT_ID_DIGITS, shortenId } from '../base/saved.js'
+import { shortenId } from '../base/saved.js'
 
 /** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
 export const BULKY_FRAGMENTS = 64
@@ -154,12 +154,6 @@ export class WaitingPacket {
   owe() {
     if (this.isWaiting) this.event.owed.add(this)
   }
-}
-
-/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
-export function findEventId(packet) {
-  const id = packet.index > 0 ? packet.previousId : packet.packetId
-  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
 }
 
 /**
