@@ -3108,8 +3108,8 @@ class CongestionWindow {
   #isUntroubled = true
 
   /**
-   * Until the first sign of trouble, a backlog that fits the largest window leaves at once. A reload
-   * would lose what waits, and a later event would overtake it. A file begins slowly.
+   * Until the first sign of trouble, a backlog that fits the largest window leaves at once.
+   * A reload would lose what waits, and a later event would overtake it. A file begins slowly.
    * @type {(backlogBytes: number) => number}
    */
   computeLimitBytes(backlogBytes) {
@@ -3565,7 +3565,7 @@ class EventsAhead {
   }
 }
 
-/** @type {(packet: Decoded) => Decoded} the peer changes a head's `meta` when it composes an event */
+/** @type {(packet: Decoded) => Decoded} composing an event changes its head's `meta` */
 function copyPacket(packet) {
   const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
   return { ...packet, message }
@@ -3951,7 +3951,8 @@ class Sender {
     if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
     this.#restartTimer()
-    if (oldest) this.#transmit(oldest) // its receipt tells what else is lost
+    if (oldest)
+      this.#transmit(oldest) // its receipt tells what else is lost
     else this.probe()
     if (!this.isStalled) return
     this.#window.restart()

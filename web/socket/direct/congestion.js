@@ -21,8 +21,8 @@ export class CongestionWindow {
   #isUntroubled = true
 
   /**
-   * Until the first sign of trouble, a backlog that fits the largest window leaves at once. A reload
-   * would lose what waits, and a later event would overtake it. A file begins slowly.
+   * Until the first sign of trouble, a backlog that fits the largest window leaves at once.
+   * A reload would lose what waits, and a later event would overtake it. A file begins slowly.
    * @type {(backlogBytes: number) => number}
    */
   computeLimitBytes(backlogBytes) {

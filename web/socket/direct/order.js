@@ -75,7 +75,7 @@ export class EventsAhead {
   }
 }
 
-/** @type {(packet: Decoded) => Decoded} the peer changes a head's `meta` when it composes an event */
+/** @type {(packet: Decoded) => Decoded} composing an event changes its head's `meta` */
 function copyPacket(packet) {
   const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
   return { ...packet, message }

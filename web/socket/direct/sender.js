@@ -253,7 +253,8 @@ export class Sender {
     if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
     this.#restartTimer()
-    if (oldest) this.#transmit(oldest) // its receipt tells what else is lost
+    if (oldest)
+      this.#transmit(oldest) // its receipt tells what else is lost
     else this.probe()
     if (!this.isStalled) return
     this.#window.restart()
