@@ -14,7 +14,8 @@
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
 //   That also holds for each room that the member has not opened again after a restart.
-// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
+// * While nothing is unconfirmed, the channel sends only receipts, a few probes after a detour, and
+//   those that check the path of fleeting messages.
 
 import { Buffer } from 'socket:buffer'
 import { steadyMs } from '../base/base.js'
@@ -37,6 +38,7 @@ const ATTEMPTS_PER_HELLO = 3
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
+ * @property {(isUnconfirmed: boolean) => void} noteUnconfirmed whether a message awaits a receipt
  */
 
 export class Channel {
@@ -101,6 +103,17 @@ export class Channel {
     if (this.#state === 'undecided' && this.#ticks >= UNDECIDED_TICKS) this.#becomePlain()
   }
 
+  /** The member has the module after all, or has not been there. */
+  reportUnconfirmable() {
+    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.#hasSentUnconfirmable = false
+  }
+
+  /** A message has gone out past the channel. */
+  noteFleeting() {
+    if (this.isOpen) this.#pathFinder.noteFleeting()
+  }
+
   /** Ends all waiting messages. Later ones use the same channel. */
   giveUp() {
     this.#fail([...this.#waiting], this.#lossOutcome)
@@ -117,6 +130,7 @@ export class Channel {
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
+    this.#sender?.stop()
   }
 
   /**
@@ -135,6 +149,7 @@ export class Channel {
       return message
     }
     this.#sender?.add(message)
+    this.#noteUnconfirmed()
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
     message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
@@ -201,6 +216,7 @@ export class Channel {
     })
     const senderHooks = {
       timers,
+      countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
       onRefused: message => this.#handleRefusal(message.room),
@@ -209,9 +225,14 @@ export class Channel {
     }
     this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
     this.#pathFinder = new PathFinder(paths, this.#sender)
-    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
+    this.#noteUnconfirmed()
     this.#sender.flush()
+  }
+
+  #noteUnconfirmed() {
+    if (this.#sender) this.#hooks.noteUnconfirmed(this.#waiting.size > 0)
   }
 
   #becomePlain() {
@@ -261,6 +282,7 @@ export class Channel {
     if (outcome !== 'confirmed') this.#sender?.withdraw(message)
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
+    this.#noteUnconfirmed()
     message.settle(outcome)
     this.#unblockEmit(message)
     this.#unblockEmits()

@@ -11,9 +11,9 @@
 // * Parts are numbered in the order of their messages, and those of one message without a gap.
 // * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
 // * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
-// * The timer runs exactly while a part is unconfirmed.
+// * The timer runs exactly while a part is unconfirmed, or a check of the path has no receipt.
 
-import { steadyMs } from '../base/base.js'
+import { setNewest, steadyMs } from '../base/base.js'
 import { CongestionWindow, RoundTrip } from './congestion.js'
 import { SHORT_QUEUE_BYTES } from './queues.js'
 import { KIND, SPAN_PARTS, isHeldIn } from './stamps.js'
@@ -22,10 +22,12 @@ const PART_HEADER_BYTES = 300 // on average
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
+const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
+ * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
  * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
@@ -42,9 +44,12 @@ export class Sender {
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
+  /** @type {Map<number, number>} when each packet on the current path left, by serial */
+  #sentMs = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
+  #checksUntilMs = -Infinity
   #timer
   #timeouts = 0 // in a row
   #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
@@ -82,7 +87,24 @@ export class Sender {
 
   /** Sends what the window allows. */
   flush() {
-    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    this.#transmitUpTo(this.#window.computeLimitBytes(this.#hooks.countBacklog()), SPAN_PARTS)
+    this.#startTimer()
+  }
+
+  /** Probes the path, which stalls the channel if it is dead. */
+  checkPath() {
+    this.#checksUntilMs = steadyMs() + PATH_CHECK_MS
+    if (this.#timer === undefined) this.probe()
+    this.#startTimer()
+  }
+
+  /** The channel has ended. */
+  stop() {
+    this.#checksUntilMs = -Infinity
+    this.#restartTimer()
+  }
+
+  #startTimer() {
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
@@ -101,6 +123,7 @@ export class Sender {
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
+    if (!way) setNewest(this.#sentMs, this.#serial, steadyMs(), SPAN_PARTS)
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -112,7 +135,7 @@ export class Sender {
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
-    if (hasProgressed || (isFresh && this.isStalled)) {
+    if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
       this.#timeouts = 0
       this.#restartTimer()
     }
@@ -164,6 +187,7 @@ export class Sender {
   #transmit(part) {
     this.#serial += 1
     Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
+    setNewest(this.#sentMs, part.serial, part.sentMs, SPAN_PARTS)
     const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
     const { expiresMs } = part.message
     if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
@@ -174,9 +198,10 @@ export class Sender {
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
+    this.#checksUntilMs = -Infinity
     this.#clockLeadMs = itsClockMs - steadyMs()
-    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
-    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
+    const sentMs = this.#sentMs.get(serial)
+    if (sentMs !== undefined) this.#roundTrip.addSample(steadyMs() - sentMs)
   }
 
   /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
@@ -214,20 +239,26 @@ export class Sender {
   #restartTimer() {
     if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
     this.#timer = undefined
-    if (this.#parts.size === 0) return
-    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
+    const isIdle = this.#parts.size === 0
+    if (isIdle && steadyMs() >= this.#checksUntilMs) return
+    const needsBackoff = !isIdle || this.isStalled // a few probes burden no line
+    const waitMs = this.#roundTrip.computeTimeoutMs(needsBackoff ? this.#timeouts : 0)
     this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
   }
 
   /** @param {number} waitMs */
   #timeOut(waitMs) {
-    this.#waitedMs += waitMs
+    const oldest = this.#parts.get(this.#floor)
+    this.#waitedMs = oldest ? this.#waitedMs + waitMs : 0
     if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
     this.#restartTimer()
-    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
+    if (oldest)
+      this.#transmit(oldest) // its receipt tells what else is lost
+    else this.probe()
     if (!this.isStalled) return
     this.#window.restart()
+    this.#sentMs.clear() // a stall is no round trip
     this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
   }
 }
