@@ -3519,7 +3519,7 @@ class EventsAhead {
   }
 
   /** @type {Wrapper} for `publish` */
-  noteEvents = (publish, sharedKey, fields) => {
+  noteEvents = async (publish, sharedKey, fields) => {
     if (!(fields.message?.length <= ORDERED_BYTES)) return publish(sharedKey, fields)
     let packets = []
     const emit = publish(sharedKey, {
@@ -3528,7 +3528,7 @@ class EventsAhead {
     })
     const noted = emit.then(
       () => packets.forEach(each => this.#add(each)),
-      () => {} // the program gets the error
+      () => {} // our own promise rejects too, so a program that ignores it still hears of it
     )
     this.#emits.add(noted)
     noted.finally(() => this.#emits.delete(noted))

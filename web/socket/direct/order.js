@@ -29,7 +29,7 @@ export class EventsAhead {
   }
 
   /** @type {Wrapper} for `publish` */
-  noteEvents = (publish, sharedKey, fields) => {
+  noteEvents = async (publish, sharedKey, fields) => {
     if (!(fields.message?.length <= ORDERED_BYTES)) return publish(sharedKey, fields)
     let packets = []
     const emit = publish(sharedKey, {
@@ -38,7 +38,7 @@ export class EventsAhead {
     })
     const noted = emit.then(
       () => packets.forEach(each => this.#add(each)),
-      () => {} // the program gets the error
+      () => {} // our own promise rejects too, so a program that ignores it still hears of it
     )
     this.#emits.add(noted)
     noted.finally(() => this.#emits.delete(noted))
