@@ -41,7 +41,8 @@ def test_it_is_also_told_on_a_lossy_line_to_a_private_server(model):
 
     run = play(model, members=members, cores=Servers(), loss=0.1, length_s=120, **IN_TURN)
 
-    assert list_codes(run) == [[], [], TAKEN]
+    # A lost ping can hand it the ID for a while, and then it is told again.
+    assert [sorted(set(codes)) for codes in list_codes(run)] == [[], [], TAKEN]
 
 
 @pytest.mark.one_version

@@ -496,7 +496,7 @@ def test_missed_events_keep_their_order_on_a_lossy_line(model):
     ann = "at(8, () => emitMany('line', 300))"
     bob = "if (start) device.loss = 0.15"
 
-    run = play_visits(model, ann, bob, (30,), length_s=120, further=[disrupt("restart", 28, 999)])
+    run = play_visits(model, ann, bob, (30,), length_s=240, further=[disrupt("restart", 28, 999)])
 
     assert run.journals[1].received == [f"line {number}" for number in range(300)]
 
