@@ -82,8 +82,9 @@ def test_there_is_no_further_ping_without_messages(model, servers):
 def test_a_bad_line_leaves_each_healthy_server_ready_to_take_over(model, habit, changes, server):
     run = play(model, habit, outages=[Outage(server, 54)], length_s=75, **TWO_SERVERS, **changes)
 
-    # The two slow lines alone take a second.
-    assert measure_gap_s(run, from_s=46, prompt_ms=2000) <= 2 * GAP_S
+    # The two slow lines alone take a second, and a channel's timeouts grow with its round trip.
+    longest_s = (2.5 if habit == SLOW_DOWN else 2) * GAP_S
+    assert measure_gap_s(run, from_s=46, prompt_ms=2000) <= longest_s
     assert (count([run]).repeats, run.errors) == (0, [])
 
 
