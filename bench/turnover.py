@@ -18,6 +18,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from bench.layout import make_datagrams
+from bench.support.servers import cpu_s_of
 from srpnode.archive import packets
 from tests.support.base.cgroups import enter_groups, limit_memory, remove_group
 from tests.support.base.waiting import eventually
@@ -44,8 +45,7 @@ def read_figure(node: Node, file: str, name: str) -> int:
 
 def read_cpu_s(node: Node) -> float:
     assert node.process
-    tasks = Path(f"/proc/{node.process.pid}/task").glob("*/schedstat")
-    return sum(int(task.read_text().split()[0]) for task in tasks) / 1e9
+    return cpu_s_of(node.process.pid)
 
 
 def send(node: Node, peers: list[RawPeer], datagrams: Datagrams, size: int) -> None:

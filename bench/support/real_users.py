@@ -1,14 +1,13 @@
 """The scripted Socket users around a real node, in real time and in a network namespace."""
 
 import contextlib
-import os
 import socket
 import struct
 import time
 from collections import Counter
-from pathlib import Path
 from typing import Any
 
+from bench.support.servers import cpu_s_of
 from tests.support.core.socket_users import PORTS, STEPS_PER_S, Users
 from tests.support.core.world import NODE_ADDRESS
 from tests.support.lab.namespaces import Namespace
@@ -64,9 +63,7 @@ class RealUsers(Users):
 
     def _read_cpu_s(self) -> float:
         assert self._node.process is not None
-        fields = Path(f"/proc/{self._node.process.pid}/stat").read_text().rpartition(")")[2].split()
-        user_ticks, system_ticks = map(int, fields[11:13])
-        return (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
+        return cpu_s_of(self._node.process.pid)
 
     def _send_step(self) -> None:
         """Spreads the datagrams over the step, because a batch would save the node wake-ups."""

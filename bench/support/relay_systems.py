@@ -16,6 +16,7 @@ import nats
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
+from bench.support.servers import cpu_s_of
 from bench.support.socket_crowd import User
 from srpnode.archive import files, packets
 from srpnode.archive.archive import Archive
@@ -83,7 +84,7 @@ class System(ABC):
 
     def read_cpu_s(self) -> float:
         """Of all threads since the start."""
-        return time.clock_gettime(~self.pid << 3 | 2)  # the ID that clock_getcpuclockid() makes
+        return cpu_s_of(self.pid)
 
     def read_peak_bytes(self) -> int:
         words = Path(f"/proc/{self.pid}/status").read_text().split()
