@@ -6,7 +6,7 @@
  * and answer through a server or through the mesh, and reports how each connection ends.
  */
 
-import { isIpv6 } from '../wire/address.js'
+import { formatEndpoint } from '../wire/address.js'
 import { Call, OPEN_MS } from './call.js'
 import { Bucket } from '../base/limits.js'
 import { ANSWER_MS, FIRST_CALLS, Mesh } from './mesh.js'
@@ -62,9 +62,7 @@ export class Direct {
 
   get configuration() {
     const gateways = this.link.gateways.flatMap(({ address, address6, port }) =>
-      [address, address6]
-        .filter(Boolean)
-        .map(host => `stun:${isIpv6(host) ? `[${host}]` : host}:${port}`)
+      [address, address6].filter(Boolean).map(host => `stun:${formatEndpoint(host, port)}`)
     )
     const urls = [...this.stun, ...gateways]
     return { iceServers: urls.length ? [{ urls }] : [] }

@@ -33,6 +33,9 @@ const SCOPES = /** @type {[string, number, Scope][]} */ ([
 /** @param {string} address */
 export const isIpv6 = address => address.includes(':')
 
+/** @type {(host: string, port: number) => string} as in a URL or a command */
+export const formatEndpoint = (host, port) => `${isIpv6(host) ? `[${host}]` : host}:${port}`
+
 /**
  * @param {string} text
  * @returns {Uint8Array | null} 4 or 16 bytes, or null if the text is not an IP address
