@@ -21,7 +21,7 @@ from tests.support.core.world import Peer
 CLUSTER = bytes(range(32))
 HOST = "127.0.0.1"
 KIND_AT = 4
-TOKEN_BYTES = 6  # a response repeats so much of its request
+TOKEN_BYTES = 6  # each response begins with these first bytes of its request
 ID_BYTES = 8  # in a listing
 TICK_S = 1.0
 FIRST_TIMEOUT_S = 1.2
@@ -56,7 +56,7 @@ class User:
         self._peer = Peer(address, port, cluster=CLUSTER, nat_type=7)
         self._loop.add_reader(self._socket, self._receive)
         self._cookies: dict[int, int] = {}  # by port
-        self._validated: set[int] = set()  # the ports whose pings we have answered
+        self._validated: set[int] = set()  # the node's ports to which we have sent a pong
         self._responses: dict[bytes, asyncio.Future[bytes]] = {}  # by token
         self._known: set[bytes] = set()
         self._walks = 0

@@ -136,7 +136,7 @@ class Ceilings:
             yield "limit_reached", f"{conntrack.SETTING} was reached ({effect})"
 
     def _note(self, counter: str, total: int, now_s: float) -> bool:
-        """Remembers the total. Returns whether its growth has cost something lately."""
+        """Remembers the total. Returns whether the limit should be reported now."""
         growth = self._growths.setdefault(counter, Growth())
         if total > growth.total:
             if now_s - growth.grown_s > PAUSE_S:
