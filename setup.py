@@ -57,6 +57,7 @@ CLIENT_MODULES: dict[str, list[str]] = {
     "srpnode.net.stepper": [],
 }
 LINUX_MODULES: dict[str, list[str]] = {
+    "srpnode.archive.pages": ["wire", "digest"],
     "srpnode.sim.queue": [],
     "srpnode.sim.nat": [],
     "srpnode.sim.packets": [],

@@ -8,14 +8,15 @@ import asyncio
 import os
 import random
 import socket
+import struct
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from srpnode.archive import lookups, packets, pages
+from srpnode.archive import lookups, packets
 from srpnode.core import codec
 from tests.support.core.socket_users import EVENT_BYTES, MODULE_MARKS, OUTBOX_LIST_LABEL
-from tests.support.core.walks import LISTING_HEAD, LISTING_TIMES, WINDOW_PACKETS
+from tests.support.core.walks import LISTING_HEAD, LISTING_TIMES, REQUEST_LABEL, WINDOW_PACKETS
 from tests.support.core.world import Peer
 
 CLUSTER = bytes(range(32))
@@ -23,6 +24,8 @@ HOST = "127.0.0.1"
 KIND_AT = 4
 TOKEN_BYTES = 6  # each response begins with these first bytes of its request
 ID_BYTES = 8  # in a listing
+REQUEST = struct.Struct(">8sQQIIB")  # token, cursor, wanted, cookie, since, flags
+OMITS_IDS = 8
 TICK_S = 1.0
 FIRST_TIMEOUT_S = 1.2
 LEAST_TIMEOUT_S = 0.4
@@ -187,14 +190,14 @@ class User:
         """Returns the listing, and whether it is brief. A repeated request wants no packets."""
         wanted, timeouts = sum(1 << index for index in burst), 0
         while True:
-            token, flags = os.urandom(8), pages.OMITS_IDS * is_brief
-            message = pages.REQUEST.pack(token, cursor, wanted, self._cookies[port], 1, flags)
+            token, flags = os.urandom(8), OMITS_IDS * is_brief
+            message = REQUEST.pack(token, cursor, wanted, self._cookies[port], 1, flags)
             request = codec.encode(
                 codec.SYNC,
                 packet_id=token * 4,
                 cluster_id=CLUSTER,
                 subcluster_id=room,
-                usr1=pages.WITH_TIMES,
+                usr1=REQUEST_LABEL,
                 message=message,
             )
             self._send(request, port)

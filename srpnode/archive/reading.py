@@ -45,6 +45,7 @@ class Room(NamedTuple):
     packets: int = 0
     oldest_s: int = 0  # the arrival of its oldest packet
     last: int = 0  # the highest place that it has used
+    slot: int | None = None  # in the table of losses
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +65,6 @@ class View:
     purges: Sequence[Purge]  # that are not finished, as on a read-only disk
     drops: Mapping[int, int]  # by slot: the uptime at which the newest dropped packet has arrived
 
-    def date(self, time_s: int) -> int:
-        return (time_s + self.skew_s) % 2**32
-
     def knows(self, run: bytes, serial: int) -> bool:
         """Whether a serial has meant the same packet in that run of the archive as it does now."""
         meta = self.store.meta
@@ -85,7 +83,7 @@ class View:
         cluster, _ = packets.split_name(name)
         keep_s = self.store.settings.keep_s(cluster)
         first_s = max(self.now_s - keep_s, self.find_purged_s(name) if self.purges else 0)
-        sql = "SELECT room, packets, oldest, last FROM rooms WHERE name = ?"
+        sql = "SELECT room, packets, oldest, last, slot FROM rooms WHERE name = ?"
         row = self.db.execute(sql, (name,)).fetchone()
         return Room(name, cluster, keep_s, first_s, *row or ())
 
@@ -195,7 +193,7 @@ class View:
     def find_loss_s(self, room: Room) -> int:
         """The newest arrival among the packets that a room misses, also if they are still here."""
         sql = "SELECT max(max(lasting, iif(deadline > ?, brief, 0))) FROM losses WHERE slot = ?"
-        slot = packets.find_slot(room.name)
+        slot = packets.find_slot(room.name) if room.slot is None else room.slot
         (lost_s,) = self.db.execute(sql, (self.now_s, slot)).fetchone()
         ended_s = 0
         if 0 < room.oldest_s < self.now_s - room.keep_s:
@@ -208,10 +206,12 @@ class View:
 
     def _find_dropped_s(self, slot: int) -> int:
         """A reader judges only its first listing, which may come before the commit of a loss."""
+        if not self.drops:
+            return 0
         uptimes_s = [self.drops[each] for each in (slot, ANY_SLOT) if each in self.drops]
         return self.now_s - (self.uptime_s - max(uptimes_s)) if uptimes_s else 0
 
 
-def _are_uint32(*values: object) -> bool:
+def _are_uint32(one: object, other: object) -> bool:
     """For the columns that the checksum does not cover."""
-    return all(isinstance(each, int) and 0 <= each < 2**32 for each in values)
+    return isinstance(one, int) and isinstance(other, int) and 0 <= one | other < 2**32
