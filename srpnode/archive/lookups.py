@@ -13,8 +13,8 @@ ID_BYTES = 32
 TWINS_MAX = 4  # in one response; anybody can send a packet with the ID of another
 
 
-def has_withheld(question: Question) -> bool:
-    return WITHHELD in question.data[STATE_AT::ITEM_BYTES]
+def hastens_commit(question: Question) -> bool:
+    return bool(question.detail) and WITHHELD in question.data[STATE_AT::ITEM_BYTES]
 
 
 def answer_states(view: View | None, question: Question) -> cores.Answers:
@@ -25,7 +25,7 @@ def answer_states(view: View | None, question: Question) -> cores.Answers:
         for at in range(STATE_AT, len(items), ITEM_BYTES):
             if items[at] != CONFIRMED and view.has_seen(question.data[at - STATE_AT : at]):
                 items[at] = CONFIRMED
-    return [(question.detail, bytes(items))]
+    return [(cores.OUTBOX_STATES, bytes(items))]
 
 
 def answer_query(view: View, question: Question) -> cores.Answers:

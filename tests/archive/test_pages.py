@@ -460,3 +460,20 @@ def test_an_address_gets_few_searches_and_leaves_others_theirs(large, ports):
 
     assert sum(not each.has_more for each in listings) == 16
     assert honest.request(flags=OMITS_BULK).tags == tags(lines)
+
+
+@pytest.mark.parametrize(
+    ("addresses", "requests", "may_gather"), [(1, 1, False), (2, 1, True), (2, 60, False)]
+)
+def test_the_reader_gathers_only_the_few_questions_of_several_addresses(
+    addresses, requests, may_gather
+):
+    server = Server()
+    walkers = [Walker(server, f"198.51.100.{1 + n % addresses}", port=5000 + n) for n in range(2)]
+    server.is_reading = False
+    for walker in requests * walkers:
+        walker.request()
+
+    server.archive.answer(server.archive.cores)
+
+    assert server.archive.may_gather == may_gather

@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from srpnode.archive import cores
+from srpnode.archive import cores, lookups
 from srpnode.archive.cores import Arrival
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.daemon.node.applications import pack_settings
 from tests.support.core import inside
-from tests.support.core.shelf import CONFIRMED, LACKING, WITHHELD, Shelved
+from tests.support.core.shelf import CONFIRMED, LACKING, LIST, WITHHELD, Shelved
 from tests.support.core.world import SUB, Peer, named, only
 from tests.support.wire import summaries
 
@@ -494,3 +494,14 @@ def test_whatever_happens_only_committed_packets_are_confirmed(seed):
 
     assert len(confirmed) > 20
     assert server.count("cache_dropped") > 0
+
+
+@pytest.mark.parametrize(("kind", "hastens"), [(Peer, True), (Module, False)])
+def test_a_list_hastens_the_commit_unless_its_sender_asks_again_only_later(kind, hastens):
+    server, sender = Server(), kind("198.51.100.1")
+    (packet_id,) = server.publish(sender)
+
+    server.send(sender, codec.encode(codec.SYNC, usr1=LIST, message=packet_id[:6] + b"\0"))
+
+    (question,) = server.core.take_questions()
+    assert lookups.hastens_commit(question) == hastens

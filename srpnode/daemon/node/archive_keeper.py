@@ -32,6 +32,7 @@ from srpnode.process import journal
 from srpnode.process.journal import Journal
 
 PAUSE_S = 0.02  # between two commits, so that waiting clients cause at most 50 a second
+GATHER_S = 0.02  # between two steps of the reader, while several clients have questions
 STOP_S = 1  # for the steps in progress, before the loops stop
 CLOSE_S = 7  # for the last commits; a container is killed 10 s after the signal
 SLEEP_MAX_MS = 1000  # of the reader, so that a longer step means that it hangs
@@ -110,8 +111,11 @@ class ArchiveKeeper:
             os.eventfd_read(descriptor)
             self._asking.add(descriptor)
         if self._asking or self._answer_ms is not None:
+            began_s = time.monotonic()
             self._answer_ms = self._archive.answer([self._cores[each] for each in self._asking])
             self._asking.clear()
+            if self._archive.may_gather:  # waking up costs as much as several pages
+                self._stopped.wait(began_s + GATHER_S - time.monotonic())
 
     def stop(self) -> None:
         """Ends the threads, so that the loops may stop."""

@@ -67,7 +67,8 @@ class Shelf:
             while questions := list(core.take_questions()):
                 for question in questions:
                     if question.kind == cores.STATES:
-                        core.send(question.peer, [(question.detail, self._confirm(question.data))])
+                        states = self._confirm(question.data)
+                        core.send(question.peer, [(cores.OUTBOX_STATES, states)])
                     elif question.kind == cores.PAGE:
                         core.send(question.peer, [(cores.LISTING, _send_to_memory(question.data))])
                     else:
