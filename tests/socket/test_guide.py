@@ -12,6 +12,8 @@ from tests.support.lab.model.populations import Leap
 
 pytestmark = pytest.mark.full
 
+DAY_S = 86_400
+
 
 def read_sample(heading):
     """The model provides the names that a sample imports."""
@@ -38,6 +40,79 @@ def test_a_line_from_an_outage_gets_its_mark_and_reaches_a_later_visit(model):
 
     assert sender == ["caught up", "sent hello"]
     assert reader == ["caught up", "hello", "caught up"]
+
+
+def test_a_sender_sees_its_own_line_once_and_while_it_is_offline(model):
+    script = """
+    function showLine(text) { note(text) }
+    function hideSpinner() {}
+    function showCheckMark() {}
+    at(8, () => say('hello'))"""
+    mishaps = [disrupt("disconnect", 5, 10), disrupt("restart", 22)]
+
+    run = play(
+        model, SENDER + read_sample("Chat lines") + script, disruptions=mishaps, is_idle=True
+    )
+
+    ((shown_ms, text),) = run.journals[0].notes
+    assert text == "hello"
+    assert shown_ms < run.start_ms + 10_000
+
+
+def test_a_member_that_a_push_wakes_finds_the_line(model):
+    script = """
+    function askBackendToPush() { note('push') }
+    if (!isSender) room.on('line', text => note(String(text)))
+    if (!isFirstStart) caughtUp(room).then(() => note('caught up'))
+    at(8, () => sayAndWake('hello'))"""
+    mishaps = [disrupt("cut", 5, 10), disrupt("restart", 5, 20, member=1)]
+    habit = SENDER + read_sample("Wake a closed application") + script
+
+    run = play(model, habit, disruptions=mishaps, is_idle=True)
+
+    ((pushed_ms, _),) = run.journals[0].notes
+    assert pushed_ms > run.start_ms + 15_000
+    assert list_notes(run.journals[1]) == ["hello", "caught up"]
+
+
+def test_a_newcomer_gets_the_events_of_the_week_and_only_from_the_room(model):
+    habit = """
+    if (isSender || !isFirstStart) {
+      const group = await peer.subcluster({ sharedKey: await Encryption.createSharedKey('group') })
+      group.on('line', text => note(`room: ${text}`))
+      group.on('#join', member => member.on('line', text => note(`member: ${text}`)))
+      at(4, () => group.emit('line', 'eight days old'))
+      at(9, () => group.emit('line', 'expired', { ttl: 60_000 }))
+      at(10, () => group.emit('line', 'six days old'))
+      if (isSender && !isFirstStart) setTimeout(() => group.emit('line', 'live'), 6000)
+    }"""
+    absences = [disrupt("restart", 13, 12), disrupt("restart", 2, 16, member=1)]
+    leaps = [Leap(7, 2 * DAY_S), Leap(15, 6 * DAY_S)]
+
+    run = play(model, SENDER + habit, disruptions=absences, leaps=leaps, is_idle=True, length_s=35)
+
+    assert list_notes(run.journals[1]) == ["room: six days old", "room: live", "member: live"]
+
+
+def test_a_member_that_has_left_a_group_gets_none_of_its_events(model):
+    habit = f"""
+    const location = {{ reload: () => device.restart() }}
+    if (isFirstStart) localStorage.setItem('secret of club', 'secret')
+    const secret = localStorage.getItem('secret of club')
+    if (secret) {{
+      const room = await peer.subcluster({{ sharedKey: await Encryption.createSharedKey(secret) }})
+      {read_sample("Leave a group")}
+      room.on('left', name => note(`${{name}} has left`))
+      room.on('#leave', () => note('#leave'))
+      room.on('line', text => note(String(text)))
+      at(8, () => leave('club', 'Ann'))
+      if (!isSender) setTimeout(() => room.emit('line', 'later'), 15_000)
+    }}"""
+
+    run = play(model, SENDER + habit, is_idle=True, length_s=20)
+
+    leaver, other = map(list_notes, run.journals)
+    assert (leaver, other) == (["Ann has left"], ["Ann has left", "#leave", "later"])
 
 
 def test_a_photo_arrives_whole_with_its_name(model):
