@@ -92,6 +92,7 @@ class Evictor:
             # A datagram frees more than its size.
             if not any(_evict(removal, pool, excess // 2 + 1) for pool in pools):
                 break
+            self._store.forget_empty_rooms(removal.packets)
 
     def limit_rooms(self, removal: Removal, max_bytes: int) -> None:
         """Each choice takes time and memory for every room."""

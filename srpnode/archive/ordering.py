@@ -8,12 +8,12 @@ share.
 from functools import reduce
 
 from srpnode.archive.cores import Arrival, Exported
-from srpnode.archive.packets import FIELDS_AT, INDEX_AT, TTL_AT
+from srpnode.archive.packets import FIELDS_AT, INDEX_AT, TTL_AT, UNCLAIMED
 
 
-def merge(exports: list[list[Exported]]) -> list[Arrival]:
+def merge(exports: list[list[Exported]], *, has_backlog: bool) -> list[Arrival]:
     """Returns each packet once. A copy stands in for a packet that its sibling exports later."""
-    exports = [each for each in exports if each]
+    exports = [_pool_copies(each) if has_backlog else each for each in exports if each]
     if len(exports) == 1:
         return [each.arrival for each in exports[0]]
     arrivals: dict[bytes, Arrival] = {}
@@ -27,6 +27,16 @@ def merge(exports: list[list[Exported]]) -> list[Arrival]:
                 arrivals[content] = arrival
     merged: list[bytes] = reduce(_merge_two, orders, [])
     return [arrivals[content] for content in merged]
+
+
+def _pool_copies(exported: list[Exported]) -> list[Exported]:
+    """In a flood, the sibling may drop the originals. Each of their rooms would then pay for
+    itself, and one address could push out everybody's week.
+    """
+    return [
+        Exported(arrival._replace(payer=UNCLAIMED) if is_copy else arrival, is_copy)
+        for arrival, is_copy in exported
+    ]
 
 
 def _merge_two(first: list[bytes], second: list[bytes]) -> list[bytes]:

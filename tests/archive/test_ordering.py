@@ -4,6 +4,10 @@ import pytest
 
 from srpnode.archive import ordering
 from srpnode.archive.cores import Arrival, Exported
+from srpnode.core import codec
+from tests.support.core.archived import Server
+from tests.support.core.walker import tags
+from tests.support.core.world import CLUSTER, named
 
 SENDER = 7
 
@@ -30,6 +34,32 @@ def export(letters):
     ],
 )
 def test_the_caches_are_merged_by_the_packets_that_they_share(first, second, merged):
-    arrivals = ordering.merge([export(first), export(second)])
+    arrivals = ordering.merge([export(first), export(second)], has_backlog=False)
 
     assert arrivals == [each.arrival for each in export(merged)]
+
+
+def save(server, names, *, is_copy):
+    """Each packet has a room of its own, and comes during a backlog."""
+    exported = [
+        Exported(Arrival(0, SENDER * (not is_copy), codec.encode(codec.PUBLISH, **ids)), is_copy)
+        for name in map(named, names)
+        for ids in [{"cluster_id": CLUSTER, "subcluster_id": name, "packet_id": name}]
+    ]
+    arrivals = ordering.merge([exported], has_backlog=True)
+    server.archive.submit(lambda store: store.add(arrivals, store.clock.now_s()))
+    server.save()
+
+
+def test_copies_whose_originals_a_flood_has_dropped_evict_nobody_else():
+    server = Server(disk_bytes=1_000_000)
+    ids = server.publish(10)
+    save(server, ["honest"], is_copy=True)
+    save(server, ["honest"], is_copy=False)
+    server.wait(100)
+
+    save(server, map(str, range(100, 4000)), is_copy=True)
+
+    assert server.archive.report().counters["evicted"] > 1000
+    assert server.read() == tags(ids)
+    assert server.read(named("honest")) == tags([named("honest")])

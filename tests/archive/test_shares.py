@@ -5,7 +5,7 @@ import pytest
 from srpnode.archive.cores import Arrival
 from srpnode.config.schema import Application
 from tests.support.core.archived import DAY_S, HOUR_S, Server
-from tests.support.core.walker import tags
+from tests.support.core.walker import Walker, tags
 from tests.support.core.world import Peer, named
 
 DISK_BYTES = 1_500_000
@@ -161,3 +161,30 @@ def test_an_address_pays_for_a_room_although_a_siblings_copy_is_stored_first():
 
     payers = server.archive.store.db.execute("SELECT payer FROM rooms").fetchall()
     assert payers == [(PAYER,)]
+
+
+def test_the_rows_of_tiny_rooms_cost_only_the_address_that_opens_them():
+    server = Server(disk_bytes=300_000)
+    ids = server.publish(10)
+    server.wait(100)
+
+    server.publisher = Peer("203.0.113.66", cluster=None)
+    for number in range(1200):
+        server.publish(room=named(f"tiny {number}"), size=1)
+
+    assert server.read() == tags(ids)
+
+
+def test_a_cursor_skips_nothing_after_a_flood_has_emptied_its_room():
+    server = Server(disk_bytes=300_000)
+    server.publish(3)
+    reader = Walker(server)
+    reader.walk()
+    for number in range(800):
+        server.publish(room=named(f"tiny {number}"), size=1)
+    assert server.read() == []
+
+    server.configure(max_bytes=DISK_BYTES)
+    ids = server.publish(3)
+
+    assert reader.walk(cursor=reader.last.cursor) == tags(ids)
