@@ -10,6 +10,7 @@ hostile: build test-tools reference
 	$(ALONE) tests.hostile.weapon --reference
 	$(ALONE) tests.hostile.flood $(ARGS)
 	$(ALONE) tests.hostile.attacks
+	$(ALONE) tests.hostile.archive
 
 soak: build test-tools
 	$(ALONE) tests.hostile.soak $(ARGS)

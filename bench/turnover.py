@@ -21,6 +21,7 @@ from bench.layout import make_datagrams
 from bench.support.servers import cpu_s_of
 from srpnode.archive import packets
 from tests.support.base.cgroups import enter_groups, limit_memory, remove_group
+from tests.support.base.page_cache import drop_cached
 from tests.support.base.waiting import eventually
 from tests.support.servers.node import Node
 from tests.support.servers.status import first_entry, read_archive
@@ -98,10 +99,7 @@ def turn_over(node: Node, archive_bytes: int) -> None:
 
 def restart(node: Node, through: list[str]) -> None:
     node.end(signal.SIGKILL)
-    for path in node.directory.glob("state/archive*"):
-        with path.open("rb") as file:
-            os.fsync(file.fileno())
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    drop_cached(node.directory / "state")
     node.start(through=through)
     serving_s = read_cpu_s(node)
     eventually(lambda: read_archive(node)["packets"], "the open archive")

@@ -414,42 +414,40 @@ class Honest:
         return sum(bool(peer.arrivals(datagram.INTRO)) for peer in counted) / len(counted)
 
 
-def run(attack: Attack, seconds: float) -> Result:
-    with Stage() as stage:
-        honest = Honest(stage)
-        members = [(member.peer_id, member.endpoint) for member, _ in honest.members]
-        target = Target(stage.node.entries, honest.subcluster, members, stage.net)
-        victims = [
-            Watch(address, 9)
-            for address in (target.own_address, members[0][1][0], members[1][1][0])
-        ]
-        attacker = multiprocessing.get_context("spawn").Process(
-            target=attack.act, args=(target,), daemon=True
-        )
-        attacker.start()
-        start = time.monotonic()
-        try:
-            honest.live(seconds)
-            took = time.monotonic() - start
-            most = max(each for victim in victims for each in victim.bytes.values())
-            if not attacker.is_alive():
-                raise AssertionError(f"{attack.name} ended by itself")
-        finally:
-            attacker.kill()
-            attacker.join()
-            for victim in victims:
-                victim.close()
-        honest.live(AFTER_S)
-        time.sleep(PATIENCE_S)
-        return Result(
-            attack.name,
-            honest.packets_arrived(),
-            honest.pings_answered(),
-            honest.joins_answered(),
-            honest.requests_answered(),
-            int(most / took),
-            attack.victim_most_bytes_per_s,
-        )
+def measure(honest: Honest, attack: Attack, seconds: float) -> Result:
+    stage = honest.stage
+    members = [(member.peer_id, member.endpoint) for member, _ in honest.members]
+    target = Target(stage.node.entries, honest.subcluster, members, stage.net)
+    victims = [
+        Watch(address, 9) for address in (target.own_address, members[0][1][0], members[1][1][0])
+    ]
+    attacker = multiprocessing.get_context("spawn").Process(
+        target=attack.act, args=(target,), daemon=True
+    )
+    attacker.start()
+    start = time.monotonic()
+    try:
+        honest.live(seconds)
+        took = time.monotonic() - start
+        most = max(each for victim in victims for each in victim.bytes.values())
+        if not attacker.is_alive():
+            raise AssertionError(f"{attack.name} ended by itself")
+    finally:
+        attacker.kill()
+        attacker.join()
+        for victim in victims:
+            victim.close()
+    honest.live(AFTER_S)
+    time.sleep(PATIENCE_S)
+    return Result(
+        attack.name,
+        honest.packets_arrived(),
+        honest.pings_answered(),
+        honest.joins_answered(),
+        honest.requests_answered(),
+        int(most / took),
+        attack.victim_most_bytes_per_s,
+    )
 
 
 def row(result: Result) -> str:
@@ -485,7 +483,8 @@ def main() -> None:
         print(head())
     harmless = True
     for name in options.attack or names:
-        result = run(names[name], options.seconds)
+        with Stage() as stage:
+            result = measure(Honest(stage), names[name], options.seconds)
         print(json.dumps(asdict(result)) if options.json else row(result), flush=True)
         harmless = harmless and result.is_harmless
     sys.exit(not harmless)

@@ -8,7 +8,8 @@ import itertools
 import os
 import random
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
 from tests.hostile.attack import Crowd
@@ -162,10 +163,12 @@ def ask_below(prefix: str) -> Packet:
     return Packet(datagram.SYNC, packet_id=os.urandom(32), usr4=since, message=message)
 
 
-def page_request_of(subcluster: Subcluster, cookie: int, *, wants_packets: bool = True) -> Packet:
-    """The first request of socket-relay.js. Its listing begins with the same eight bytes."""
+def page_request_of(
+    subcluster: Subcluster, cookie: int, *, cursor: bytes = bytes(8), wants_packets: bool = True
+) -> Packet:
+    """A request of socket-relay.js. Its listing begins with the same eight bytes."""
     wanted = 2**64 - 1 if wants_packets else 0
-    message = walks.REQUEST.pack(os.urandom(8), bytes(8), wanted, cookie, 0)
+    message = walks.REQUEST.pack(os.urandom(8), cursor, wanted, cookie, 0)
     return Packet(datagram.SYNC, usr1=walks.REQUEST_LABEL, message=message, **subcluster._asdict())
 
 
@@ -188,12 +191,14 @@ def cookie_of(peer: RawPeer, entry: Entry) -> int:
 class Stage:
     """Whatever it starts ends with it."""
 
-    def __init__(self, *limits: str) -> None:
+    def __init__(self, *limits: str, prepare: Callable[[Path], None] | None = None) -> None:
         self._stack = contextlib.ExitStack()
         self.net = f"127.{random.SystemRandom().randrange(128, 250)}"
         self._hosts = itertools.count()
         pair = f"{self.net}.0.2", f"{self.net}.0.3"
-        self.node = sut.SrpNode(pair, f"{self.net}.0.4", sut.Settings(limits=limits))
+        self.node = sut.SrpNode(
+            pair, f"{self.net}.0.4", sut.Settings(limits=limits, prepare=prepare)
+        )
         self._stack.callback(self.node.close)
         self.entry, self.other_entry = self.node.entries
         self._forger = Forger()
