@@ -1,14 +1,13 @@
 """A node and a JetStream server behind one interface, each in a control group. Needs root."""
 
 import itertools
-import json
 import os
 import signal
 import subprocess
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +23,7 @@ from srpnode.archive.cores import Arrival
 from srpnode.archive.settings import Settings
 from srpnode.net.clock import now_ns
 from tests.support.base.cgroups import enter_groups
+from tests.support.base.page_cache import drop_cached
 from tests.support.base.ports import free_ports
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.cluster import UNPACKED
@@ -38,7 +38,6 @@ FILLED_AT_ONCE = 50_000
 FILLING_CACHE_KB = 500_000
 PUBLISHED_AT_ONCE = 2000
 STREAM = "events"
-REPLAYED_AT_ONCE = 1000
 GO_MEMORY_SHARE = 0.75  # of the limit, at which Go collects its garbage early
 
 
@@ -76,11 +75,7 @@ class System(ABC):
         """Lets a new client read a whole room. Returns the number of packets."""
 
     def chill(self) -> None:
-        """Drops the store from the kernel's page cache."""
-        for path in filter(Path.is_file, self.folder.rglob("*")):
-            with suppress(FileNotFoundError), path.open("rb") as file:
-                os.fsync(file.fileno())
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        drop_cached(self.folder)
 
     def read_cpu_s(self) -> float:
         """Of all threads since the start."""
@@ -116,10 +111,10 @@ class Srpnode(System):
         archive.finish()
         (self.folder / "size").write_text(str((self.folder / files.DATABASE).stat().st_size))
 
-    def start(self) -> None:
+    def start(self, *, is_full: bool = True) -> None:
         self.node = node = Node()
         (node.directory / "state").symlink_to(self.folder.absolute())
-        size = (self.folder / "size").read_text()
+        size = (self.folder / "size").read_text() if is_full else 0
         node.write("[cache]", f"disk_bytes = {size}", top="private_network = true")
         node.start(through=self._through)
         assert node.process
@@ -155,7 +150,7 @@ class Srpnode(System):
 class JetStream(System):
     """One stream, with a subject for each room.
 
-    Members have plain subscriptions, and readers use batched direct gets. Neither needs a consumer.
+    Members have plain subscriptions, and readers have ordered consumers.
     """
 
     title = "JetStream"
@@ -188,7 +183,7 @@ class JetStream(System):
         async with AsyncExitStack() as clients:
             client = await self._connect(clients)
             streams = client.jetstream(timeout=DEADLINE_S)
-            options: dict[str, Any] = {"name": STREAM, "subjects": ["room.*"], "allow_direct": True}
+            options: dict[str, Any] = {"name": STREAM, "subjects": ["room.*"]}
             await streams.add_stream(**options)
             for number, (_, data) in enumerate(itertools.islice(datagrams, count), 1):
                 is_awaited = number % PUBLISHED_AT_ONCE == 0 or number == count
@@ -221,18 +216,12 @@ class JetStream(System):
 
     async def replay(self, clients: AsyncExitStack, room: bytes) -> int:
         client = await self._connect(clients)
-        inbox = await client.subscribe(client.new_inbox())
-        request = {"seq": 1, "next_by_subj": f"room.{room.hex()}", "batch": REPLAYED_AT_ONCE}
-        count = 0
-        while True:
-            question = json.dumps(request).encode()
-            await client.publish(f"$JS.API.DIRECT.GET.{STREAM}", question, inbox.subject)
-            while (message := await inbox.next_msg(DEADLINE_S)).data:
-                count += 1
-            headers = message.headers or {}
-            if headers.get("Nats-Num-Pending", "0") == "0":
-                return count
-            request["seq"] = int(headers["Nats-Last-Sequence"]) + 1
+        streams = client.jetstream(timeout=DEADLINE_S)
+        consumer = await streams.subscribe(f"room.{room.hex()}", ordered_consumer=True)
+        count = 1
+        while (await consumer.next_msg(DEADLINE_S)).metadata.num_pending:
+            count += 1
+        return count
 
 
 def _find_subject(data: bytes) -> str:
