@@ -21,9 +21,13 @@ NEW_DAYS = int(os.environ.get("SRPNODE_DAYS") or 10)
 
 FIXED_DAYS = [2, *mark_long(15, 100, 132, 133, 138, 508)]
 FIXED_AGED_DAYS = [2, *mark_long(3, 1059, 1092, 2046, 5053)]
-# A full disk; a small cache and a stalled disk; noise, a read-only disk and a newcomer; a cut link;
-# a last visit while the disk is read-only.
-FIXED_WEEKS = [34, *mark_long(2, 10, 30, 19, 25, 49, 1010)]
+FIXED_WEEKS = [
+    34,  # a full disk
+    17753,  # over seven days, with a stalled disk, and events that cross a link after six days' cut
+    # A small cache and a stalled disk; noise, a read-only disk and a newcomer; a cut link; a last
+    # visit while the disk is read-only.
+    *mark_long(2, 10, 30, 19, 25, 49, 1010),
+]
 
 
 def assert_good_day(model, kind, seed):
