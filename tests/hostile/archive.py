@@ -44,6 +44,7 @@ STORED_ROOMS = 1000
 STORED_PACKETS = 16_000  # more than the cache holds, and less than the archive
 PUBLISHES_PER_S = 4000
 REQUESTS_PER_S = 20_000
+CROWDED_REQUESTS = 0.8  # many addresses can spend the limit on work, and clients then ask again
 
 
 def connect(target: Target, addresses: int) -> Crowd:
@@ -118,8 +119,13 @@ def filled_disk(target: Target) -> None:
 
 
 ATTACKS = {
-    act.__name__: Attack(act)
-    for act in (pages_of_cold_rooms, queries_for_cold_packets, tiny_rooms, filled_disk)
+    each.name: each
+    for each in (
+        Attack(pages_of_cold_rooms, requests_least=CROWDED_REQUESTS),
+        Attack(queries_for_cold_packets, requests_least=CROWDED_REQUESTS),
+        Attack(tiny_rooms),
+        Attack(filled_disk),
+    )
 }
 
 

@@ -289,6 +289,7 @@ class Attack:
 
     act: Callable[[Target], None]
     victim_most_bytes_per_s: float = VICTIM_MOST
+    requests_least: float = ENOUGH
 
     @property
     def name(self) -> str:
@@ -327,10 +328,12 @@ class Result:
     requests: float
     victim_bytes_per_s: int  # from one identity, at the address that got most
     victim_most_bytes_per_s: float
+    requests_least: float
 
     @property
     def is_harmless(self) -> bool:
-        is_served = min(self.packets, self.pings, self.joins, self.requests) >= ENOUGH
+        is_served = min(self.packets, self.pings, self.joins) >= ENOUGH
+        is_served &= self.requests >= self.requests_least
         return is_served and self.victim_bytes_per_s <= self.victim_most_bytes_per_s
 
 
@@ -447,6 +450,7 @@ def measure(honest: Honest, attack: Attack, seconds: float) -> Result:
         honest.requests_answered(),
         int(most / took),
         attack.victim_most_bytes_per_s,
+        attack.requests_least,
     )
 
 
