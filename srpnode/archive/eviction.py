@@ -1,7 +1,7 @@
 """Chooses what a full archive gives up.
 
 A room is charged to the address that has sent its first packet, its *payer*. A room without a known
-address pays for itself. The payer that uses most loses:
+address pays for itself, unless it is UNCLAIMED (ordering.py). The payer that uses most loses:
 
 1. its oldest large event that is an hour old, so that text outlasts photos;
 2. otherwise the oldest events of its largest rooms.

@@ -34,7 +34,9 @@ def _pool_copies(exported: list[Exported]) -> list[Exported]:
     itself, and one address could push out everybody's week.
     """
     return [
-        Exported(arrival._replace(payer=UNCLAIMED) if is_copy else arrival, is_copy)
+        Exported(
+            arrival._replace(payer=arrival.payer or UNCLAIMED) if is_copy else arrival, is_copy
+        )
         for arrival, is_copy in exported
     ]
 

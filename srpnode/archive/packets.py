@@ -18,7 +18,7 @@ FIELDS_AT = 23
 LENGTH_BYTES = 2  # precede each field
 SMALL_PARTS = 64  # an event with more data fragments is large, because it exceeds 64 KB
 SLOT_BITS = 12
-UNCLAIMED = 1  # as a payer, until we learn the address; no sender has this one
+UNCLAIMED = 1  # as a payer: a flood may have hidden the address (ordering.py); 0 is unknown
 
 
 def is_own_ttl(ttl_ms: int) -> bool:

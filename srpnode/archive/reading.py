@@ -44,7 +44,7 @@ class Room(NamedTuple):
     number: int = 0  # 0: the archive has no such room
     packets: int = 0
     oldest_s: int = 0  # the arrival of its oldest packet
-    last: int = 0  # the highest place that it has used
+    last: int = 0  # no reader has a later place in it
     slot: int | None = None  # in the table of losses
 
 

@@ -26,11 +26,11 @@ CREATE TABLE rooms (
     name BLOB UNIQUE,
     cluster BLOB,
     slot INTEGER,               -- in `losses`
-    payer INTEGER,              -- the address that has sent its first packet; 0: unknown
+    payer INTEGER,              -- the address that has sent its first packet; 0 and 1: see packets.py
     packets INTEGER,
     bytes INTEGER,              -- of its datagrams
     oldest INTEGER,             -- the arrival of its oldest packet
-    last INTEGER                -- the highest place that it has used
+    last INTEGER                -- no reader has a later place in it
 );
 CREATE INDEX ages ON rooms (oldest);
 

@@ -4,6 +4,7 @@ import pytest
 
 from srpnode.archive import ordering
 from srpnode.archive.cores import Arrival, Exported
+from srpnode.archive.packets import UNCLAIMED
 from srpnode.core import codec
 from tests.support.core.archived import Server
 from tests.support.core.walker import tags
@@ -63,3 +64,30 @@ def test_copies_whose_originals_a_flood_has_dropped_evict_nobody_else():
     assert server.archive.report().counters["evicted"] > 1000
     assert server.read() == tags(ids)
     assert server.read(named("honest")) == tags([named("honest")])
+
+
+@pytest.mark.parametrize(
+    ("commits", "payer"),
+    [
+        ([[(1, UNCLAIMED)]], UNCLAIMED),
+        ([[(1, UNCLAIMED)], [(1, SENDER)]], SENDER),
+        ([[(1, UNCLAIMED)], [(2, SENDER)]], SENDER),
+        ([[(1, UNCLAIMED)], [(2, UNCLAIMED), (1, SENDER)]], SENDER),
+        ([[(1, SENDER)], [(1, UNCLAIMED), (2, UNCLAIMED)]], SENDER),
+        ([[(1, 0)], [(1, UNCLAIMED), (2, UNCLAIMED)]], 0),  # as from a linked server
+        ([[(1, UNCLAIMED)], [(1, 0)]], 0),
+        ([[(1, UNCLAIMED)], [(2, UNCLAIMED), (1, 0)]], 0),
+    ],
+)
+def test_a_room_is_unclaimed_only_while_it_has_nothing_but_copies(commits, payer):
+    server = Server()
+    ids = {"cluster_id": CLUSTER, "subcluster_id": named("room")}
+    for packets in commits:
+        arrivals = [
+            Arrival(0, address, codec.encode(codec.PUBLISH, packet_id=named(str(number)), **ids))
+            for number, address in packets
+        ]
+        server.archive.submit(lambda store, new=arrivals: store.add(new, store.clock.now_s()))
+        server.save()
+
+    assert server.archive.store.db.execute("SELECT payer FROM rooms").fetchall() == [(payer,)]

@@ -496,12 +496,14 @@ def test_whatever_happens_only_committed_packets_are_confirmed(seed):
     assert server.count("cache_dropped") > 0
 
 
-@pytest.mark.parametrize(("kind", "hastens"), [(Peer, True), (Module, False)])
-def test_a_list_hastens_the_commit_unless_its_sender_asks_again_only_later(kind, hastens):
+@pytest.mark.parametrize(
+    ("kind", "count", "hastens"), [(Peer, 1, True), (Module, 1, False), (Module, 2, True)]
+)
+def test_a_list_hastens_the_commit_unless_its_sender_asks_again_only_later(kind, count, hastens):
     server, sender = Server(), kind("198.51.100.1")
-    (packet_id,) = server.publish(sender)
+    items = b"".join(each[:6] + b"\0" for each in server.publish(sender, count))
 
-    server.send(sender, codec.encode(codec.SYNC, usr1=LIST, message=packet_id[:6] + b"\0"))
+    server.send(sender, codec.encode(codec.SYNC, usr1=LIST, message=items))
 
     (question,) = server.core.take_questions()
     assert lookups.hastens_commit(question) == hastens
