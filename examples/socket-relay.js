@@ -188,6 +188,7 @@ function measureAgeMs(held, sinceMs) {
 
 const TICK_MS = 1000
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const FULL_PACKET_BYTES = 1400 // about, with its headers
 const TYPE_AT = 4 // in a datagram
 const PING = 1
 const PONG = 2
@@ -2768,6 +2769,358 @@ function pauseFailingPunches(core, entries) {
   }
 }
 
+// --- budget/budget.js ---
+// Shares the device's line among the uploads and the channels.
+//
+// Files and photos fill the line but keep its queue short, so a line of chat never waits long.
+// They take turns within one window (capacity.js). Small messages do not wait for it.
+//
+// The line sends in order. So a response from any receiver shows that all earlier packets have
+// left the line, and only the later ones count against the window.
+//
+// Invariants:
+// * A slow or silent receiver holds up no other. Its packets stop counting at the next response to
+//   a later one, and the flow with the fewest bytes in flight has the next turn.
+// * The timer runs while any bytes count. If no response comes, the line counts as empty.
+
+/** A flow with no larger backlog goes first. */
+const SMALL_BACKLOG_BYTES = 4 * FULL_PACKET_BYTES
+const TURNS_PER_WINDOW = 3
+
+class Budget {
+  capacity = new Capacity()
+  #core
+  /** @type {Set<Flow>} those that may have something to send, longest wait first */
+  #waiting = new Set()
+  #sentBytes = 0
+  #passedBytes = 0 // those of `#sentBytes` that have left the line
+  #presumedBytes = 0 // those that have probably left it, because no response has come
+  #timer
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** A turn of several packets needs fewer responses. */
+  get turnBytes() {
+    return Math.max(this.capacity.windowBytes / TURNS_PER_WINDOW, FULL_PACKET_BYTES)
+  }
+
+  get #lineBytes() {
+    return this.#sentBytes - Math.max(this.#passedBytes, this.#presumedBytes)
+  }
+
+  /**
+   * Whether the rest of a flow's backlog may leave at once, without turns.
+   * @type {(backlogBytes: number, flyingBytes: number) => boolean}
+   */
+  mayBurst(backlogBytes, flyingBytes) {
+    const othersBytes = Math.max(this.#lineBytes - flyingBytes, 0)
+    return this.#waiting.size === 0 && othersBytes + backlogBytes <= this.capacity.burstBytes
+  }
+
+  /** @type {(bytes: number) => Departure} for those that leave now */
+  charge(bytes) {
+    const isEmpty = this.#sentBytes - this.#passedBytes <= FULL_PACKET_BYTES
+    this.#sentBytes += bytes
+    if (isEmpty && bytes > 0) this.capacity.noteEmptyLine(this.#sentBytes)
+    this.#startTimer()
+    return { sentMs: steadyMs(), bytes, position: this.#sentBytes }
+  }
+
+  /**
+   * wake() must follow.
+   * @param {Departure} departure the one that has caused a response
+   * @param {boolean} isBulk a chat with a near member says nothing about a file for a far one
+   */
+  noteResponse(departure, isBulk) {
+    if (departure.position <= this.#passedBytes) return
+    this.#passedBytes = departure.position
+    if (isBulk) this.capacity.noteRoundTrip(departure)
+    this.#stopTimer()
+    this.#startTimer()
+  }
+
+  /** @param {Flow} flow it may have something to send */
+  wake(flow) {
+    this.#waiting.add(flow)
+    this.#serve()
+  }
+
+  #serve() {
+    for (let flow = this.#chooseFlow(); flow; flow = this.#chooseFlow()) {
+      if (!this.#hasRoom(flow.countTurnBytes())) return
+      this.#waiting.delete(flow)
+      this.#waiting.add(flow)
+      flow.takeTurn()
+    }
+  }
+
+  /** @returns {Flow | undefined} it also forgets those that have nothing to send */
+  #chooseFlow() {
+    let chosen
+    let fewestBytes = Infinity
+    for (const flow of this.#waiting) {
+      if (flow.countTurnBytes() === 0) {
+        this.#waiting.delete(flow)
+      } else if (flow.countFlyingBytes() < fewestBytes) {
+        chosen = flow
+        fewestBytes = flow.countFlyingBytes()
+      }
+    }
+    return chosen
+  }
+
+  /** @type {(bytes: number) => boolean} on average, the line then has the whole window */
+  #hasRoom(bytes) {
+    return this.#lineBytes === 0 || this.#lineBytes + bytes / 2 <= this.capacity.windowBytes
+  }
+
+  #startTimer() {
+    if (this.#lineBytes === 0) return
+    this.#timer ??= this.#core._setTimeout(() => this.#timeOut(), this.capacity.silenceMs)
+  }
+
+  #stopTimer() {
+    if (this.#timer !== undefined) this.#core._clearTimeout(this.#timer)
+    this.#timer = undefined
+  }
+
+  #timeOut() {
+    this.#timer = undefined
+    this.#presumedBytes = this.#sentBytes
+    if (!this.#core.closing) this.#serve()
+  }
+}
+
+// --- budget/capacity.js ---
+// Estimates how many bytes the device's line takes without a long queue.
+//
+// The window is the highest recent rate of arrivals, times the *horizon*: the round trip of the
+// empty line, plus the queue that we allow. While responses take less than the horizon, the window
+// grows with each round trip. On a full line, the queue settles at the allowed length. A radio's
+// jitter stays within the horizon, so it does not count as a queue.
+//
+// Two things change the horizon:
+//
+// late responses  The path may have become longer. So we let the line run empty now and then, and
+//                 measure its round trip again, as BBR does.
+// many losses     The line's queue is shorter than the one that we allow. The horizon then stays
+//                 below the round trip at which that queue overflows.
+//
+// Either sign shows that the line is *limited*. Until then, it counts as fast.
+
+const ALLOWED_QUEUE_MS = 200
+const FIRST_ROUND_TRIP_MS = 100
+const LONGEST_ROUND_TRIP_MS = 4000 // a sleep is no round trip
+const FIRST_BUDGET_BYTES = 10 * FULL_PACKET_BYTES // the initial window of RFC 6928
+const LEAST_BUDGET_BYTES = 2 * FULL_PACKET_BYTES
+const DRAIN_AFTER_MS = 2000
+const DRAIN_AFTER_ROUND_TRIPS = 20 // a drain costs about one
+const OVERFLOW_LOSS_SHARE = 0.15 // a radio also loses packets on an empty line, but fewer
+const LOSS_MEMORY_PACKETS = 32
+const OVERFLOW_DECREASE = 0.7
+const LEAST_HORIZON_ROUND_TRIPS = 1.5 // so that the window can still grow
+const REMEMBERED_MS = 60_000 // the device may be on another line by then
+const LARGEST_BURST_BYTES = 64 * FULL_PACKET_BYTES
+
+class Capacity {
+  #rate = new ArrivalRate()
+  #emptyRoundTripMs = FIRST_ROUND_TRIP_MS
+  #latestRoundTripMs = FIRST_ROUND_TRIP_MS
+  #measuredMs = -Infinity // when the line was last empty
+  #emptyPosition = 0 // the first response from there on measures the empty line
+  #isDraining = false
+  #lossShare = 0 // a moving average
+  #overflow = { atMs: -Infinity, horizonMs: Infinity }
+  #full = { atMs: -Infinity, bytes: Infinity } // the window when the line was last full
+
+  get windowBytes() {
+    if (this.#isDraining) return LEAST_BUDGET_BYTES
+    if (this.isLimited) return Math.max(this.#provenBytes, LEAST_BUDGET_BYTES)
+    return this.#provenBytes + FIRST_BUDGET_BYTES
+  }
+
+  /** So much may leave at once. */
+  get burstBytes() {
+    return Math.min(isRecent(this.#full) ? this.#full.bytes : Infinity, LARGEST_BURST_BYTES)
+  }
+
+  /** After so long without any response, all receivers are probably silent. */
+  get silenceMs() {
+    return Math.max(this.#latestRoundTripMs, this.#emptyRoundTripMs) + ALLOWED_QUEUE_MS
+  }
+
+  get isLimited() {
+    return isRecent(this.#full)
+  }
+
+  get #provenBytes() {
+    return this.#rate.peakBytesPerMs * this.#horizonMs
+  }
+
+  get #horizonMs() {
+    const usualMs = this.#emptyRoundTripMs + ALLOWED_QUEUE_MS
+    if (!isRecent(this.#overflow)) return usualMs
+    const leastMs = LEAST_HORIZON_ROUND_TRIPS * this.#emptyRoundTripMs
+    return Math.min(Math.max(this.#overflow.horizonMs, leastMs), usualMs)
+  }
+
+  /** @param {Departure} departure its response has just come */
+  noteRoundTrip({ sentMs, position }) {
+    const roundTripMs = Math.min(steadyMs() - sentMs, LONGEST_ROUND_TRIP_MS)
+    const wasEmpty = position >= this.#emptyPosition
+    if (wasEmpty) this.#emptyPosition = Infinity
+    this.#latestRoundTripMs = roundTripMs
+    if (wasEmpty || roundTripMs < this.#emptyRoundTripMs) {
+      this.#emptyRoundTripMs = roundTripMs
+      this.#measuredMs = steadyMs()
+    }
+    if (roundTripMs <= this.#horizonMs) return
+    const pauseMs = Math.max(DRAIN_AFTER_MS, DRAIN_AFTER_ROUND_TRIPS * this.#emptyRoundTripMs)
+    this.#isDraining ||= !this.isLimited || sentMs > this.#measuredMs + pauseMs
+    this.#noteFull()
+  }
+
+  /** @param {number} position of a departure that has at most one packet ahead of it */
+  noteEmptyLine(position) {
+    this.#emptyPosition = Math.min(this.#emptyPosition, position)
+    this.#isDraining = false
+    this.#measuredMs = steadyMs()
+  }
+
+  /** @param {number} bytes that a receiver has confirmed */
+  noteArrival(bytes) {
+    this.#rate.add(bytes, this.#horizonMs)
+    this.#full.bytes = Math.max(this.#full.bytes, this.#provenBytes)
+    const packets = Math.ceil(bytes / FULL_PACKET_BYTES)
+    this.#lossShare *= (1 - 1 / LOSS_MEMORY_PACKETS) ** packets
+  }
+
+  /** A flow has lost nothing for a while, so the others' losses are not those of our line. */
+  noteSoundFlow() {
+    this.#lossShare = 0
+  }
+
+  /**
+   * Each flow reports at most one loss for each round trip, so a lossy receiver weighs little.
+   * @param {Departure} departure
+   */
+  noteLoss({ bytes }) {
+    if (bytes === 0) return // a small message overflows no queue
+    this.#lossShare += (1 - this.#lossShare) / LOSS_MEMORY_PACKETS
+    if (this.#lossShare < OVERFLOW_LOSS_SHARE) return
+    this.#lossShare = 0
+    this.#overflow = { atMs: steadyMs(), horizonMs: OVERFLOW_DECREASE * this.#latestRoundTripMs }
+    this.#noteFull()
+  }
+
+  #noteFull() {
+    this.#full = { atMs: steadyMs(), bytes: this.#provenBytes }
+  }
+}
+
+/** @type {(finding: {atMs: number}) => boolean} */
+function isRecent({ atMs }) {
+  return steadyMs() - atMs < REMEMBERED_MS
+}
+
+// --- budget/rate.js ---
+// Measures the highest rate at which the receivers have lately confirmed our bytes.
+
+const PEAK_MS = 4000 // it outlasts the pause in which the line runs empty
+
+class ArrivalRate {
+  /** @type {{atMs: number, bytes: number}[]} those of the last interval, oldest first */
+  #arrivals = []
+  #arrivedBytes = 0 // their sum
+  #earlierMs = Infinity // of the arrival before them
+  /** @type {{atMs: number, bytesPerMs: number}[]} each is faster than all later ones */
+  #peaks = []
+
+  get peakBytesPerMs() {
+    return this.#peaks.find(each => each.atMs > steadyMs() - PEAK_MS)?.bytesPerMs ?? 0
+  }
+
+  /** @type {(bytes: number, intervalMs: number) => void} the rate is a mean over that interval */
+  add(bytes, intervalMs) {
+    const atMs = steadyMs()
+    const fromMs = atMs - intervalMs
+    this.#arrivals.push({ atMs, bytes })
+    this.#arrivedBytes += bytes
+    while (this.#arrivals[0].atMs < fromMs) {
+      const earlier = this.#arrivals.shift()
+      this.#arrivedBytes -= earlier.bytes
+      this.#earlierMs = earlier.atMs
+    }
+    // The first response of the interval also confirms what has arrived since the one before it.
+    const gapMs = Math.min(Math.max(fromMs - this.#earlierMs, 0), intervalMs)
+    const bytesPerMs = this.#arrivedBytes / (intervalMs + gapMs)
+    const isStillPeak = each => each.bytesPerMs > bytesPerMs && each.atMs > atMs - PEAK_MS
+    this.#peaks = [...this.#peaks.filter(isStillPeak), { atMs, bytesPerMs }]
+  }
+}
+
+// --- budget/window.js ---
+// The congestion window of one flow, for the losses on the way to its receiver.
+//
+// It follows NewReno (RFC 9002) with the decrease of CUBIC, and tells capacity.js what it learns.
+
+const LEAST_WINDOW_BYTES = 4 * FULL_PACKET_BYTES
+const SOUND_BYTES = 12 * FULL_PACKET_BYTES
+const WINDOW_DECREASE = 0.7
+
+class CongestionWindow {
+  bytes = LEAST_WINDOW_BYTES
+  /** Whether it has seen a loss or a stall. */
+  isTroubled = false
+  #capacity
+  #largestBytes
+  #slowStartUntilBytes
+  #cutMs = -Infinity
+  #losslessBytes = 0
+
+  /**
+   * @param {Budget} budget
+   * @param {number} largestPackets
+   */
+  constructor({ capacity }, largestPackets) {
+    this.#capacity = capacity
+    this.#largestBytes = largestPackets * FULL_PACKET_BYTES
+    this.#slowStartUntilBytes = this.#largestBytes
+  }
+
+  /** @type {(departure: Departure, flyingBytes: number) => void} */
+  noteArrival({ bytes, sentMs }, flyingBytes) {
+    this.#capacity.noteArrival(bytes)
+    this.#losslessBytes += bytes
+    if (this.#losslessBytes > SOUND_BYTES) this.#capacity.noteSoundFlow()
+    const isUsed = 2 * flyingBytes >= this.bytes // a sparse chat proves nothing about the path
+    if (!isUsed || sentMs < this.#cutMs) return
+    const isSlowStart = this.bytes < this.#slowStartUntilBytes
+    const growthBytes = isSlowStart ? bytes : (FULL_PACKET_BYTES * bytes) / this.bytes
+    this.bytes = Math.min(this.bytes + growthBytes, this.#largestBytes)
+  }
+
+  /** @param {Departure} departure all losses of one round trip count once */
+  noteLoss(departure) {
+    this.#losslessBytes = 0
+    if (departure.sentMs < this.#cutMs) return
+    this.#capacity.noteLoss(departure)
+    this.isTroubled = true
+    this.#cutMs = steadyMs()
+    this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
+    this.#slowStartUntilBytes = this.bytes
+  }
+
+  /** After a stall, the path may be another one. */
+  restart() {
+    this.isTroubled = true
+    this.bytes = LEAST_WINDOW_BYTES
+  }
+}
+
 // --- direct/channel.js ---
 // The direct messages between us and one member.
 //
@@ -2795,6 +3148,7 @@ const ATTEMPTS_PER_HELLO = 3
  * @typedef {object} ChannelHooks
  * @property {Route} route the fields that lead a packet to the member
  * @property {Timers} timers
+ * @property {Budget} budget
  * @property {Paths} paths
  * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
@@ -2968,7 +3322,7 @@ class Channel {
 
   /** @type {(stamps: Stamps, itsClockMs: number) => void} */
   #open(stamps, itsClockMs) {
-    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
+    const { route, timers, budget, paths, send, deliver, isOfOpenRoom } = this.#hooks
     this.#state = 'open'
     this.#stamps = stamps
     this.#receiver = new Receiver({
@@ -2979,6 +3333,7 @@ class Channel {
     })
     const senderHooks = {
       timers,
+      budget,
       countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
@@ -3084,94 +3439,6 @@ class Channel {
   }
 }
 
-// --- direct/congestion.js ---
-// Decides how much a channel may have in flight, and how long it waits for a receipt.
-//
-// The window follows NewReno (RFC 9002) with the decrease of CUBIC, and the timeout RFC 6298.
-
-const FULL_PART_BYTES = 1400
-const LEAST_WINDOW_BYTES = 4 * FULL_PART_BYTES
-const LARGEST_WINDOW_BYTES = 64 * FULL_PART_BYTES // events wait behind it in the peer's send queue
-const WINDOW_DECREASE = 0.7
-const FIRST_RTO_MS = 400
-const LEAST_RTO_MS = 150
-const LONGEST_RTO_MS = 4000
-// A device finds its new endpoint within seconds, and the next attempt must follow soon.
-const EAGER_TIMEOUTS = 10
-const EAGER_RTO_MS = 700
-const RECEIPT_DELAY_MS = 20
-
-class CongestionWindow {
-  bytes = LEAST_WINDOW_BYTES
-  #slowStartUntilBytes = LARGEST_WINDOW_BYTES
-  #recoveryUntilSerial = 0
-  #isUntroubled = true
-
-  /**
-   * Until the first sign of trouble, a backlog that fits the largest window leaves at once.
-   * A reload would lose what waits, and a later event would overtake it. A file begins slowly.
-   * @type {(backlogBytes: number) => number}
-   */
-  computeLimitBytes(backlogBytes) {
-    const isSmall = this.#isUntroubled && backlogBytes <= LARGEST_WINDOW_BYTES
-    return isSmall ? LARGEST_WINDOW_BYTES : this.bytes
-  }
-
-  /** @type {(part: Part, flyingBytes: number) => void} */
-  noteArrival({ bytes, serial }, flyingBytes) {
-    const isUsed = 2 * flyingBytes >= this.bytes // a sparse chat proves nothing about the line
-    if (!isUsed || serial <= this.#recoveryUntilSerial) return
-    const isSlowStart = this.bytes < this.#slowStartUntilBytes
-    const growthBytes = isSlowStart ? bytes : (FULL_PART_BYTES * bytes) / this.bytes
-    this.bytes = Math.min(this.bytes + growthBytes, LARGEST_WINDOW_BYTES)
-  }
-
-  /**
-   * All losses of one round trip count once.
-   * @type {(part: Part, latestSerial: number) => void}
-   */
-  noteLoss({ serial }, latestSerial) {
-    if (serial <= this.#recoveryUntilSerial) return
-    this.#isUntroubled = false
-    this.#recoveryUntilSerial = latestSerial
-    this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
-    this.#slowStartUntilBytes = this.bytes
-  }
-
-  /** After a stall, the path may be another one. */
-  restart() {
-    this.#isUntroubled = false
-    this.bytes = LEAST_WINDOW_BYTES
-  }
-}
-
-class RoundTrip {
-  /** @type {number | undefined} */
-  smoothedMs
-  #deviationMs = 0
-
-  /** @param {number} measuredMs */
-  addSample(measuredMs) {
-    const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
-    if (this.smoothedMs === undefined) {
-      this.smoothedMs = sampleMs
-      this.#deviationMs = sampleMs / 2
-      return
-    }
-    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
-    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
-  }
-
-  /** @type {(timeouts: number) => number} after this number of timeouts in a row */
-  computeTimeoutMs(timeouts) {
-    const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
-    const firstMs =
-      this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
-    const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
-    return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
-  }
-}
-
 // --- direct/detours.js ---
 // Finds a path for a channel: a detour when it stalls, and afterwards the direct path again.
 //
@@ -3262,6 +3529,7 @@ const DIRECT_ERRORS = {
 
 class DirectMessages {
   #core
+  #budget
   #partners
   #ways
   #eventsAhead
@@ -3273,9 +3541,10 @@ class DirectMessages {
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
 
-  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'eventsAhead'>} parts */
+  /** @param {Pick<Parts, 'core' | 'entries' | 'budget' | 'relays' | 'partners' | 'eventsAhead'>} parts */
   constructor(parts) {
     this.#core = parts.core
+    this.#budget = parts.budget
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
     this.#eventsAhead = parts.eventsAhead
@@ -3300,6 +3569,7 @@ class DirectMessages {
         set: (action, ms) => core._setTimeout(action, ms),
         clear: timer => core._clearTimeout(timer)
       },
+      budget: this.#budget,
       paths: this.#ways.bindTo(peerId),
       send: (packet, to) => this.#send(peerId, packet, to),
       deliver: (packets, from, ttlEndMs) => {
@@ -3717,6 +3987,7 @@ function findTtlEndMs({ kind, timeMs }) {
 // * The timer runs exactly while a part is unconfirmed, or a check of the path has no receipt.
 
 const PART_HEADER_BYTES = 300 // on average
+const LARGEST_WINDOW_PARTS = 64
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
@@ -3725,6 +3996,7 @@ const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
+ * @property {Budget} budget
  * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
@@ -3736,14 +4008,14 @@ const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 class Sender {
   nextSeq
   #hooks
-  #window = new CongestionWindow()
+  #window
   #roundTrip = new RoundTrip()
   /** @type {Set<DirectMessage>} those with parts that have no number yet */
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
-  /** @type {Map<number, number>} when each packet on the current path left, by serial */
-  #sentMs = new Map()
+  /** @type {Map<number, Departure>} of each packet on the current path, by serial */
+  #departures = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
@@ -3758,6 +4030,7 @@ class Sender {
    */
   constructor(hooks, { firstSeq, itsClockMs }) {
     this.#hooks = hooks
+    this.#window = new CongestionWindow(hooks.budget, LARGEST_WINDOW_PARTS)
     this.nextSeq = firstSeq
     this.#clockLeadMs = itsClockMs - steadyMs()
   }
@@ -3783,9 +4056,36 @@ class Sender {
     if (this.#parts.size === 0) this.#restartTimer()
   }
 
-  /** Sends what the window allows. */
+  /** Sends a small backlog at once. A larger one waits for its turns in the budget. */
   flush() {
-    this.#transmitUpTo(this.#window.computeLimitBytes(this.#hooks.countBacklog()), SPAN_PARTS)
+    if (this.#mayBurst) this.#transmitUpTo(Infinity, SPAN_PARTS)
+    else if (!this.#isBulk) this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    this.#startTimer()
+    this.#hooks.budget.wake(this)
+  }
+
+  get #isBulk() {
+    return this.#hooks.countBacklog() > SMALL_BACKLOG_BYTES
+  }
+
+  /** A reload would lose what waits, and a later event would overtake it. A file begins slowly. */
+  get #mayBurst() {
+    const { budget, countBacklog } = this.#hooks
+    return !this.#window.isTroubled && budget.mayBurst(countBacklog(), this.countFlyingBytes())
+  }
+
+  countFlyingBytes() {
+    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
+  }
+
+  countTurnBytes() {
+    const hasPart = this.#hasNextPart(SPAN_PARTS) || this.#listParts('lost').length > 0
+    const freeBytes = hasPart ? Math.max(this.#window.bytes - this.countFlyingBytes(), 0) : 0
+    return Math.min(freeBytes, this.#hooks.budget.turnBytes)
+  }
+
+  takeTurn() {
+    this.#transmitUpTo(this.countFlyingBytes() + this.countTurnBytes(), SPAN_PARTS)
     this.#startTimer()
   }
 
@@ -3821,7 +4121,7 @@ class Sender {
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
-    if (!way) setNewest(this.#sentMs, this.#serial, steadyMs(), SPAN_PARTS)
+    if (!way) this.#depart(0)
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -3852,13 +4152,9 @@ class Sender {
     return [...this.#parts.values()].filter(part => part.state === state)
   }
 
-  #countFlyingBytes() {
-    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
-  }
-
   /** @type {(windowBytes: number, spanParts: number) => void} */
   #transmitUpTo(windowBytes, spanParts) {
-    let flyingBytes = this.#countFlyingBytes()
+    let flyingBytes = this.countFlyingBytes()
     while (flyingBytes < windowBytes) {
       const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
       if (!part) break
@@ -3867,10 +4163,16 @@ class Sender {
     }
   }
 
+  /** @type {(spanParts: number) => boolean} */
+  #hasNextPart(spanParts) {
+    const [message] = this.#unsent
+    return Boolean(message?.packets) && this.nextSeq - this.#floor < spanParts
+  }
+
   /** @type {(spanParts: number) => Part | undefined} */
   #numberNextPart(spanParts) {
+    if (!this.#hasNextPart(spanParts)) return undefined
     const [message] = this.#unsent
-    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
     const packet = message.packets[message.numberedParts]
     message.numberedParts += 1
     const isLast = message.numberedParts === message.packets.length
@@ -3884,8 +4186,8 @@ class Sender {
   /** @param {Part} part */
   #transmit(part) {
     this.#serial += 1
-    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
-    setNewest(this.#sentMs, part.serial, part.sentMs, SPAN_PARTS)
+    const departure = this.#depart(part.bytes)
+    Object.assign(part, { state: 'flying', serial: this.#serial, departure })
     const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
     const { expiresMs } = part.message
     if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
@@ -3893,25 +4195,39 @@ class Sender {
     this.#hooks.send(part.packet, { ...stamp, timeMs })
   }
 
+  /**
+   * Small messages do not wait for the budget. If they counted, they could starve a file.
+   * @type {(bytes: number) => Departure} of the packet with the current serial
+   */
+  #depart(bytes) {
+    const departure = this.#hooks.budget.charge(this.#isBulk ? bytes : 0)
+    setNewest(this.#departures, this.#serial, departure, SPAN_PARTS)
+    return departure
+  }
+
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
     this.#checksUntilMs = -Infinity
     this.#clockLeadMs = itsClockMs - steadyMs()
-    const sentMs = this.#sentMs.get(serial)
-    if (sentMs !== undefined) this.#roundTrip.addSample(steadyMs() - sentMs)
+    const departure = this.#departures.get(serial)
+    if (!departure) return
+    this.#roundTrip.addSample(steadyMs() - departure.sentMs)
+    this.#hooks.budget.noteResponse(departure, this.#isBulk)
+    const hasNeededRepeat = this.#timeouts > 0 && serial === this.#serial
+    if (hasNeededRepeat) this.#hooks.budget.capacity.noteLoss(departure)
   }
 
   /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
   #noteArrivals(awaitedSeq, heldBits) {
-    const flyingBytes = this.#countFlyingBytes()
+    const flyingBytes = this.countFlyingBytes()
     let hasProgressed = false
     for (const part of this.#parts.values()) {
       const isConfirmed = part.seq < awaitedSeq
       const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
       if (!isConfirmed && !isNewlyHeld) continue
       hasProgressed = true
-      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
+      if (part.state === 'flying') this.#window.noteArrival(part.departure, flyingBytes)
       part.state = 'held'
       if (isConfirmed) this.#parts.delete(part.seq)
       if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
@@ -3923,11 +4239,11 @@ class Sender {
   #noteLosses(awaitedSeq) {
     for (const part of this.#listParts('flying')) {
       const overtakenBy = this.#echoedSerial - part.serial
-      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
+      const isOverdue = steadyMs() - part.departure.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
       const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
       if (!isLost) continue
       part.state = 'lost'
-      this.#window.noteLoss(part, this.#serial)
+      this.#window.noteLoss(part.departure)
     }
     // The member drops a held part that seems to have expired.
     const awaited = this.#parts.get(awaitedSeq)
@@ -3956,7 +4272,7 @@ class Sender {
     else this.probe()
     if (!this.isStalled) return
     this.#window.restart()
-    this.#sentMs.clear() // a stall is no round trip
+    this.#departures.clear() // a stall is no round trip
     this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
   }
 }
@@ -4082,6 +4398,44 @@ function encodeHeld(awaitedSeq, heldSeqs) {
 /** @type {(bits: Uint8Array, offset: number) => boolean} */
 function isHeldIn(bits, offset) {
   return Boolean(bits[offset >> 3] & (1 << (offset & 7)))
+}
+
+// --- direct/timeouts.js ---
+// Decides how long a channel waits for a receipt, as in RFC 6298.
+
+const FIRST_RTO_MS = 400
+const LEAST_RTO_MS = 150
+const LONGEST_RTO_MS = 4000
+// A device finds its new endpoint within seconds, and the next attempt must follow soon.
+const EAGER_TIMEOUTS = 10
+const EAGER_RTO_MS = 700
+const RECEIPT_DELAY_MS = 20
+
+class RoundTrip {
+  /** @type {number | undefined} */
+  smoothedMs
+  #deviationMs = 0
+
+  /** @param {number} measuredMs */
+  addSample(measuredMs) {
+    const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
+    if (this.smoothedMs === undefined) {
+      this.smoothedMs = sampleMs
+      this.#deviationMs = sampleMs / 2
+      return
+    }
+    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
+    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
+  }
+
+  /** @type {(timeouts: number) => number} after this number of timeouts in a row */
+  computeTimeoutMs(timeouts) {
+    const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
+    const firstMs =
+      this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
+    const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
+    return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
+  }
 }
 
 // --- direct/unconfirmed.js ---
@@ -7778,55 +8132,34 @@ function splitRecord({ id, addedMs, user }, value) {
 //             which have come. A full queue often drops the last list, so a late response gets one
 //             more. The upload ends when nothing is owed, or a response is overdue.
 //
-// A window limits the packets without a response. It grows with each response, and shrinks at a
-// loss or when the line's queue grows, so that the program's other messages do not wait.
+// Each batch is a turn in the budget. A congestion window limits the packets without a response.
 // A server that takes no lists gets a ping after each batch, and a small, fixed window.
 
-const BATCH_PACKETS_MIN = 4 // also the smallest window
-const BATCHES_PER_WINDOW = 4
+const BATCH_PACKETS_MIN = 4
+const SLOW_BATCH_PACKETS_MIN = 2 // a short queue would drop the list behind each larger batch
+const BATCH_PACKETS_MAX = 32
+const BATCHES_PER_WINDOW = 2
 const UPLOAD_WINDOW_MAX = 128
 const UPLOAD_WINDOW_FIXED = 8
-const UPLOAD_WINDOW_CUT = 0.7
-const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
 const BATCH_TIMEOUT_MIN_MS = 1000
 const BATCH_TIMEOUT_MAX_MS = 16_000
 const ROUND_TRIPS_PER_TIMEOUT = 3
 const ROUND_TRIPS_PER_PROBE = 2
 const TAIL_PROBE_MIN_MS = 100
 
-/** The congestion window of one upload, in packets. */
-class UploadWindow {
-  size = BATCH_PACKETS_MIN
-  #shortestMs = Infinity
-  #cutMs = -Infinity
-
-  /** @type {(batch: Batch, hasLoss: boolean) => void} */
-  noteResponse({ packets, sentMs }, hasLoss) {
-    const roundTripMs = steadyMs() - sentMs
-    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs)
-    const isCongested = hasLoss || roundTripMs > this.#shortestMs + QUEUE_DELAY_MS
-    if (sentMs < this.#cutMs) return // the last cut has had no effect on this batch
-    if (isCongested) {
-      this.size = Math.max(this.size * UPLOAD_WINDOW_CUT, BATCH_PACKETS_MIN)
-      this.#cutMs = steadyMs()
-    } else {
-      const isSlowStart = this.#cutMs === -Infinity
-      const growth = isSlowStart ? packets.length : packets.length / this.size
-      this.size = Math.min(this.size + growth, UPLOAD_WINDOW_MAX)
-    }
-  }
-}
-
 class Uploads {
   #core
   #entries
   #outbox
   #sharing
+  #budget
   /** @type {Entry | undefined} none while we are idle */
   #server
-  #window = new UploadWindow()
+  /** @type {CongestionWindow} */
+  #window
   /** @type {Batch[]} those without a response, oldest first */
   #batches = []
+  #transmission = Promise.resolve() // of the newest batch
   #timer
   #timeoutMs = BATCH_TIMEOUT_MIN_MS
   #roundTripMs = Infinity
@@ -7837,13 +8170,14 @@ class Uploads {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {{outbox: Outbox, sharing: Sharing}} parts
+   * @param {{outbox: Outbox, sharing: Sharing, budget: Budget}} parts
    */
-  constructor(core, entries, { outbox, sharing }) {
+  constructor(core, entries, { outbox, sharing, budget }) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
     this.#sharing = sharing
+    this.#budget = budget
   }
 
   /** Whether an event that left now would probably reach no server. */
@@ -7853,6 +8187,7 @@ class Uploads {
 
   /** Runs once a tick. The heartbeats find a server that has been silent. */
   check() {
+    this.#endIfDone() // an event may expire while it waits for its turn
     if (!isOnline() || !this.#hasOwed) return
     const hasAskedMembers = this.#server ? false : this.#sharing.wake()
     if (hasAskedMembers || !this.isCutOff) this.#resume()
@@ -7902,22 +8237,58 @@ class Uploads {
     this.#sharing.noteServer()
     this.#pings = 0
     this.#pingedMs = -Infinity
-    if (!this.#server) this.#window = new UploadWindow()
+    if (!this.#server) this.#window = new CongestionWindow(this.#budget, UPLOAD_WINDOW_MAX)
     this.#server ??= server
     this.#fillWindow()
   }
 
   #fillWindow() {
-    const hasLists = takesLists(this.#server) && Boolean(this.#core.natType)
-    const window = hasLists ? this.#window.size : UPLOAD_WINDOW_FIXED
-    const size = Math.max(Math.floor(window / BATCHES_PER_WINDOW), BATCH_PACKETS_MIN)
-    let free = window - this.#batches.reduce((sum, each) => sum + each.packets.length, 0)
-    for (; free >= size; free -= size) {
-      const packets = this.#takeOwed(size)
-      if (packets.length === 0) break
-      this.#sendBatch(packets, hasLists)
-    }
-    if (this.#batches.length === 0) this.#server = undefined
+    const isSmall = this.#countOwed() * FULL_PACKET_BYTES <= SMALL_BACKLOG_BYTES
+    if (isSmall && this.#batches.length === 0 && this.countTurnBytes() > 0) this.takeTurn()
+    this.#budget.wake(this)
+    this.#endIfDone()
+  }
+
+  #endIfDone() {
+    if (this.#batches.length === 0 && !this.#hasOwed) this.#server = undefined
+  }
+
+  #countOwed() {
+    return this.#outbox.list().reduce((sum, each) => sum + each.owed.size, 0)
+  }
+
+  get #hasLists() {
+    return takesLists(this.#server) && Boolean(this.#core.natType)
+  }
+
+  // --- as a flow of the budget ---
+
+  countFlyingBytes() {
+    return this.#batches.reduce((sum, each) => sum + each.packets.length * FULL_PACKET_BYTES, 0)
+  }
+
+  countTurnBytes() {
+    if (!this.#server) return 0
+    const bytes = this.#batchPackets * FULL_PACKET_BYTES
+    const hasRoom = this.countFlyingBytes() + bytes <= this.#windowBytes
+    return hasRoom && this.#hasOwed ? bytes : 0
+  }
+
+  takeTurn() {
+    this.#sendBatch(this.#takeOwed(this.#batchPackets), this.#hasLists)
+  }
+
+  // --- batches ---
+
+  get #windowBytes() {
+    return this.#hasLists ? this.#window.bytes : UPLOAD_WINDOW_FIXED * FULL_PACKET_BYTES
+  }
+
+  get #batchPackets() {
+    const fittingBytes = Math.min(this.#windowBytes / BATCHES_PER_WINDOW, this.#budget.turnBytes)
+    const fitting = Math.min(Math.floor(fittingBytes / FULL_PACKET_BYTES), BATCH_PACKETS_MAX)
+    const isSlow = this.#budget.capacity.isLimited || this.#window.isTroubled
+    return Math.max(fitting, isSlow ? SLOW_BATCH_PACKETS_MIN : BATCH_PACKETS_MIN)
   }
 
   /** @type {(count: number) => WaitingPacket[]} */
@@ -7932,23 +8303,29 @@ class Uploads {
     return packets
   }
 
-  /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
+  /** @type {(packets: WaitingPacket[], hasLists: boolean) => void} */
   #sendBatch(packets, hasLists) {
-    const server = this.#server
     const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
-    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    const bytes = packets.reduce((sum, each) => sum + each.data.length, 0)
+    const departure = this.#budget.charge(bytes)
+    const batch = { server: this.#server, packets, echo, hasLists, departure }
     this.#batches.push(batch)
     if (this.#batches.length === 1) this.#restartTimer()
-    for (const each of packets) {
-      each.isInFlight = true
-      this.#core.send(each.data, server.port, server.address)
-    }
+    for (const each of packets) each.isInFlight = true
+    // A list takes time to encode. Behind the next batch, it would measure a longer round trip.
+    const transmit = () => this.#transmit(batch)
+    this.#transmission = this.#transmission.then(transmit, transmit)
+  }
+
+  /** @param {Batch} batch */
+  #transmit(batch) {
+    const { port, address } = batch.server
+    for (const each of batch.packets) this.#core.send(each.data, port, address)
     return this.#askAbout(batch)
   }
 
   /** @param {Batch} batch */
-  async #askAbout({ packets, echo, hasLists }) {
-    const server = this.#server
+  async #askAbout({ server, packets, echo, hasLists }) {
     if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
     else await this.#ping(server, echo)
   }
@@ -7958,23 +8335,29 @@ class Uploads {
    * @type {(server: Entry, states: Map<string, number>) => boolean}
    */
   endBatch(server, states) {
-    const echo = listIds([...states.keys()])
-    const batch = server === this.#server && this.#batches.find(each => each.echo === echo)
-    if (batch) this.#end(batch, [...states.values()].includes(LACKING))
+    const ids = [...states.keys()]
+    const batches = server === this.#server ? this.#batches : []
+    const original = batches.find(each => each.echo === listIds(ids))
+    const batch = original ?? batches.find(each => each.echo === listIds([...ids].reverse()))
+    if (batch) this.#end(batch, [...states.values()].includes(LACKING), !original)
     return Boolean(batch)
   }
 
-  /** @type {(batch: Batch, hasLoss: boolean) => void} */
-  #end(batch, hasLoss) {
+  /** @type {(batch: Batch, hasLoss: boolean, isRepeat?: boolean) => void} */
+  #end(batch, hasLoss, isRepeat = false) {
+    const flyingBytes = this.countFlyingBytes()
     const skipped = this.#batches.splice(0, this.#batches.indexOf(batch))
     this.#batches.shift()
-    this.#takeBack(skipped)
-    for (const each of batch.packets) {
+    for (const each of [...skipped, batch].flatMap(({ packets }) => packets)) {
       each.isInFlight = false
       each.copies += 1
     }
-    this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
-    this.#roundTripMs = steadyMs() - batch.sentMs
+    for (const each of skipped) this.#askAbout(each) // often only its list is lost
+    const departure = isRepeat ? { ...batch.departure, sentMs: batch.repeatedMs } : batch.departure
+    this.#budget.noteResponse(departure, !isRepeat)
+    if (hasLoss || skipped.length > 0) this.#window.noteLoss(batch.departure)
+    this.#window.noteArrival(departure, flyingBytes)
+    this.#roundTripMs = steadyMs() - departure.sentMs
     this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
     this.#restartTimer()
   }
@@ -8003,7 +8386,11 @@ class Uploads {
   /** @param {number} waitedMs */
   #probeTail(waitedMs) {
     this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
-    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
+    const batch = this.#batches.at(-1)
+    batch.repeatedMs = steadyMs()
+    // The reverse order tells the two responses apart.
+    const packets = [...batch.packets].reverse()
+    if (!this.#core.closing) this.#askAbout({ ...batch, packets })
   }
 
   #abort() {
@@ -11452,8 +11839,9 @@ function attachParts(peer, core, entries, credential, given) {
   const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
   trackSending(peer, () => awaitBlobs().then(() => outbox.awaitConfirmations()))
+  const budget = new Budget(core)
   const sharing = new Sharing(core, entries, outbox)
-  const uploads = new Uploads(core, entries, { outbox, sharing })
+  const uploads = new Uploads(core, entries, { outbox, sharing, budget })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
   const memory = new Memory(core, { credential, outbox }, given)
   const notices = new Notices(peer, core)
@@ -11467,12 +11855,13 @@ function attachParts(peer, core, entries, credential, given) {
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
   const eventsAhead = new EventsAhead({ core, outbox })
-  const direct = new DirectMessages({ core, entries, relays, partners, eventsAhead })
+  const direct = new DirectMessages({ core, entries, budget, relays, partners, eventsAhead })
   /** @type {Parts} */
   const parts = {
     core,
     entries,
     credential,
+    budget,
     eventsAhead,
     outbox,
     uploads,

@@ -121,6 +121,7 @@ import {
   wrap,
   wrapCallback
 } from './base/base.js'
+import { Budget } from './budget/budget.js'
 import { CatchUp, takeListings } from './catchup/catchup.js'
 import { compareInOutage, offerInOutage, withholdRetained } from './catchup/comparisons.js'
 import { Confirmations, takeConfirmations } from './sending/confirmations.js'
@@ -207,8 +208,9 @@ export function attachParts(peer, core, entries, credential, given) {
   const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
   trackSending(peer, () => awaitBlobs().then(() => outbox.awaitConfirmations()))
+  const budget = new Budget(core)
   const sharing = new Sharing(core, entries, outbox)
-  const uploads = new Uploads(core, entries, { outbox, sharing })
+  const uploads = new Uploads(core, entries, { outbox, sharing, budget })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
   const memory = new Memory(core, { credential, outbox }, given)
   const notices = new Notices(peer, core)
@@ -222,12 +224,13 @@ export function attachParts(peer, core, entries, credential, given) {
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
   const eventsAhead = new EventsAhead({ core, outbox })
-  const direct = new DirectMessages({ core, entries, relays, partners, eventsAhead })
+  const direct = new DirectMessages({ core, entries, budget, relays, partners, eventsAhead })
   /** @type {Parts} */
   const parts = {
     core,
     entries,
     credential,
+    budget,
     eventsAhead,
     outbox,
     uploads,

@@ -4,6 +4,7 @@ import { Buffer } from 'socket:buffer'
 
 export const TICK_MS = 1000
 export const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+export const FULL_PACKET_BYTES = 1400 // about, with its headers
 export const TYPE_AT = 4 // in a datagram
 export const PING = 1
 export const PONG = 2

@@ -32,6 +32,7 @@ const ATTEMPTS_PER_HELLO = 3
  * @typedef {object} ChannelHooks
  * @property {Route} route the fields that lead a packet to the member
  * @property {Timers} timers
+ * @property {Budget} budget
  * @property {Paths} paths
  * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
@@ -205,7 +206,7 @@ export class Channel {
 
   /** @type {(stamps: Stamps, itsClockMs: number) => void} */
   #open(stamps, itsClockMs) {
-    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
+    const { route, timers, budget, paths, send, deliver, isOfOpenRoom } = this.#hooks
     this.#state = 'open'
     this.#stamps = stamps
     this.#receiver = new Receiver({
@@ -216,6 +217,7 @@ export class Channel {
     })
     const senderHooks = {
       timers,
+      budget,
       countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),

@@ -29,6 +29,7 @@ const DIRECT_ERRORS = {
 
 export class DirectMessages {
   #core
+  #budget
   #partners
   #ways
   #eventsAhead
@@ -40,9 +41,10 @@ export class DirectMessages {
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
 
-  /** @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'eventsAhead'>} parts */
+  /** @param {Pick<Parts, 'core' | 'entries' | 'budget' | 'relays' | 'partners' | 'eventsAhead'>} parts */
   constructor(parts) {
     this.#core = parts.core
+    this.#budget = parts.budget
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
     this.#eventsAhead = parts.eventsAhead
@@ -67,6 +69,7 @@ export class DirectMessages {
         set: (action, ms) => core._setTimeout(action, ms),
         clear: timer => core._clearTimeout(timer)
       },
+      budget: this.#budget,
       paths: this.#ways.bindTo(peerId),
       send: (packet, to) => this.#send(peerId, packet, to),
       deliver: (packets, from, ttlEndMs) => {

@@ -7,8 +7,8 @@
 // * At most SPAN_PARTS parts are held behind a gap, and one message is unfinished.
 
 import { steadyMs } from '../base/base.js'
-import { RECEIPT_DELAY_MS } from './congestion.js'
 import { KIND, SPAN_PARTS, encodeHeld } from './stamps.js'
+import { RECEIPT_DELAY_MS } from './timeouts.js'
 
 const PARTS_PER_RECEIPT = 4
 const UNFINISHED_PARTS = 10_000 // more than the largest message has

@@ -14,11 +14,14 @@
 // * The timer runs exactly while a part is unconfirmed, or a check of the path has no receipt.
 
 import { setNewest, steadyMs } from '../base/base.js'
-import { CongestionWindow, RoundTrip } from './congestion.js'
+import { SMALL_BACKLOG_BYTES } from '../budget/budget.js'
+import { CongestionWindow } from '../budget/window.js'
 import { SHORT_QUEUE_BYTES } from './queues.js'
 import { KIND, SPAN_PARTS, isHeldIn } from './stamps.js'
+import { RoundTrip } from './timeouts.js'
 
 const PART_HEADER_BYTES = 300 // on average
+const LARGEST_WINDOW_PARTS = 64
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
@@ -27,6 +30,7 @@ const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
+ * @property {Budget} budget
  * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
@@ -38,14 +42,14 @@ const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 export class Sender {
   nextSeq
   #hooks
-  #window = new CongestionWindow()
+  #window
   #roundTrip = new RoundTrip()
   /** @type {Set<DirectMessage>} those with parts that have no number yet */
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
-  /** @type {Map<number, number>} when each packet on the current path left, by serial */
-  #sentMs = new Map()
+  /** @type {Map<number, Departure>} of each packet on the current path, by serial */
+  #departures = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
@@ -60,6 +64,7 @@ export class Sender {
    */
   constructor(hooks, { firstSeq, itsClockMs }) {
     this.#hooks = hooks
+    this.#window = new CongestionWindow(hooks.budget, LARGEST_WINDOW_PARTS)
     this.nextSeq = firstSeq
     this.#clockLeadMs = itsClockMs - steadyMs()
   }
@@ -85,9 +90,36 @@ export class Sender {
     if (this.#parts.size === 0) this.#restartTimer()
   }
 
-  /** Sends what the window allows. */
+  /** Sends a small backlog at once. A larger one waits for its turns in the budget. */
   flush() {
-    this.#transmitUpTo(this.#window.computeLimitBytes(this.#hooks.countBacklog()), SPAN_PARTS)
+    if (this.#mayBurst) this.#transmitUpTo(Infinity, SPAN_PARTS)
+    else if (!this.#isBulk) this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    this.#startTimer()
+    this.#hooks.budget.wake(this)
+  }
+
+  get #isBulk() {
+    return this.#hooks.countBacklog() > SMALL_BACKLOG_BYTES
+  }
+
+  /** A reload would lose what waits, and a later event would overtake it. A file begins slowly. */
+  get #mayBurst() {
+    const { budget, countBacklog } = this.#hooks
+    return !this.#window.isTroubled && budget.mayBurst(countBacklog(), this.countFlyingBytes())
+  }
+
+  countFlyingBytes() {
+    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
+  }
+
+  countTurnBytes() {
+    const hasPart = this.#hasNextPart(SPAN_PARTS) || this.#listParts('lost').length > 0
+    const freeBytes = hasPart ? Math.max(this.#window.bytes - this.countFlyingBytes(), 0) : 0
+    return Math.min(freeBytes, this.#hooks.budget.turnBytes)
+  }
+
+  takeTurn() {
+    this.#transmitUpTo(this.countFlyingBytes() + this.countTurnBytes(), SPAN_PARTS)
     this.#startTimer()
   }
 
@@ -123,7 +155,7 @@ export class Sender {
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
-    if (!way) setNewest(this.#sentMs, this.#serial, steadyMs(), SPAN_PARTS)
+    if (!way) this.#depart(0)
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -154,13 +186,9 @@ export class Sender {
     return [...this.#parts.values()].filter(part => part.state === state)
   }
 
-  #countFlyingBytes() {
-    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
-  }
-
   /** @type {(windowBytes: number, spanParts: number) => void} */
   #transmitUpTo(windowBytes, spanParts) {
-    let flyingBytes = this.#countFlyingBytes()
+    let flyingBytes = this.countFlyingBytes()
     while (flyingBytes < windowBytes) {
       const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
       if (!part) break
@@ -169,10 +197,16 @@ export class Sender {
     }
   }
 
+  /** @type {(spanParts: number) => boolean} */
+  #hasNextPart(spanParts) {
+    const [message] = this.#unsent
+    return Boolean(message?.packets) && this.nextSeq - this.#floor < spanParts
+  }
+
   /** @type {(spanParts: number) => Part | undefined} */
   #numberNextPart(spanParts) {
+    if (!this.#hasNextPart(spanParts)) return undefined
     const [message] = this.#unsent
-    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
     const packet = message.packets[message.numberedParts]
     message.numberedParts += 1
     const isLast = message.numberedParts === message.packets.length
@@ -186,8 +220,8 @@ export class Sender {
   /** @param {Part} part */
   #transmit(part) {
     this.#serial += 1
-    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
-    setNewest(this.#sentMs, part.serial, part.sentMs, SPAN_PARTS)
+    const departure = this.#depart(part.bytes)
+    Object.assign(part, { state: 'flying', serial: this.#serial, departure })
     const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
     const { expiresMs } = part.message
     if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
@@ -195,25 +229,39 @@ export class Sender {
     this.#hooks.send(part.packet, { ...stamp, timeMs })
   }
 
+  /**
+   * Small messages do not wait for the budget. If they counted, they could starve a file.
+   * @type {(bytes: number) => Departure} of the packet with the current serial
+   */
+  #depart(bytes) {
+    const departure = this.#hooks.budget.charge(this.#isBulk ? bytes : 0)
+    setNewest(this.#departures, this.#serial, departure, SPAN_PARTS)
+    return departure
+  }
+
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
     this.#checksUntilMs = -Infinity
     this.#clockLeadMs = itsClockMs - steadyMs()
-    const sentMs = this.#sentMs.get(serial)
-    if (sentMs !== undefined) this.#roundTrip.addSample(steadyMs() - sentMs)
+    const departure = this.#departures.get(serial)
+    if (!departure) return
+    this.#roundTrip.addSample(steadyMs() - departure.sentMs)
+    this.#hooks.budget.noteResponse(departure, this.#isBulk)
+    const hasNeededRepeat = this.#timeouts > 0 && serial === this.#serial
+    if (hasNeededRepeat) this.#hooks.budget.capacity.noteLoss(departure)
   }
 
   /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
   #noteArrivals(awaitedSeq, heldBits) {
-    const flyingBytes = this.#countFlyingBytes()
+    const flyingBytes = this.countFlyingBytes()
     let hasProgressed = false
     for (const part of this.#parts.values()) {
       const isConfirmed = part.seq < awaitedSeq
       const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
       if (!isConfirmed && !isNewlyHeld) continue
       hasProgressed = true
-      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
+      if (part.state === 'flying') this.#window.noteArrival(part.departure, flyingBytes)
       part.state = 'held'
       if (isConfirmed) this.#parts.delete(part.seq)
       if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
@@ -225,11 +273,11 @@ export class Sender {
   #noteLosses(awaitedSeq) {
     for (const part of this.#listParts('flying')) {
       const overtakenBy = this.#echoedSerial - part.serial
-      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
+      const isOverdue = steadyMs() - part.departure.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
       const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
       if (!isLost) continue
       part.state = 'lost'
-      this.#window.noteLoss(part, this.#serial)
+      this.#window.noteLoss(part.departure)
     }
     // The member drops a held part that seems to have expired.
     const awaited = this.#parts.get(awaitedSeq)
@@ -258,7 +306,7 @@ export class Sender {
     else this.probe()
     if (!this.isStalled) return
     this.#window.restart()
-    this.#sentMs.clear() // a stall is no round trip
+    this.#departures.clear() // a stall is no round trip
     this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
   }
 }

@@ -37,5 +37,5 @@ type Part = {
     bytes: number
     state?: 'flying' | 'lost' | 'held'
     serial?: number // of its last transmission
-    sentMs?: number
+    departure?: Departure // the same
 }

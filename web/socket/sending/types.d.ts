@@ -18,7 +18,14 @@ type Admission = {
     serial: number
 }
 /** Packets that we have uploaded, and what the response will repeat. */
-type Batch = { packets: WaitingPacket[]; echo: string; hasLists: boolean; sentMs: number }
+type Batch = {
+    server: Entry
+    packets: WaitingPacket[]
+    echo: string
+    hasLists: boolean
+    departure: Departure
+    repeatedMs?: number // when its list left again
+}
 
 // storage.js describes the following ones.
 type SavedPacket = {

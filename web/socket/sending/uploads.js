@@ -7,60 +7,41 @@
 //             which have come. A full queue often drops the last list, so a late response gets one
 //             more. The upload ends when nothing is owed, or a response is overdue.
 //
-// A window limits the packets without a response. It grows with each response, and shrinks at a
-// loss or when the line's queue grows, so that the program's other messages do not wait.
+// Each batch is a turn in the budget. A congestion window limits the packets without a response.
 // A server that takes no lists gets a ping after each batch, and a small, fixed window.
 
-import { TICK_MS, isOnline, steadyMs } from '../base/base.js'
+import { FULL_PACKET_BYTES, TICK_MS, isOnline, steadyMs } from '../base/base.js'
+import { SMALL_BACKLOG_BYTES } from '../budget/budget.js'
+import { CongestionWindow } from '../budget/window.js'
 import { makeChallenge } from '../servers/entry.js'
 import { LACKING, encodeList, takesLists } from './lists.js'
 import { findLive } from '../servers/servers.js'
 
-const BATCH_PACKETS_MIN = 4 // also the smallest window
-const BATCHES_PER_WINDOW = 4
+const BATCH_PACKETS_MIN = 4
+const SLOW_BATCH_PACKETS_MIN = 2 // a short queue would drop the list behind each larger batch
+const BATCH_PACKETS_MAX = 32
+const BATCHES_PER_WINDOW = 2
 const UPLOAD_WINDOW_MAX = 128
 const UPLOAD_WINDOW_FIXED = 8
-const UPLOAD_WINDOW_CUT = 0.7
-const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
 const BATCH_TIMEOUT_MIN_MS = 1000
 const BATCH_TIMEOUT_MAX_MS = 16_000
 const ROUND_TRIPS_PER_TIMEOUT = 3
 const ROUND_TRIPS_PER_PROBE = 2
 const TAIL_PROBE_MIN_MS = 100
 
-/** The congestion window of one upload, in packets. */
-class UploadWindow {
-  size = BATCH_PACKETS_MIN
-  #shortestMs = Infinity
-  #cutMs = -Infinity
-
-  /** @type {(batch: Batch, hasLoss: boolean) => void} */
-  noteResponse({ packets, sentMs }, hasLoss) {
-    const roundTripMs = steadyMs() - sentMs
-    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs)
-    const isCongested = hasLoss || roundTripMs > this.#shortestMs + QUEUE_DELAY_MS
-    if (sentMs < this.#cutMs) return // the last cut has had no effect on this batch
-    if (isCongested) {
-      this.size = Math.max(this.size * UPLOAD_WINDOW_CUT, BATCH_PACKETS_MIN)
-      this.#cutMs = steadyMs()
-    } else {
-      const isSlowStart = this.#cutMs === -Infinity
-      const growth = isSlowStart ? packets.length : packets.length / this.size
-      this.size = Math.min(this.size + growth, UPLOAD_WINDOW_MAX)
-    }
-  }
-}
-
 export class Uploads {
   #core
   #entries
   #outbox
   #sharing
+  #budget
   /** @type {Entry | undefined} none while we are idle */
   #server
-  #window = new UploadWindow()
+  /** @type {CongestionWindow} */
+  #window
   /** @type {Batch[]} those without a response, oldest first */
   #batches = []
+  #transmission = Promise.resolve() // of the newest batch
   #timer
   #timeoutMs = BATCH_TIMEOUT_MIN_MS
   #roundTripMs = Infinity
@@ -71,13 +52,14 @@ export class Uploads {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {{outbox: Outbox, sharing: Sharing}} parts
+   * @param {{outbox: Outbox, sharing: Sharing, budget: Budget}} parts
    */
-  constructor(core, entries, { outbox, sharing }) {
+  constructor(core, entries, { outbox, sharing, budget }) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
     this.#sharing = sharing
+    this.#budget = budget
   }
 
   /** Whether an event that left now would probably reach no server. */
@@ -87,6 +69,7 @@ export class Uploads {
 
   /** Runs once a tick. The heartbeats find a server that has been silent. */
   check() {
+    this.#endIfDone() // an event may expire while it waits for its turn
     if (!isOnline() || !this.#hasOwed) return
     const hasAskedMembers = this.#server ? false : this.#sharing.wake()
     if (hasAskedMembers || !this.isCutOff) this.#resume()
@@ -136,22 +119,58 @@ export class Uploads {
     this.#sharing.noteServer()
     this.#pings = 0
     this.#pingedMs = -Infinity
-    if (!this.#server) this.#window = new UploadWindow()
+    if (!this.#server) this.#window = new CongestionWindow(this.#budget, UPLOAD_WINDOW_MAX)
     this.#server ??= server
     this.#fillWindow()
   }
 
   #fillWindow() {
-    const hasLists = takesLists(this.#server) && Boolean(this.#core.natType)
-    const window = hasLists ? this.#window.size : UPLOAD_WINDOW_FIXED
-    const size = Math.max(Math.floor(window / BATCHES_PER_WINDOW), BATCH_PACKETS_MIN)
-    let free = window - this.#batches.reduce((sum, each) => sum + each.packets.length, 0)
-    for (; free >= size; free -= size) {
-      const packets = this.#takeOwed(size)
-      if (packets.length === 0) break
-      this.#sendBatch(packets, hasLists)
-    }
-    if (this.#batches.length === 0) this.#server = undefined
+    const isSmall = this.#countOwed() * FULL_PACKET_BYTES <= SMALL_BACKLOG_BYTES
+    if (isSmall && this.#batches.length === 0 && this.countTurnBytes() > 0) this.takeTurn()
+    this.#budget.wake(this)
+    this.#endIfDone()
+  }
+
+  #endIfDone() {
+    if (this.#batches.length === 0 && !this.#hasOwed) this.#server = undefined
+  }
+
+  #countOwed() {
+    return this.#outbox.list().reduce((sum, each) => sum + each.owed.size, 0)
+  }
+
+  get #hasLists() {
+    return takesLists(this.#server) && Boolean(this.#core.natType)
+  }
+
+  // --- as a flow of the budget ---
+
+  countFlyingBytes() {
+    return this.#batches.reduce((sum, each) => sum + each.packets.length * FULL_PACKET_BYTES, 0)
+  }
+
+  countTurnBytes() {
+    if (!this.#server) return 0
+    const bytes = this.#batchPackets * FULL_PACKET_BYTES
+    const hasRoom = this.countFlyingBytes() + bytes <= this.#windowBytes
+    return hasRoom && this.#hasOwed ? bytes : 0
+  }
+
+  takeTurn() {
+    this.#sendBatch(this.#takeOwed(this.#batchPackets), this.#hasLists)
+  }
+
+  // --- batches ---
+
+  get #windowBytes() {
+    return this.#hasLists ? this.#window.bytes : UPLOAD_WINDOW_FIXED * FULL_PACKET_BYTES
+  }
+
+  get #batchPackets() {
+    const fittingBytes = Math.min(this.#windowBytes / BATCHES_PER_WINDOW, this.#budget.turnBytes)
+    const fitting = Math.min(Math.floor(fittingBytes / FULL_PACKET_BYTES), BATCH_PACKETS_MAX)
+    const isSlow = this.#budget.capacity.isLimited || this.#window.isTroubled
+    return Math.max(fitting, isSlow ? SLOW_BATCH_PACKETS_MIN : BATCH_PACKETS_MIN)
   }
 
   /** @type {(count: number) => WaitingPacket[]} */
@@ -166,23 +185,29 @@ export class Uploads {
     return packets
   }
 
-  /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
+  /** @type {(packets: WaitingPacket[], hasLists: boolean) => void} */
   #sendBatch(packets, hasLists) {
-    const server = this.#server
     const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
-    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    const bytes = packets.reduce((sum, each) => sum + each.data.length, 0)
+    const departure = this.#budget.charge(bytes)
+    const batch = { server: this.#server, packets, echo, hasLists, departure }
     this.#batches.push(batch)
     if (this.#batches.length === 1) this.#restartTimer()
-    for (const each of packets) {
-      each.isInFlight = true
-      this.#core.send(each.data, server.port, server.address)
-    }
+    for (const each of packets) each.isInFlight = true
+    // A list takes time to encode. Behind the next batch, it would measure a longer round trip.
+    const transmit = () => this.#transmit(batch)
+    this.#transmission = this.#transmission.then(transmit, transmit)
+  }
+
+  /** @param {Batch} batch */
+  #transmit(batch) {
+    const { port, address } = batch.server
+    for (const each of batch.packets) this.#core.send(each.data, port, address)
     return this.#askAbout(batch)
   }
 
   /** @param {Batch} batch */
-  async #askAbout({ packets, echo, hasLists }) {
-    const server = this.#server
+  async #askAbout({ server, packets, echo, hasLists }) {
     if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
     else await this.#ping(server, echo)
   }
@@ -192,23 +217,29 @@ export class Uploads {
    * @type {(server: Entry, states: Map<string, number>) => boolean}
    */
   endBatch(server, states) {
-    const echo = listIds([...states.keys()])
-    const batch = server === this.#server && this.#batches.find(each => each.echo === echo)
-    if (batch) this.#end(batch, [...states.values()].includes(LACKING))
+    const ids = [...states.keys()]
+    const batches = server === this.#server ? this.#batches : []
+    const original = batches.find(each => each.echo === listIds(ids))
+    const batch = original ?? batches.find(each => each.echo === listIds([...ids].reverse()))
+    if (batch) this.#end(batch, [...states.values()].includes(LACKING), !original)
     return Boolean(batch)
   }
 
-  /** @type {(batch: Batch, hasLoss: boolean) => void} */
-  #end(batch, hasLoss) {
+  /** @type {(batch: Batch, hasLoss: boolean, isRepeat?: boolean) => void} */
+  #end(batch, hasLoss, isRepeat = false) {
+    const flyingBytes = this.countFlyingBytes()
     const skipped = this.#batches.splice(0, this.#batches.indexOf(batch))
     this.#batches.shift()
-    this.#takeBack(skipped)
-    for (const each of batch.packets) {
+    for (const each of [...skipped, batch].flatMap(({ packets }) => packets)) {
       each.isInFlight = false
       each.copies += 1
     }
-    this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
-    this.#roundTripMs = steadyMs() - batch.sentMs
+    for (const each of skipped) this.#askAbout(each) // often only its list is lost
+    const departure = isRepeat ? { ...batch.departure, sentMs: batch.repeatedMs } : batch.departure
+    this.#budget.noteResponse(departure, !isRepeat)
+    if (hasLoss || skipped.length > 0) this.#window.noteLoss(batch.departure)
+    this.#window.noteArrival(departure, flyingBytes)
+    this.#roundTripMs = steadyMs() - departure.sentMs
     this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
     this.#restartTimer()
   }
@@ -237,7 +268,11 @@ export class Uploads {
   /** @param {number} waitedMs */
   #probeTail(waitedMs) {
     this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
-    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
+    const batch = this.#batches.at(-1)
+    batch.repeatedMs = steadyMs()
+    // The reverse order tells the two responses apart.
+    const packets = [...batch.packets].reverse()
+    if (!this.#core.closing) this.#askAbout({ ...batch, packets })
   }
 
   #abort() {
