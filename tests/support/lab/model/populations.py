@@ -149,4 +149,5 @@ POPULATIONS = {
     "lobby": Population(IN_LOBBY, every_s=10),
     "quiet": Population(MIXED, every_s=60, longest_turn_s=300, length_s=1200),
     "outage": Population([Member(SYMMETRIC)] * 4, servers=2, outages=[Outage(0, from_s=80)]),
+    "outage-2": Population([Member(SYMMETRIC)] * 4, servers=2, outages=[Outage(1, from_s=80)]),
 }
