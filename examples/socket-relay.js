@@ -3516,6 +3516,8 @@ class PathFinder {
 
 /** In a received message that has come through a channel, as by `steadyMs()`. */
 const TTL_END = Symbol('end')
+/** Among the options of an emit, if the channel will notice a dead path by itself. */
+const HAS_PATH_CHECK = Symbol('path check')
 const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
 const LONGEST_TTL_MS = 86_400_000
 const FILL_MESSAGE = Symbol('fill') // among the options of an emit
@@ -3632,7 +3634,8 @@ class DirectMessages {
       const emitWith = more => emit(name, value, { ...options, ...more })
       if (ttlMs < FLEETING_MS) {
         channel.noteFleeting()
-        return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+        const marks = { [HAS_PATH_CHECK]: channel.isOpen && this.#ways.isDirect(peerId) }
+        return trackDirect(await emitWith(marks), 'unconfirmable', peerId)
       }
       const sendEarlier = head =>
         this.#eventsAhead.sendCopies(peerId, head, copy => this.#ways.send(peerId, copy))
@@ -4566,6 +4569,12 @@ class Ways {
     this.#core.send(data, way.port, way.address, socket)
   }
 
+  /** @type {(peerId: string) => boolean} whether its current path has no relay */
+  isDirect(peerId) {
+    const partner = this.#partners.find(peerId)
+    return Boolean(partner) && !this.#isRelay(peerId, partner.proxy ?? partner)
+  }
+
   /**
    * A move stalls a channel, and a server's pong reveals it (moves.js). That file pings only after
    * an emit, which may be long past amid a file.
@@ -5487,7 +5496,9 @@ class Moves {
 
   /** @type {Wrapper} */
   noteSent = (split, type, message, fields) => {
-    if (!isHello(fields)) this.#conversation.noteSent()
+    if (fields[HAS_PATH_CHECK])
+      this.#conversation.noteActivity() // a stall causes the ping
+    else if (!isHello(fields)) this.#conversation.noteSent()
     return split(type, message, fields)
   }
 
@@ -5576,6 +5587,10 @@ class Conversation {
 
   noteSent() {
     this.#hasSent = true
+    this.noteActivity()
+  }
+
+  noteActivity() {
     this.#idleTicks = 0
   }
 

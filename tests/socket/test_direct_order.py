@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from tests.socket.cases import mark_long
 from tests.socket.conversations import HOME, SCRIPT, cut_direct_paths, list_heard, list_noted
-from tests.socket.scenes import PHONE, SETTLED_S, list_codes, play
+from tests.socket.scenes import PHONE, SETTLED_S, disrupt, list_codes, play
 from tests.support.lab.model.runner import RELEASE
 
 pytestmark = pytest.mark.full
@@ -78,6 +79,33 @@ def test_positions_in_both_directions_need_no_probes(model):
     run = act(model, POSITIONS % True + script, length_s=20)
 
     assert [list_noted(each, "probe") for each in run.journals] == [[], []]
+
+
+@pytest.mark.one_version
+@pytest.mark.parametrize("every_ms", [2000, *mark_long(500, 1000, 5000)])
+def test_sparse_positions_need_no_more_bytes_than_released(model, every_ms):
+    """The probes of the direct path replace the pings to the server."""
+    move = "() => partner.emit('told', 'here', { ttl: 100 })"
+    script = f"at(8, () => setInterval({move}, {every_ms}))"
+
+    ours, released = (
+        act(model, script, module=module, length_s=SETTLED_S + 120, metered_s=120).journals[0]
+        for module in (True, RELEASE)
+    )
+
+    assert ours.bytes_per_day <= released.bytes_per_day
+
+
+@pytest.mark.one_version
+def test_a_device_that_sends_only_positions_gets_events_soon_after_a_move(model):
+    script = (
+        POSITIONS % False + "if (!isSender) setTimeout(() => room.emit('told', 'event'), 19_000)\n"
+    )
+    move = disrupt("changeNetwork", 15)
+
+    run = act(model, script, disruptions=[move], length_s=22)
+
+    assert list_heard(run.journals[0]) == ["event"]
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,8 @@ import { Ways } from './ways.js'
 
 /** In a received message that has come through a channel, as by `steadyMs()`. */
 export const TTL_END = Symbol('end')
+/** Among the options of an emit, if the channel will notice a dead path by itself. */
+export const HAS_PATH_CHECK = Symbol('path check')
 const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
 const LONGEST_TTL_MS = 86_400_000
 const FILL_MESSAGE = Symbol('fill') // among the options of an emit
@@ -132,7 +134,8 @@ export class DirectMessages {
       const emitWith = more => emit(name, value, { ...options, ...more })
       if (ttlMs < FLEETING_MS) {
         channel.noteFleeting()
-        return trackDirect(await emitWith({}), 'unconfirmable', peerId)
+        const marks = { [HAS_PATH_CHECK]: channel.isOpen && this.#ways.isDirect(peerId) }
+        return trackDirect(await emitWith(marks), 'unconfirmable', peerId)
       }
       const sendEarlier = head =>
         this.#eventsAhead.sendCopies(peerId, head, copy => this.#ways.send(peerId, copy))

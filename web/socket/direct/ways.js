@@ -95,6 +95,12 @@ export class Ways {
     this.#core.send(data, way.port, way.address, socket)
   }
 
+  /** @type {(peerId: string) => boolean} whether its current path has no relay */
+  isDirect(peerId) {
+    const partner = this.#partners.find(peerId)
+    return Boolean(partner) && !this.#isRelay(peerId, partner.proxy ?? partner)
+  }
+
   /**
    * A move stalls a channel, and a server's pong reveals it (moves.js). That file pings only after
    * an emit, which may be long past amid a file.

@@ -10,6 +10,7 @@
 
 import { Packet } from 'socket:network'
 import { STREAM, isOnline, steadyMs, waitOneTick } from '../base/base.js'
+import { HAS_PATH_CHECK } from '../direct/direct.js'
 import { isProbeOrReceipt } from '../direct/stamps.js'
 import { discoverAgain } from '../servers/discovery.js'
 import { makeChallenge } from '../servers/entry.js'
@@ -57,7 +58,9 @@ export class Moves {
 
   /** @type {Wrapper} */
   noteSent = (split, type, message, fields) => {
-    if (!isHello(fields)) this.#conversation.noteSent()
+    if (fields[HAS_PATH_CHECK])
+      this.#conversation.noteActivity() // a stall causes the ping
+    else if (!isHello(fields)) this.#conversation.noteSent()
     return split(type, message, fields)
   }
 
@@ -146,6 +149,10 @@ class Conversation {
 
   noteSent() {
     this.#hasSent = true
+    this.noteActivity()
+  }
+
+  noteActivity() {
     this.#idleTicks = 0
   }
 
