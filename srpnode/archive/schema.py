@@ -26,7 +26,7 @@ CREATE TABLE rooms (
     name BLOB UNIQUE,
     cluster BLOB,
     slot INTEGER,               -- in `losses`
-    payer INTEGER,              -- the address that has sent its first packet; 0 and 1: see packets.py
+    payer INTEGER,              -- the address of its first packet; 0 and 1: see packets.py
     packets INTEGER,
     bytes INTEGER,              -- of its datagrams
     oldest INTEGER,             -- the arrival of its oldest packet
