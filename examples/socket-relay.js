@@ -2915,6 +2915,7 @@ const ALLOWED_QUEUE_MS = 200
 const FIRST_ROUND_TRIP_MS = 100
 const LONGEST_ROUND_TRIP_MS = 4000 // a sleep is no round trip
 const FIRST_BUDGET_BYTES = 10 * FULL_PACKET_BYTES // the initial window of RFC 6928
+const STARTUP_GAIN = 2 // or the window would grow slowly on a long way
 const LEAST_BUDGET_BYTES = 2 * FULL_PACKET_BYTES
 const DRAIN_AFTER_MS = 2000
 const DRAIN_AFTER_ROUND_TRIPS = 20 // a drain costs about one
@@ -2939,7 +2940,7 @@ class Capacity {
   get windowBytes() {
     if (this.#isDraining) return LEAST_BUDGET_BYTES
     if (this.isLimited) return Math.max(this.#provenBytes, LEAST_BUDGET_BYTES)
-    return this.#provenBytes + FIRST_BUDGET_BYTES
+    return STARTUP_GAIN * this.#provenBytes + FIRST_BUDGET_BYTES
   }
 
   /** So much may leave at once. */

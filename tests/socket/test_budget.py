@@ -137,10 +137,11 @@ def test_troubled_members_hold_up_nobody(model, send, trouble):
 @pytest.mark.one_version
 @combine(["file-600"], send=SENDS, round_trip_ms=[200, 600])
 def test_a_transfer_goes_on_when_the_round_trip_grows(model, send, round_trip_ms):
-    """The new delay looks like a queue at first. The line takes 10 to 11 s for the packets."""
+    """The new delay looks like a queue at first. The line takes 10 s for the file."""
     habit = f"at(12, () => (device.delayMs = {round_trip_ms / 2 - 10}))"
 
     result = transfer(model, send, 1_000_000, limit(MBIT, DEEP_MS), habit=habit, length_s=32)
 
-    assert result.seconds < 16
+    # A photo's packets are larger, and its confirmation needs a tick and a further round trip.
+    assert result.seconds < (19 if send == PHOTO else 16)
     assert result.parts < 1.1 * 1_000_000 / PART_BYTES
