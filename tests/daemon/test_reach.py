@@ -17,6 +17,7 @@ SOUND = {
     "is_on_disk": True,
     "is_disk_tight": False,
     "bytes": 1000,
+    "max_bytes": 1000,
     "retention_s": WEEK_S,
     "reach_s": WEEK_S,
     "has_loss": False,
@@ -51,6 +52,7 @@ def test_a_reach_well_under_the_retention_is_reported(changes, words):
     ("changes", "words"),
     [
         ({}, "raise cache.disk_bytes"),
+        ({"max_bytes": 10**9}, "the archive has space"),  # as after the import of a full cache
         ({"is_disk_tight": True}, "make room on the disk"),
         ({"is_on_disk": False}, "raise cache.max_bytes"),
     ],

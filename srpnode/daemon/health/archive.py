@@ -18,6 +18,10 @@ MEMORY_REMEDY = (
     "machine has free memory, or lower cache.retention; then restart"
 )
 TIGHT_REMEDY = "make room on the disk, and the reach grows day by day"
+WAITING_REMEDY = (
+    "wait: the archive has space, so the reach grows day by day, unless application.cache_bytes "
+    "limits it"
+)
 UNSAVED_REMEDY = "check the space, speed and owner of that disk; or set cache.on_disk = false"
 PAUSED_REMEDY = "make room on that disk, or raise cache.disk_bytes and reload"
 WITHHOLDING = (
@@ -65,7 +69,10 @@ def find_short_reach(status: Facts) -> Found:
 def _choose_remedy(archive: ArchiveStatus) -> str:
     if not archive["is_on_disk"]:
         return MEMORY_REMEDY
-    return TIGHT_REMEDY if archive["is_disk_tight"] else DISK_REMEDY
+    if archive["is_disk_tight"]:
+        return TIGHT_REMEDY
+    has_space = archive["bytes"] < archive["max_bytes"] // 2 and not archive["eviction_age_s"]
+    return WAITING_REMEDY if has_space else DISK_REMEDY
 
 
 def describe_largest(status: Facts) -> str:
