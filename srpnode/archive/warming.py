@@ -27,6 +27,15 @@ def warm(store: Store, cores: list[Core], cache_bytes: int) -> Iterator[None]:
             yield
 
 
+def find_omitted_until_s(store: Store, cache_bytes: int) -> int:
+    """Until when peers may offer the packets that warm() leaves out for lack of space."""
+    row = store.db.execute(
+        "SELECT place FROM packets WHERE serial <= ? ORDER BY serial DESC LIMIT 1",
+        (store.meta.serial - cache_bytes // PACKET_BYTES,),
+    ).fetchone()
+    return int(row[0]) // SECOND + packets.TTL_S if row else 0
+
+
 def _find_start(store: Store, last: int, most: int) -> int:
     """Goes back in strides until it meets a packet that had expired when it came."""
     current = (store.clock.now_s() - store.settings.current_s) * SECOND

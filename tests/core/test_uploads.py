@@ -88,6 +88,18 @@ def test_a_cache_that_has_forgotten_ids_invites_nobody(kind, further, restarts, 
     assert scene.count_new(3 * KEEP_ALIVE) == len(scene.invited) == 0
 
 
+@pytest.mark.parametrize("kind", [PLAIN, MODULE])
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_restart_invites_no_packets_that_only_the_archive_has(kind, is_killed):
+    """A start restores one packet for each 640 bytes, so small ones leave the cache half empty."""
+    scene = RetainingScene(kind, cached=60, cache_max_bytes=SMALL_CACHE, on_disk=True)
+    scene.device.keep("cached", 60)
+    scene.publish("further", SMALL_CACHE // 640, OTHER)
+    scene.world.restart(1, is_killed=is_killed)
+
+    assert scene.start().count_new(3 * KEEP_ALIVE) == len(scene.invited) == 0
+
+
 def test_six_hours_after_the_last_forgotten_packet_a_member_is_invited_again():
     scene = aged(PLAIN, FORGETTING)
     scene.leave(6 * HOUR)
