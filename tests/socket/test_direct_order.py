@@ -145,3 +145,15 @@ def test_an_event_does_not_overtake_a_snapshot_of_60_kb(model, members):
     run = act(model, script, members=members, length_s=12)
 
     assert [text.strip() for text in list_heard(run.journals[1])] == ["snapshot", "change"]
+
+
+@PAIRS
+def test_an_event_does_not_overtake_a_small_message_of_the_same_moment(model, members):
+    script = """at(10, () => {
+      partner.emit('told', 'snapshot')
+      room.emit('told', 'change')
+    })"""
+
+    run = act(model, script, members=members, length_s=12)
+
+    assert list_heard(run.journals[1]) == ["snapshot", "change"]

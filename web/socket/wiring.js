@@ -131,7 +131,7 @@ import { Copies } from './members/copies.js'
 import { Rosters } from './servers/rosters.js'
 import { Routine } from './members/routine.js'
 import { DirectMessages } from './direct/direct.js'
-import { EventsAhead, noteEventsPackets } from './direct/order.js'
+import { EventsAhead, noteEventsPackets, noteTurn } from './direct/order.js'
 import {
   acceptReflection,
   correctDiscovery,
@@ -334,7 +334,7 @@ function wrapMessages(peer, parts, signing) {
     signMessages(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
-  wrap(peer, 'emit', convertPayload, keepTtl)
+  wrap(peer, 'emit', convertPayload, noteTurn, keepTtl)
   wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
   const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]

@@ -7,6 +7,7 @@ import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { REMEMBERED_MEMBERS, TICK_MS, setNewest, warnOnce } from '../base/base.js'
 import { Channel } from './channel.js'
+import { takeTurn } from './order.js'
 import { limitQueues } from './queues.js'
 import { isStamped } from './stamps.js'
 import { liftRateLimit } from '../messages/reassembly.js'
@@ -137,8 +138,9 @@ export class DirectMessages {
         const marks = { [HAS_PATH_CHECK]: channel.isOpen && this.#ways.isDirect(peerId) }
         return trackDirect(await emitWith(marks), 'unconfirmable', peerId)
       }
+      const turn = takeTurn()
       const sendEarlier = head =>
-        this.#eventsAhead.sendCopies(peerId, head, copy => this.#ways.send(peerId, copy))
+        this.#eventsAhead.sendCopies({ peerId, turn }, head, copy => this.#ways.send(peerId, copy))
       return emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier })
     }
   }

@@ -13,14 +13,27 @@ const ORDERED_PACKETS = 64 // of all events on their way
 const EARLIER_EMIT_MS = 100 // a direct message waits no longer for an earlier emit
 const COPY_HOPS = 2 // the member need not carry it to a server
 const NOTE_PACKETS = Symbol('note') // in the fields of an event
+const TURN = Symbol('turn') // among the options of an emit
+
+let turns = 0
+
+/** Counts the program's emits. The peer takes them at a pace of its own. */
+export function takeTurn() {
+  return ++turns
+}
+
+/** @type {Wrapper} for the `emit` of a room or the peer */
+export function noteTurn(emit, name, value, options) {
+  return emit(name, value, { ...options, [TURN]: takeTurn() })
+}
 
 export class EventsAhead {
   #core
   #outbox
-  /** @type {Set<Promise<unknown>>} the emits of small events that have not ended */
-  #emits = new Set()
-  /** @type {Map<string, {packet: Decoded, copies: Map<string, Promise<void>>}>} by short ID */
-  #onTheirWay = new Map()
+  /** @type {Map<Promise<unknown>, number>} the turns of the small events whose emit has not ended */
+  #emits = new Map()
+  /** @type {Map<string, {packet: Decoded, turn: number, copies: Map<string, Promise<void>>}>} */
+  #onTheirWay = new Map() // by short ID
 
   /** @param {{core: Core, outbox: Outbox}} parts */
   constructor({ core, outbox }) {
@@ -37,10 +50,10 @@ export class EventsAhead {
       [NOTE_PACKETS]: made => (packets = made.map(copyPacket))
     })
     const noted = emit.then(
-      () => packets.forEach(each => this.#add(each)),
+      () => packets.forEach(each => this.#add(each, fields[TURN])),
       () => {} // our own promise rejects too, so a program that ignores it still hears of it
     )
-    this.#emits.add(noted)
+    this.#emits.set(noted, fields[TURN])
     noted.finally(() => this.#emits.delete(noted))
     return emit
   }
@@ -52,25 +65,27 @@ export class EventsAhead {
 
   /**
    * Resolves when the copies have left.
-   * @type {(peerId: string, message: Decoded, send: (copy: Uint8Array) => void) => Promise<void>}
+   * @param {{peerId: string, turn: number}} emit of the direct message
+   * @param {Decoded} message
+   * @param {(copy: Uint8Array) => void} send
    */
-  async sendCopies(peerId, { subclusterId }, send) {
-    if (this.#emits.size > 0)
-      await waitAtMost(this.#core, Promise.all(this.#emits), EARLIER_EMIT_MS)
-    for (const { packet, copies } of [...this.#onTheirWay.values()]) {
-      if (packet.subclusterId.join() !== subclusterId.join()) continue
+  async sendCopies({ peerId, turn: ourTurn }, { subclusterId }, send) {
+    const earlier = [...this.#emits].filter(([, turn]) => turn < ourTurn).map(([emit]) => emit)
+    if (earlier.length > 0) await waitAtMost(this.#core, Promise.all(earlier), EARLIER_EMIT_MS)
+    for (const { packet, turn, copies } of [...this.#onTheirWay.values()]) {
+      if (turn > ourTurn || packet.subclusterId.join() !== subclusterId.join()) continue
       const copy = copies.get(peerId) ?? Packet.encode({ ...packet, hops: COPY_HOPS }).then(send)
       copies.set(peerId, copy)
       await copy
     }
   }
 
-  /** @param {Decoded} packet */
-  #add(packet) {
+  /** @type {(packet: Decoded, turn: number) => void} */
+  #add(packet, turn) {
     const id = shortenId(packet)
     const isHeld = this.#outbox.find(id)?.event.isHeld
     if (isHeld || this.#onTheirWay.size === ORDERED_PACKETS) return
-    this.#onTheirWay.set(id, { packet, copies: new Map() })
+    this.#onTheirWay.set(id, { packet, turn, copies: new Map() })
     this.#core._setTimeout(() => this.#onTheirWay.delete(id), TICK_MS)
   }
 }

@@ -30,6 +30,7 @@ import {
   warnOnce,
   wrap
 } from '../base/base.js'
+import { noteTurn } from '../direct/order.js'
 import { makeChallenge } from '../servers/entry.js'
 import { isHello, readHello, writeHello } from './hellos.js'
 import { convertPayload } from '../messages/payloads.js'
@@ -82,7 +83,7 @@ export class Members {
     this.#repaired.add(room)
     this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
     if (room.stream) wrap(room, 'stream', convertPayload)
-    wrap(room, 'emit', convertPayload, (emit, name, value, more) =>
+    wrap(room, 'emit', convertPayload, noteTurn, (emit, name, value, more) =>
       emit(name, value, { ...more, [IS_EVENT]: true })
     )
     wrap(room, '_emit', (fire, event, ...values) => {
