@@ -13,7 +13,6 @@ share is then that of its whole process, with the kernel's work for both ends of
 import argparse
 import contextlib
 import gc
-import resource
 from statistics import mean, median
 
 from bench.support.real_users import RealUsers
@@ -88,18 +87,6 @@ def describe_cache(users: Users) -> str:
     return f"The archive held {packets} events, which is {minutes:.1f} min of them."
 
 
-def measure_memory(users: Users) -> int:
-    """Returns the resident bytes of the cores: what the process gives back when they end."""
-
-    def read_resident() -> int:
-        with open("/proc/self/statm") as file:
-            return int(file.read().split()[1]) * resource.getpagesize()
-
-    before = read_resident()
-    users.restart_node()
-    return before - read_resident()
-
-
 def settle(users: Users, arrival_s: int) -> None:
     gc.disable()  # a collection would count as a part of a turn
     print_row(*HEADS)
@@ -153,7 +140,6 @@ def main() -> None:
         for minute in range(1, options.minutes + 1):
             measure(users, f"minute {minute} after a {mishap}", MINUTE_S)
     print(f"\n{cache}")
-    print(f"At the end, the cores had {measure_memory(users) / 1e6:.0f} MB.")
 
 
 if __name__ == "__main__":
