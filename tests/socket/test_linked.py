@@ -1,5 +1,7 @@
 """Members whose programs name different ones of two linked servers, in virtual time."""
 
+import itertools
+
 import pytest
 
 from srpnode.core.access_settings import AccessSettings
@@ -16,6 +18,7 @@ from tests.socket.scenes import (
 )
 from tests.support.lab.model.populations import PORT, SYMMETRIC, Member
 from tests.support.lab.model.runner import RELEASE
+from tests.support.lab.nat import NatKind
 
 pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
@@ -40,6 +43,31 @@ def test_members_of_two_private_servers_meet(model, nat):
     run = talk(model, (FIRST, SECOND), nat, "private", length_s=120)
 
     assert (measure_gap_s(run), run.errors) == (0, [])
+
+
+def test_two_phones_that_a_member_introduces_also_meet_at_a_server(model):
+    """The last member joins "b" late. The first one passes that on before the servers do.
+
+    That is rare, so these two gossip as without the module, and forget the joins of "a".
+    """
+    habit = """
+    if (roomName === 'a') {
+      core.getPeers = Object.getPrototypeOf(core).getPeers
+      setTimeout(() => core.gate.clear(), 5000)
+    }"""
+    first, second = (f"return connect(options, {names})" for names in (FIRST, SECOND))
+    members = [
+        Member(NatKind.FULL_CONE, ["a", "b"], start=second),
+        Member(SYMMETRIC, ["b"], start=first),
+        Member(SYMMETRIC, ["a", "b"], start=f"device.delays = {{ room_s: 6 }}\n{second}"),
+    ]
+    servers = {"cores": Servers(ACCESS["public"]), "servers": 2}
+
+    run = play(model, habit, members=members, length_s=20, **servers)
+
+    for sender, receiver in itertools.permutations(run.journals[1:]):
+        texts = {text for _, way, room, text in sender.sent if (way, room) == ("send", "b")}
+        assert len(texts & set(receiver.received)) >= 5
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -36,7 +36,10 @@ export class Relays {
     const entry = findAt(this.#entries, from)
     const linked = this.findLinked(from)
     if (linked) linked.lastUpdate = Date.now()
-    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
+    if (entry && packet.type === JOIN) {
+      this.#addLinked(packet.message ?? {})
+      this.#admitSecondCopy(packet)
+    }
     const server = entry ?? linked
     if (server && packet.type === INTRO) this.addSign(packet.message?.requesterPeerId, server)
     if (server && packet.type === STREAM) this.addSign(packet.usr4.toString('hex'), server)
@@ -79,6 +82,23 @@ export class Relays {
     const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
     server.peerId = peerId
     setNewest(this.#linked, key, server, LINKED_SERVERS)
+  }
+
+  /**
+   * The peer responds only to the first copy of a join, and a member's copy is faster than that of
+   * the servers. The joiner's server must still get our response, or no server can relay to it.
+   * @param {Decoded} join one that an entry has passed on
+   */
+  #admitSecondCopy({ packetId, message }) {
+    const {
+      requesterPeerId: peerId,
+      rendezvousAddress: address,
+      rendezvousPort: port
+    } = message ?? {}
+    const { gate } = this.#core
+    const mayNeedRelay = this.#core.getPeer(peerId)?.proxy || gate.has(`CONN${peerId}`)
+    if (!mayNeedRelay || this.#readSigns(peerId).size > 0) return
+    if (this.findLinked({ address, port })) gate.delete(packetId.toString('hex'))
   }
 
   /** @type {(peerId: string, server: Partner) => void} */
