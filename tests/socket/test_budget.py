@@ -78,6 +78,26 @@ def test_a_photo_passes_a_slow_line_with_a_short_queue(model):
 
 
 @pytest.mark.one_version
+def test_late_responses_to_an_upload_that_has_ended_do_not_slow_down_the_next(model):
+    """A batch is lost, and leaves again between the responses to its two lists."""
+    habit = """
+    at(5, async () => {
+      device.largestBytes = 1200
+      await room.emit('small', 'x'.repeat(3000))
+      await sleep(0.1)
+      let stalls = 0
+      peer.on('#send', ({ type }) => {
+        if (type === 5 && stalls++ === 0) device.stallsUntilMs = device.clock.ms + 1500
+      })
+    })
+    at(9, () => (device.largestBytes = Infinity))"""
+
+    result = transfer(model, PHOTO, 500_000, habit=habit, start_s=12, length_s=30)
+
+    assert result.seconds < 5
+
+
+@pytest.mark.one_version
 def test_a_photo_needs_few_lists(model):
     result = transfer(model, PHOTO, 295 * PART_BYTES, length_s=15)
 

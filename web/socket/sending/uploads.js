@@ -220,7 +220,9 @@ export class Uploads {
     const ids = [...states.keys()]
     const batches = server === this.#server ? this.#batches : []
     const original = batches.find(each => each.echo === listIds(ids))
-    const batch = original ?? batches.find(each => each.echo === listIds([...ids].reverse()))
+    // An earlier upload may have repeated the list of the same packets.
+    const repeated = batches.filter(each => each.repeatedMs !== undefined)
+    const batch = original ?? repeated.find(each => each.echo === listIds([...ids].reverse()))
     if (batch) this.#end(batch, [...states.values()].includes(LACKING), !original)
     return Boolean(batch)
   }
