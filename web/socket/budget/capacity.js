@@ -19,6 +19,7 @@ import { ArrivalRate } from './rate.js'
 
 const ALLOWED_QUEUE_MS = 200
 const FIRST_ROUND_TRIP_MS = 100
+const LEAST_ROUND_TRIP_MS = 1 // the rate needs an interval, also if the clock has been set back
 const LONGEST_ROUND_TRIP_MS = 4000 // a sleep is no round trip
 const FIRST_BUDGET_BYTES = 10 * FULL_PACKET_BYTES // the initial window of RFC 6928
 const STARTUP_GAIN = 2 // or the window would grow slowly on a long way
@@ -76,7 +77,8 @@ export class Capacity {
 
   /** @param {Departure} departure its response has just come */
   noteRoundTrip({ sentMs, position }) {
-    const roundTripMs = Math.min(steadyMs() - sentMs, LONGEST_ROUND_TRIP_MS)
+    const measuredMs = Math.max(steadyMs() - sentMs, LEAST_ROUND_TRIP_MS)
+    const roundTripMs = Math.min(measuredMs, LONGEST_ROUND_TRIP_MS)
     const wasEmpty = position >= this.#emptyPosition
     if (wasEmpty) this.#emptyPosition = Infinity
     this.#latestRoundTripMs = roundTripMs
