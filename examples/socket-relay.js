@@ -1025,7 +1025,10 @@ class Relays {
     const entry = findAt(this.#entries, from)
     const linked = this.findLinked(from)
     if (linked) linked.lastUpdate = Date.now()
-    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
+    if (entry && packet.type === JOIN) {
+      this.#addLinked(packet.message ?? {})
+      this.#admitSecondCopy(packet)
+    }
     const server = entry ?? linked
     if (server && packet.type === INTRO) this.addSign(packet.message?.requesterPeerId, server)
     if (server && packet.type === STREAM) this.addSign(packet.usr4.toString('hex'), server)
@@ -1060,6 +1063,12 @@ class Relays {
     this.#signs.clear()
   }
 
+  /** @param {string} peerId it has restarted, so the servers of its earlier signs may not know it */
+  keepNewestSign(peerId) {
+    const newestFirst = [...this.#readSigns(peerId)].sort(([, one], [, other]) => other - one)
+    if (newestFirst.length > 1) this.#signs.set(peerId, new Map(newestFirst.slice(0, 1)))
+  }
+
   /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
   #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
     const isValid = typeof address === 'string' && Number.isInteger(port)
@@ -1068,6 +1077,23 @@ class Relays {
     const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
     server.peerId = peerId
     setNewest(this.#linked, key, server, LINKED_SERVERS)
+  }
+
+  /**
+   * The peer responds only to the first copy of a join, and a member's copy is faster than that of
+   * the servers. The joiner's server must still get our response, or no server can relay to it.
+   * @param {Decoded} join one that an entry has passed on
+   */
+  #admitSecondCopy({ packetId, message }) {
+    const {
+      requesterPeerId: peerId,
+      rendezvousAddress: address,
+      rendezvousPort: port
+    } = message ?? {}
+    const { gate } = this.#core
+    const mayNeedRelay = this.#core.getPeer(peerId)?.proxy || gate.has(`CONN${peerId}`)
+    if (!mayNeedRelay || this.#readSigns(peerId).size > 0) return
+    if (this.findLinked({ address, port })) gate.delete(packetId.toString('hex'))
   }
 
   /** @type {(peerId: string, server: Partner) => void} */
@@ -2913,6 +2939,7 @@ class Budget {
 
 const ALLOWED_QUEUE_MS = 200
 const FIRST_ROUND_TRIP_MS = 100
+const LEAST_ROUND_TRIP_MS = 1 // the rate needs an interval, also if the clock has been set back
 const LONGEST_ROUND_TRIP_MS = 4000 // a sleep is no round trip
 const FIRST_BUDGET_BYTES = 10 * FULL_PACKET_BYTES // the initial window of RFC 6928
 const STARTUP_GAIN = 2 // or the window would grow slowly on a long way
@@ -2970,7 +2997,8 @@ class Capacity {
 
   /** @param {Departure} departure its response has just come */
   noteRoundTrip({ sentMs, position }) {
-    const roundTripMs = Math.min(steadyMs() - sentMs, LONGEST_ROUND_TRIP_MS)
+    const measuredMs = Math.max(steadyMs() - sentMs, LEAST_ROUND_TRIP_MS)
+    const roundTripMs = Math.min(measuredMs, LONGEST_ROUND_TRIP_MS)
     const wasEmpty = position >= this.#emptyPosition
     if (wasEmpty) this.#emptyPosition = Infinity
     this.#latestRoundTripMs = roundTripMs
@@ -5129,6 +5157,7 @@ class Members {
   #peer
   #core
   #entries
+  #relays
   #partners
   #direct
   #signing
@@ -5141,12 +5170,13 @@ class Members {
 
   /**
    * @param {Bus} peer
-   * @param {Pick<Parts, 'core' | 'entries' | 'partners' | 'direct'> & {signing: Signing}} parts
+   * @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'direct'> & {signing: Signing}} parts
    */
-  constructor(peer, { core, entries, partners, direct, signing }) {
+  constructor(peer, { core, entries, relays, partners, direct, signing }) {
     this.#peer = peer
     this.#core = core
     this.#entries = entries
+    this.#relays = relays
     this.#partners = partners
     this.#direct = direct
     this.#signing = signing
@@ -5268,6 +5298,7 @@ class Members {
   #meetAgain(presence, room) {
     const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
     presence.signs = false
+    this.#relays.keepNewestSign(presence.peerId)
     this.#beginChannel(presence)
     this.#endArrivals(presence)
     for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
@@ -8370,7 +8401,9 @@ class Uploads {
     const ids = [...states.keys()]
     const batches = server === this.#server ? this.#batches : []
     const original = batches.find(each => each.echo === listIds(ids))
-    const batch = original ?? batches.find(each => each.echo === listIds([...ids].reverse()))
+    // An earlier upload may have repeated the list of the same packets.
+    const repeated = batches.filter(each => each.repeatedMs !== undefined)
+    const batch = original ?? repeated.find(each => each.echo === listIds([...ids].reverse()))
     if (batch) this.#end(batch, [...states.values()].includes(LACKING), !original)
     return Boolean(batch)
   }
@@ -11912,7 +11945,7 @@ function attachParts(peer, core, entries, credential, given) {
     gossip,
     partners,
     direct,
-    members: new Members(peer, { core, entries, partners, direct, signing }),
+    members: new Members(peer, { core, entries, relays, partners, direct, signing }),
     rosters: new Rosters(core, entries),
     moves
   }

@@ -249,7 +249,7 @@ export function attachParts(peer, core, entries, credential, given) {
     gossip,
     partners,
     direct,
-    members: new Members(peer, { core, entries, partners, direct, signing }),
+    members: new Members(peer, { core, entries, relays, partners, direct, signing }),
     rosters: new Rosters(core, entries),
     moves
   }

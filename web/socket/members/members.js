@@ -53,6 +53,7 @@ export class Members {
   #peer
   #core
   #entries
+  #relays
   #partners
   #direct
   #signing
@@ -65,12 +66,13 @@ export class Members {
 
   /**
    * @param {Bus} peer
-   * @param {Pick<Parts, 'core' | 'entries' | 'partners' | 'direct'> & {signing: Signing}} parts
+   * @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'direct'> & {signing: Signing}} parts
    */
-  constructor(peer, { core, entries, partners, direct, signing }) {
+  constructor(peer, { core, entries, relays, partners, direct, signing }) {
     this.#peer = peer
     this.#core = core
     this.#entries = entries
+    this.#relays = relays
     this.#partners = partners
     this.#direct = direct
     this.#signing = signing
@@ -192,6 +194,7 @@ export class Members {
   #meetAgain(presence, room) {
     const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
     presence.signs = false
+    this.#relays.keepNewestSign(presence.peerId)
     this.#beginChannel(presence)
     this.#endArrivals(presence)
     for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })

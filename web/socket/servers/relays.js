@@ -74,6 +74,12 @@ export class Relays {
     this.#signs.clear()
   }
 
+  /** @param {string} peerId it has restarted, so the servers of its earlier signs may not know it */
+  keepNewestSign(peerId) {
+    const newestFirst = [...this.#readSigns(peerId)].sort(([, one], [, other]) => other - one)
+    if (newestFirst.length > 1) this.#signs.set(peerId, new Map(newestFirst.slice(0, 1)))
+  }
+
   /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
   #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
     const isValid = typeof address === 'string' && Number.isInteger(port)
