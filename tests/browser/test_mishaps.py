@@ -441,7 +441,8 @@ def test_a_changed_file_is_withdrawn_and_both_sides_are_told(pages, key):
     assert "Try again" not in sees(bob, "alice has changed or removed the file")
     alice.request("writeFile", file="plan.txt", text="second", selector="#drop input")
     sees(bob, "from alice")
-    assert [read(page, "#files", "childElementCount") for page in pages] == [1, 1]
+    poll(lambda: read(bob, "#files", "childElementCount") == 1, "the end of the failed transfer")
+    assert read(alice, "#files", "childElementCount") == 1
 
     alice.request("writeFile", file="plan.txt", text=2000 * "3", selector="#drop input")
     sees(bob, "2 kB")

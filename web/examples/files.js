@@ -175,6 +175,9 @@ function addOffer(offer) {
     showOffer(row)
     await takeFromAnybody(row)
     row.isBusy = false
+    // The new offer may have come before this transfer failed.
+    const isOffered = each => each.offer.name === offer.name && each.senders.size
+    if ([...theirs.values()].some(isOffered)) dropReplaced(offer)
     theirs.forEach(showOffer)
   }
   return row
