@@ -1,8 +1,8 @@
 """All users of a real node return at once, and catch up: python -m bench.returning
 
-Each is in three rooms of five, whose events wait in an archive on a cold disk. The users are those
-of bench/support/socket_crowd.py, and arrive within three seconds. The node has its default limits,
-and a control group with 512 MB. This needs root.
+Each user is in three rooms of five members. Their events wait in an archive on a cold disk. The
+users are those of bench/support/socket_crowd.py, and arrive within three seconds. The node has its
+default limits, and a control group with 512 MB. This needs root.
 """
 
 import argparse
