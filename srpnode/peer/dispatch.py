@@ -117,7 +117,8 @@ class Dispatcher:
                 packets = resumption.tick()
             case ("logged", _):  # the log has the order
                 packets = resumption.lineup.release()
-            case ("synced", _, _) if resumption.is_active:  # also if no node has sent pages
+            # No node responds. A complete walk may be from before the core had the room's visit.
+            case ("synced", _, False) if resumption.is_active:
                 packets = resumption.lineup.release()
         for packet in packets:
             try:

@@ -13,6 +13,7 @@ from srpnode.core import codec
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.reading.lineup import WAITING_MAX, Lineup
 from srpnode.peer.delivery.reading.visit import Reading, Times, Visit
+from srpnode.peer.transport.core import Core
 from tests.peer.days import DAY, HOUR, KEY, NODE_ADDRESS, PORTS, live, make_core
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy/visits.json").read_text())
@@ -168,6 +169,21 @@ async def test_missed_events_come_oldest_first_while_the_url_does_not_respond(da
     missed = await miss_two_days(days)
 
     with mock.patch.object(LogClient, "has_history", None):
+        bot = await days.visit()
+
+    assert texts(bot) == missed
+
+
+@in_days
+async def test_missed_events_come_oldest_first_if_the_core_is_ahead_of_the_program(days):
+    """The core has its own thread, and may read the last six hours before it gets the visit."""
+    missed = await miss_two_days(days)
+    keep_times = Core.keep_times
+
+    def keep_times_late(*values):
+        asyncio.get_running_loop().call_later(1, keep_times, *values)
+
+    with mock.patch.object(Core, "keep_times", keep_times_late):
         bot = await days.visit()
 
     assert texts(bot) == missed
