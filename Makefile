@@ -292,7 +292,7 @@ $(STAMPS)/systemd: $(STAMPS)/venv | $(STAMPS)/test-packages
 	@touch $@
 
 # srpnode.js requires Node.js 26, so the tests take that of the machine. A plain Debian has none,
-# and gets the newest one of PyPI, which is enough to build the packages.
+# and gets that of PyPI.
 HAS_NODE := node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' 2>/dev/null
 $(STAMPS)/nodejs: requirements/nodejs.txt $(STAMPS)/bare-venv
 	@rm -f $(VENV)/bin/node $(VENV)/bin/npm
