@@ -456,6 +456,7 @@ def test_a_changed_file_is_withdrawn_and_both_sides_are_told(pages, key):
 
     alice.request("choose", selector="#drop input", file="plan.txt", size=100)  # another folder's
     sees(bob, "plan.txt (2)")
+    assert bob.request("has", selector='[aria-label="Get plan.txt (2)"]')
 
 
 def test_a_file_outlasts_its_first_sender(internet, pages, key, tmp_path):

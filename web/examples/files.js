@@ -34,10 +34,11 @@ function addLine({ name, size, sha256 }, ...more) {
   const detail = document.createElement('p')
   detail.className = 'faint'
   detail.textContent = sizeOf(size)
-  text.append(version > 1 ? `${name} (${version})` : name, detail)
+  const title = version > 1 ? `${name} (${version})` : name
+  text.append(title, detail)
   line.append(text, ...more)
   list.prepend(line)
-  return { line, detail, text }
+  return { line, detail, text, title }
 }
 
 const hashOf = async blob => Encryption.createId(new Uint8Array(await blob.arrayBuffer()))
@@ -169,7 +170,7 @@ function addOffer(offer) {
   problem.className = 'faint alarm'
   Object.assign(link, { textContent: 'Save', className: 'button quiet', download: offer.name })
   button.textContent = 'Get'
-  button.ariaLabel = `Get ${offer.name}`
+  button.ariaLabel = `Get ${row.title}`
   button.onclick = async () => {
     row.isBusy = true
     showOffer(row)
