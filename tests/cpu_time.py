@@ -1,10 +1,11 @@
 """A pytest plugin that prints the CPU time of a run by folder, and its dearest tests.
 
 The suite is limited by CPU time, so its budgets are in CPU seconds. No run fails because of them.
-A test is charged with the processes that end during it, so the last test of a file also pays for
-the servers that the file shared. build/tests/cpu-TIER.tsv gets the time of every test.
+A test is charged with its worker's children. Their descendants count when they end, so the last
+test in a booted machine pays for all. build/tests/cpu-TIER.tsv gets the time of every test.
 """
 
+import contextlib
 import os
 from collections import Counter
 from pathlib import Path
@@ -14,16 +15,27 @@ import pytest
 RESULTS = Path(__file__).parents[1] / "build" / "tests"
 TESTS_SHOWN = 10
 COLLECTING = "(collecting)"
+CPU_FIELDS = slice(11, 15)  # of /proc/PID/stat, after the name
 
 _charged_s = 0.0
 _seconds_by_test: Counter[str] = Counter()
 
 
+def sum_running_children_s() -> float:
+    ticks = 0
+    with contextlib.suppress(OSError):  # another thread has just reaped one
+        for pid in Path("/proc/thread-self/children").read_text().split():
+            fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+            ticks += sum(map(int, fields[CPU_FIELDS]))
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
 def take_seconds() -> float:
-    """Returns the CPU time of this process and its ended children since the last call."""
+    """Returns the CPU time of this process and its children since the last call."""
     global _charged_s
     times = os.times()
     used_s = times.user + times.system + times.children_user + times.children_system
+    used_s += sum_running_children_s()
     new_s = used_s - _charged_s
     _charged_s = used_s
     return new_s

@@ -1,6 +1,7 @@
 /** An application of the reference peer, which keeps a journal of what it sent and received. */
 
 import { Encryption, Packet, sha256 } from '../../../reference/load.mjs'
+import { makeInstance } from './instances.mjs'
 import { Program } from './network.mjs'
 import { ask } from './pipe.mjs'
 import { randomId } from './standins.mjs'
@@ -9,13 +10,10 @@ import { randomId } from './standins.mjs'
 const { network } = await import('socket:network')
 const { createId, createKeyPair } = Encryption
 const idMakers = new WeakMap() // by module, which replaces these two in its own page only
-let instances = 0
 
-/** Returns a new instance of socket-relay.js, because each page has its own. */
 export async function importModule(release) {
-  const folder = typeof release === 'string' ? `reference/${release}` : '../examples'
   Object.assign(Encryption, { createId, createKeyPair })
-  const module = await import(`../../../${folder}/socket-relay.js?${++instances}`)
+  const module = await makeInstance(release)
   idMakers.set(module, { createId: Encryption.createId, createKeyPair: Encryption.createKeyPair })
   return module
 }
