@@ -76,7 +76,7 @@ make web        Build srpnode.js, in web/dist.
 make docs       Build the manual, in build/docs.
 
 make test-relay Run the tests of the relay. They take minutes; `pytest FILE` takes seconds.
-make test       Run the tests for everybody. They take four to seven minutes.
+make test       Run the tests for everybody. They take four to eight minutes.
 make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
 make test-long  Also run all combinations and platforms, in parts.
 make repeat     Run the tests in ARGS until one fails.
