@@ -1,8 +1,8 @@
 """A pytest plugin that prints the CPU time of a run by folder, and its dearest tests.
 
 The suite is limited by CPU time, so its budgets are in CPU seconds. No run fails because of them.
-A test is charged with its worker's children. Their descendants count when they end, so the last
-test in a booted machine pays for all. build/tests/cpu-TIER.tsv gets the time of every test.
+A test's time includes that of its worker's child processes. Their descendants count only when they
+end, so a booted machine is charged to its last test. build/tests/cpu-TIER.tsv lists every test.
 """
 
 import contextlib

@@ -117,7 +117,8 @@ class Dispatcher:
                 packets = resumption.tick()
             case ("logged", _):  # the log has the order
                 packets = resumption.lineup.release()
-            # No node responds. A complete walk may be from before the core had the room's visit.
+            # Stop waiting if no walk succeeded. A successful one may have begun before the core
+            # knew the last visit, and then lacks the older days.
             case ("synced", _, False) if resumption.is_active:
                 packets = resumption.lineup.release()
         for packet in packets:

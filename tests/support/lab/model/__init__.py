@@ -12,7 +12,7 @@ outcome       counts what a run has lost
 
 main.mjs      one run: the members arrive and talk
 member.mjs    an application of the reference peer
-instances.mjs its own copy of socket-relay.js
+instances.mjs an instance of socket-relay.js for each member
 age.mjs       caches that begin with the events of earlier hours
 servers.mjs   the two kinds of server
 network.mjs   hosts, NATs and sockets

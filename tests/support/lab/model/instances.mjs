@@ -23,7 +23,7 @@ async function importMaker(folder) {
   return module.default
 }
 
-/** `release` names an earlier one, whose copy is in tests/reference. */
+/** Uses the current file, unless `release` is a version with a copy in tests/reference. */
 export async function makeInstance(release) {
   const folder = typeof release === 'string' ? `reference/${release}` : '../examples'
   if (!makers.has(folder)) makers.set(folder, await importMaker(folder))
