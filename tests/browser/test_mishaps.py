@@ -252,7 +252,7 @@ def test_a_removal_ends_both_groups_of_people_who_invited_each_other(internet, p
     shows(bob, "#chats", "alice added you")
 
 
-def test_only_one_group_of_an_invited_person_is_accepted_unasked(pages, key):
+def test_a_further_group_needs_consent_and_a_removal_ends_it_even_unread(internet, pages, key):
     alice, bob = pages
     link = decline_and_write_back(pages, key)
     bob.request("click", selector="#leave")
@@ -261,7 +261,19 @@ def test_only_one_group_of_an_invited_person_is_accepted_unasked(pages, key):
 
     bob.request("type", selector="#start input", text=link)
 
-    press(alice, "invites you", "Decline")
+    shows(alice, "#invitations", "bob invites you")
+
+    with outage(internet):  # the group stays unread, as it is just after a reload
+        press(alice, "invites you", "Accept")
+        poll(lambda: has_two_conversations(alice), "a row for the unread group")
+        older_row = "#chats li:not([hidden]) ~ li:not([hidden])"
+        alice.request("click", selector=f"{older_row} button")
+        alice.request("click", selector="#details summary")
+        press(alice, "bob", "Remove")
+
+    shows(alice, "#title", "Only you")
+    poll(lambda: not has_two_conversations(alice), "one row")
+    sees(bob, "You were removed")
 
 
 def test_the_first_page_explains_a_short_secret(pages):

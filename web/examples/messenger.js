@@ -72,7 +72,7 @@ function follow(address) {
   const id = idOf(address)
   if (address.person) invited.set(id, address.person)
   // Another tab may list a group that we are founding too, and a room has only one reader.
-  const join = () => Conversation.join(net, address, storeRemoval).then(watch)
+  const join = () => Conversation.join(net, address, { prepareRemoval, storeRemoval }).then(watch)
   if (!conversations.has(id))
     conversations.set(id, Promise.allSettled([founding.get(id)]).then(join))
   return conversations.get(id)
@@ -85,6 +85,19 @@ async function drop(id) {
   conversation?.leave()
 }
 
+/** An invitation from this person needs our consent again. */
+function forgetInvited(person) {
+  for (const [id, each] of invited) if (each === person) invited.delete(id)
+}
+
+/** Reads every group that may be a twin, because an unread one is not recognized as such. */
+async function prepareRemoval(person) {
+  if (!list.synced) await list.once('#synced', Infinity)
+  forgetInvited(person) // or a twin could be accepted unasked during the removal
+  const ids = [...conversations.keys()].filter(id => id.startsWith(me) || id.startsWith(person))
+  await Promise.allSettled(ids.map(async id => (await conversations.get(id)).firstRead))
+}
+
 /** @param {import('./messenger/conversation.js').Removal} removal */
 async function storeRemoval(removal) {
   await list.emit('removed', removal)
@@ -93,8 +106,7 @@ async function storeRemoval(removal) {
 
 /** @param {import('./messenger/conversation.js').Removal} removal */
 function applyRemoval({ person, into, ends }) {
-  // An invitation from this person needs our consent again.
-  for (const [id, each] of invited) if (each === person) invited.delete(id)
+  forgetInvited(person)
   const merge = async ([id, end]) => {
     const conversation = await conversations.get(id)
     if (!conversation) return

@@ -22,6 +22,12 @@ const INTERRUPTED = 'The page was closed during the upload: choose the photo aga
  * @typedef {{person: string, into: string, ends: Record<string, number>}} Removal
  */
 /** @typedef {{into: string, end: number}} Merger */
+/**
+ * What a removal needs from our list of conversations.
+ * @typedef {object} List
+ * @property {(person: string) => Promise<void>} prepareRemoval
+ * @property {(removal: Removal) => Promise<void>} storeRemoval
+ */
 
 /** @param {import('../group.js').Address} address */
 export const idOf = ({ admin, key }) => admin + key
@@ -70,7 +76,10 @@ export class Conversation {
   #opener = button('', () => Conversation.open(this))
   #timer = null
   #unsent
-  #storeRemoval
+  /** @type {List} */
+  #list
+  /** @type {Promise<void>} resolves once the group has been read, or left */
+  firstRead
   /** @type {Merger | undefined} from our own list, where no flood of lines can hide it */
   storedMerger
   /** @type {Merger | undefined} from a line, which tells the other person */
@@ -79,14 +88,14 @@ export class Conversation {
   /**
    * @param {import('srpnode').Network} net
    * @param {import('../group.js').Address} address
-   * @param {(removal: Removal) => Promise<void>} storeRemoval
+   * @param {List} list
    */
-  static async join(net, address, storeRemoval) {
+  static async join(net, address, list) {
     const hasCount = countItem(address) in localStorage // which refers to all lines
     const group = await Group.join(net, address, hasCount ? {} : { latest: LATEST_LINES })
     const conversation = new Conversation(group)
-    conversation.#storeRemoval = storeRemoval
-    conversation.#catchUp()
+    conversation.#list = list
+    conversation.firstRead = conversation.#catchUp()
     attempt(() => conversation.#resume())
     return conversation
   }
@@ -204,14 +213,17 @@ export class Conversation {
   }
 
   async #remove(person) {
+    const mayHaveTwins = this.#home.group.number === 1
+    if (mayHaveTwins) await this.#list.prepareRemoval(person)
     const own = this.#own
+    if (!own) return // we have left or were removed meanwhile
     const into = idOf(own.group.address)
     const ends = {}
     for (const { group } of this.liveTwins.filter(each => each !== own)) {
       await group.say({ name: myName(), text: `removed ${nameOf(person)}`, mergedInto: into })
       ends[idOf(group.address)] = group.lines.length ? positionOf(group.lines.at(-1)) : 0
     }
-    await this.#storeRemoval({ person, into, ends })
+    await this.#list.storeRemoval({ person, into, ends })
     await own.group.remove(person)
   }
 
