@@ -23,6 +23,8 @@ from tests.support.servers.site import Site
 pytestmark = pytest.mark.full
 
 AS_PID_1 = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
+# Another thread may be inside an __init__, where Python 3.15 cuts its traceback short.
+OWN_PYTHON_FRAME = re.compile(r'Current thread .*\n +File ".*/threading\.py", line \d+ in run\n')
 
 
 @pytest.fixture
@@ -67,7 +69,7 @@ def test_a_crash_in_a_loop_is_reported_with_its_frames(node, fault, name):
     assert report.startswith(f"the node of srpnode {__version__} got {name} in the thread srp-b\n")
     assert files_of(report)[0] == ("libc.so.6" if fault == "abort" else "planted.so")
     assert {"node.abi3.so", "loop.abi3.so"} <= set(files_of(report))
-    assert 'main_loop.py", line' in report
+    assert OWN_PYTHON_FRAME.search(report)
     assert "127.0.0.1" not in report
 
 
@@ -81,7 +83,7 @@ def test_a_broken_stack_is_reported_as_far_as_it_goes(node, fault):
     assert status == -signal.SIGSEGV
     assert set(files_of(report)) == {"planted.so"}
     assert "5ec7e75ec7" not in report
-    assert 'main_loop.py", line' in report
+    assert OWN_PYTHON_FRAME.search(report)
 
 
 BUSY = """
