@@ -14,7 +14,7 @@ import pytest
 import srpnode
 from srpnode import Encryption, Message, Peer, network
 from tests.peer.members import KEY, member, met
-from tests.support.base.coroutines import asynchronous
+from tests.support.base.coroutines import asynchronous, collect
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.fixtures import NewWorld
@@ -164,6 +164,7 @@ async def test_ttl_is_what_the_event_says(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:
         world = new_world(stack)
         _, sub = await member(world)
+        failures = collect(sub, "#undelivered")  # or close() raises if the link has cost a second
         (short,) = await sub.emit("news", b"short", ttl_s=1)
         (long,) = await sub.emit("news", b"long", ttl_s=3600)
         late = await world.peer()
@@ -175,8 +176,9 @@ async def test_ttl_is_what_the_event_says(new_world: NewWorld) -> None:
                 try:
                     await late.fetch(short, 1.0)
                 except srpnode.UnreachableError:
-                    return
+                    break
                 await asyncio.sleep(0.2)
+        assert b"long" not in [each.value for each in failures]
 
 
 @pytest.mark.full
