@@ -9,6 +9,7 @@ Times are those of clock.py, and 0 stands for none. salvage.py depends on the or
 
 import sqlite3
 from pathlib import Path
+from urllib.parse import quote
 
 from srpnode.archive.packets import SMALL_PARTS
 
@@ -79,7 +80,7 @@ CREATE TABLE visits (key INTEGER PRIMARY KEY, started INTEGER, seen INTEGER, roo
 
 def open_for_writing(path: Path | None, log_bytes: int) -> sqlite3.Connection:
     """Creates the tables in an empty file, or without a path in memory. Raises sqlite3.Error."""
-    db = _connect(path.absolute().as_uri() if path else ":memory:")
+    db = _connect(_make_uri(path) if path else ":memory:")
     try:
         db.executescript(f"""
             PRAGMA synchronous = FULL;
@@ -102,7 +103,12 @@ def open_for_reading(path: Path) -> sqlite3.Connection:
     """This connection cannot checkpoint, not even when it closes. Before 3.51.3, SQLite can lose
     commits if two connections do that. Raises sqlite3.Error.
     """
-    return _connect(f"{path.absolute().as_uri()}?mode=ro")
+    return _connect(f"{_make_uri(path)}?mode=ro")
+
+
+def _make_uri(path: Path) -> str:
+    """Path.as_uri() would import an HTTP client, which takes a tenth of the node's start."""
+    return f"file://{quote(bytes(path.absolute()))}"
 
 
 def _connect(uri: str) -> sqlite3.Connection:
