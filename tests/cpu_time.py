@@ -2,7 +2,7 @@
 
 The suite is limited by CPU time, so its budgets are in CPU seconds. No run fails because of them.
 A test's time includes that of its worker's child processes. Their descendants count only when they
-end, so a booted machine is charged to its last test. build/tests/cpu-TIER.tsv lists every test.
+end, so a booted machine is charged to its last test. build/tests/cpu-*.tsv list every test.
 """
 
 import contextlib
@@ -21,10 +21,15 @@ _charged_s = 0.0
 _seconds_by_test: Counter[str] = Counter()
 
 
+def list_children() -> list[str]:
+    file = Path("/proc/thread-self/children")  # some kernels are built without it
+    return file.read_text().split() if file.exists() else []
+
+
 def sum_running_children_s() -> float:
     ticks = 0
-    with contextlib.suppress(OSError):  # another thread has just reaped one
-        for pid in Path("/proc/thread-self/children").read_text().split():
+    for pid in list_children():
+        with contextlib.suppress(OSError):  # another thread has just reaped it
             fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
             ticks += sum(map(int, fields[CPU_FIELDS]))
     return ticks / os.sysconf("SC_CLK_TCK")
@@ -83,5 +88,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.line(row)
 
     RESULTS.mkdir(parents=True, exist_ok=True)
-    tier = terminalreporter.config.getoption("tier")
-    (RESULTS / f"cpu-{tier}.tsv").write_text("\n".join(rows) + "\n")
+    options = terminalreporter.config.option
+    name = "-".join(["cpu", options.tier, *options.markexpr.split()])
+    (RESULTS / f"{name}.tsv").write_text("\n".join(rows) + "\n")
