@@ -56,8 +56,8 @@ def compare_users() -> None:
     for version, rooms in itertools.product(VERSIONS, (1, 3)):
         users = replace(make_users(USERS, rooms), servers=2, length_s=WARM_UP_S + MEASURED_S)
         cores = Metered()
-        with Model(version) as model:
-            model.run(users, 1, habit=WATCH_MEMBERS, module=True, cores=cores)
+        model = Model(version)
+        model.run(users, 1, habit=WATCH_MEMBERS, module=True, cores=cores)
         counted = cores.link_bytes
         sizes = counted[codec.JOIN], counted[codec.PUBLISH], counted.total()
         cells = (f"{size * 1000 / USERS * MONTH_S / MEASURED_S / 1e9:.0f}" for size in sizes)

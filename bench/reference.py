@@ -139,19 +139,19 @@ def compare(version: str, options: argparse.Namespace) -> None:
     populations = list_populations(options)
     limits = dict(options.limit)
     settings = {"habit": habit, "module": options.module, "limits": limits}
-    with Model(version) as model:
-        for name, server in itertools.product(populations, options.servers):
-            population = vary(populations[name], options)
-            runs = [
-                asyncio.run(run_behind_kernel_nats(population, seed, server))
-                if options.kernel
-                else model.run(population, seed, server, **settings)
-                for seed in options.seeds
-            ]
-            print_row(version, name, server, *summarize(runs))
-            if options.details:
-                for seed, run in zip(options.seeds, runs, strict=True):
-                    print(f"Seed {seed}:", *describe(run), sep="\n  ")
+    model = Model(version)
+    for name, server in itertools.product(populations, options.servers):
+        population = vary(populations[name], options)
+        runs = [
+            asyncio.run(run_behind_kernel_nats(population, seed, server))
+            if options.kernel
+            else model.run(population, seed, server, **settings)
+            for seed in options.seeds
+        ]
+        print_row(version, name, server, *summarize(runs))
+        if options.details:
+            for seed, run in zip(options.seeds, runs, strict=True):
+                print(f"Seed {seed}:", *describe(run), sep="\n  ")
 
 
 def read_limit(text: str) -> tuple[str, int]:

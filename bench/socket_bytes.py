@@ -137,8 +137,8 @@ def main() -> None:
     print_row(*HEADS)
     print("|---" * len(HEADS) + "|")
     for name, version, module in itertools.product(options.scenes, options.versions, modules):
-        with Model(version) as model:
-            cells = measure(model, scenes[name], options.seed, module)
+        model = Model(version)
+        cells = measure(model, scenes[name], options.seed, module)
         print_row(name, version, "current" if module is True else module, *cells)
 
 

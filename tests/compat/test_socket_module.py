@@ -43,7 +43,8 @@ def play(version, population, habit=""):
     RELEASED.require()
     command = [*RELEASED.python, ROOT / "tests/support/lab/model/released_node.py"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    with Model(version) as model, subprocess.Popen(command, **pipes) as process:
+    model = Model(version)
+    with subprocess.Popen(command, **pipes) as process:
         cores = ReleasedCores(process)
         return model.run(population, 1, module=True, habit=habit + AS_ADVISED, cores=cores)
 

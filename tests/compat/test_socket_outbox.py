@@ -33,7 +33,8 @@ def test_a_photo_and_commands_from_an_outage_arrive_and_none_can_be_late(version
     RELEASED.require()
     population = replace(PAIR, disruptions=[Disruption("cut", 0, 5, 5, 25)])
 
-    with Model(version) as model, ReleasedCores() as cores:
+    model = Model(version)
+    with ReleasedCores() as cores:
         run = model.run(population, 1, module=True, habit=HABIT, cores=cores)
 
     sender, reader = ([value for _, value in each.notes] for each in run.journals)
@@ -49,7 +50,7 @@ def test_a_photo_and_commands_from_an_outage_arrive_and_none_can_be_late(version
 def test_a_plain_socket_peer_as_the_server_confirms_an_event():
     habit = "setTimeout(() => sent(room.emit('event', 'a')).then(() => note('sent')), 8000)"
 
-    with Model(VERSIONS[0]) as model:
-        run = model.run(replace(PAIR, length_s=15), 1, "reference", module=True, habit=habit)
+    model = Model(VERSIONS[0])
+    run = model.run(replace(PAIR, length_s=15), 1, "reference", module=True, habit=habit)
 
     assert [[value for _, value in each.notes] for each in run.journals] == [["sent"]] * 2

@@ -64,8 +64,8 @@ def test_a_saved_state_sends_its_waiting_events_and_knows_the_old_ones(path):
     population = Population([reopened, Member(SYMMETRIC)], arrival_s=1, is_idle=True, length_s=20)
     habit = HABIT.replace("RECEIVED", json.dumps(recording["received"])) + WATCH_MEMBERS
 
-    with Model(version) as model:
-        run = model.run(population, seed=2, module=True, habit=habit)
+    model = Model(version)
+    run = model.run(population, seed=2, module=True, habit=habit)
 
     own, other = (journal.received for journal in run.journals)
     waiting = ["offline"] if release == "0.17.0" else ["dead line", "offline"]
@@ -83,8 +83,8 @@ def test_a_program_continues_to_read_where_its_last_visit_has_ended(path, source
         start = start.replace(name.upper(), json.dumps(recording[name]))
     population = Population([Member(SYMMETRIC, start=start)], arrival_s=1, is_idle=True, length_s=5)
 
-    with Model(path.stem.split("_")[1]) as model:
-        run = model.run(population, seed=2, module=True, habit=NOTE_SINCE)
+    model = Model(path.stem.split("_")[1])
+    run = model.run(population, seed=2, module=True, habit=NOTE_SINCE)
 
     assert run.journals[0].notes[0][1] == times["sinceS"] > 0
 
@@ -98,8 +98,8 @@ def test_the_outbox_in_local_storage_is_sent(path):
     members = [Member(SYMMETRIC), Member(SYMMETRIC, start=start)]
     population = Population(members, arrival_s=1, is_idle=True, length_s=10)
 
-    with Model(path.stem.split("_")[1]) as model:
-        run = model.run(population, seed=2, module=True, habit=WATCH_MEMBERS)
+    model = Model(path.stem.split("_")[1])
+    run = model.run(population, seed=2, module=True, habit=WATCH_MEMBERS)
 
     assert sorted(run.journals[0].received) == ["dead line", "offline"]
     assert list_unexpected(run) == []
@@ -111,8 +111,8 @@ def test_the_outbox_in_indexeddb_is_sent_with_that_in_local_storage(path):
     members = [Member(SYMMETRIC), Member(SYMMETRIC, start=start)]
     population = Population(members, arrival_s=1, is_idle=True, length_s=20)
 
-    with Model(path.name.removesuffix(".outbox.xz").split("_")[1]) as model:
-        run = model.run(population, seed=2, module=True, habit=NOTE_EVENTS)
+    model = Model(path.name.removesuffix(".outbox.xz").split("_")[1])
+    run = model.run(population, seed=2, module=True, habit=NOTE_EVENTS)
 
     reader, sender = ([value for _, value in each.notes] for each in run.journals)
     assert reader == [

@@ -134,8 +134,8 @@ def test_a_phone_is_admitted_on_each_network_while_reference_peers_talk():
     phone = Commuter()
     pair = Population([Member(SYMMETRIC)] * 2, every_s=1, length_s=40, arrival_s=3)
 
-    with Model(STABLE) as model:
-        outcome = count([model.run(pair, 1, cores=phone)])
+    model = Model(STABLE)
+    outcome = count([model.run(pair, 1, cores=phone)])
 
     assert [verdicts(place.received) for place in phone.places] == [["admitted"] * 2] * 4
     assert outcome.messages > 40

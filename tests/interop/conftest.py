@@ -43,8 +43,7 @@ def version(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
 )
 def model(request):
     """Reference peers of each version, in virtual time."""
-    with Model(request.param) as model:
-        yield model
+    return Model(request.param)
 
 
 @pytest.fixture

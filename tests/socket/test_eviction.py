@@ -132,8 +132,8 @@ def test_rc8_sends_no_expired_packet_and_does_not_take_it_again():
       setTimeout(() => core.sync(core.peers[0]), 121_000)
     } else setTimeout(() => room.emit('said', 'once'), 3000)"""
 
-    with Model("0.6.0-rc.8") as model:
-        run = play(model, habit, disruptions=[disrupt("sleep", 12)], is_idle=True, length_s=130)
+    model = Model("0.6.0-rc.8")
+    run = play(model, habit, disruptions=[disrupt("sleep", 12)], is_idle=True, length_s=130)
 
     assert (list_notes(run.journals[0]), run.journals[0].received) == ([0], ["once"])
 
@@ -147,8 +147,8 @@ def test_rc8_does_not_take_an_expired_packet_again_that_came_from_a_cache():
     } else setTimeout(() => room.emit('said', 'once'), 3000)"""
     sleeps = [disrupt("sleep", 110), disrupt("sleep", 450)]
 
-    with Model("0.6.0-rc.8") as model:
-        run = play(model, habit, disruptions=sleeps, is_idle=True, length_s=620)
+    model = Model("0.6.0-rc.8")
+    run = play(model, habit, disruptions=sleeps, is_idle=True, length_s=620)
 
     assert run.journals[0].received == ["once"]
 

@@ -20,8 +20,8 @@ peer.peer.firewall = packet => !packet.message.reflectionId || ++pongs !== 2
 
 def run(name, seeds, **program):
     population = dataclasses.replace(POPULATIONS[name], length_s=240)
-    with Model("0.5.4") as model:
-        return [model.run(population, seed, **program) for seed in seeds]
+    model = Model("0.5.4")
+    return [model.run(population, seed, **program) for seed in seeds]
 
 
 @pytest.mark.parametrize(
@@ -49,8 +49,8 @@ def test_the_module_saves_the_events_and_nearly_all_direct_messages(name, seeds)
 def test_members_meet_in_each_room(name, servers):
     population = dataclasses.replace(POPULATIONS[name], length_s=120, servers=servers)
 
-    with Model("0.5.4") as model:
-        result = model.run(population, seed=1, module=True)
+    model = Model("0.5.4")
+    result = model.run(population, seed=1, module=True)
 
     outcome = count([result])
     assert (outcome.lost_publishes, result.errors) == (0, [])
@@ -63,7 +63,7 @@ def test_members_meet_in_each_room(name, servers):
 def test_a_start_that_loses_a_pong_needs_the_retry(module, lost_percent):
     population = dataclasses.replace(POPULATIONS["homes"], length_s=60)
 
-    with Model("0.5.4") as model:
-        outcome = count([model.run(population, seed=1, habit=LOSE_ONE_PONG, module=module)])
+    model = Model("0.5.4")
+    outcome = count([model.run(population, seed=1, habit=LOSE_ONE_PONG, module=module)])
 
     assert outcome.lost_percent == lost_percent

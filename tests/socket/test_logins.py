@@ -90,17 +90,17 @@ def test_a_login_costs_no_message(model):
 
 @pytest.mark.parametrize(("other", "warnings"), [("", 0), ("peerId: 'ab'.repeat(32)", 1)])
 def test_a_second_connect_presents_its_token_and_warns_of_another_peer_id(other, warnings):
-    with Model(STABLE) as model:
-        run, users = log_in(model, f"note(peer === await {AGAIN.replace('OTHER', other)})")
+    model = Model(STABLE)
+    run, users = log_in(model, f"note(peer === await {AGAIN.replace('OTHER', other)})")
 
     assert (list_notes(run.journals[0]), users) == ([True], ["node:bob"] * 2)
     assert ["peer ID" in warning for warning in run.warnings] == [True] * warnings
 
 
 def test_a_second_connect_keeps_the_token_while_its_function_fails():
-    with Model(STABLE) as model:
-        login = f"connect(options, device.entries, {{ token: {FAILING} }})"
-        run, users = log_in(model, login, after_s=70)
+    model = Model(STABLE)
+    login = f"connect(options, device.entries, {{ token: {FAILING} }})"
+    run, users = log_in(model, login, after_s=70)
 
     assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
 
@@ -111,18 +111,18 @@ def test_a_second_connect_keeps_the_token_while_its_function_fails():
     ids=["a newer text after a function", "an expired text after a function", "an older text"],
 )
 def test_a_second_connect_as_the_same_user_never_shortens_the_access(first, second_s):
-    with Model(STABLE) as model:
-        login = f"connect(options, device.entries, {{ token: mint('ann', {second_s}) }})"
-        run, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
+    model = Model(STABLE)
+    login = f"connect(options, device.entries, {{ token: mint('ann', {second_s}) }})"
+    run, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
 
     assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
 
 
 def test_a_second_connect_as_the_same_user_presents_a_newer_text():
     first = "if (seconds > 5) throw new Error('the backend is down'); return mint('ann', 30)"
-    with Model(STABLE) as model:
-        login = "connect(options, device.entries, { token: mint('ann', 3600) })"
-        run, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
+    model = Model(STABLE)
+    login = "connect(options, device.entries, { token: mint('ann', 3600) })"
+    run, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
 
     assert (users, list_codes(run)) == (["node:ann"] * 2, [[]])
 
@@ -130,9 +130,9 @@ def test_a_second_connect_as_the_same_user_presents_a_newer_text():
 @pytest.mark.parametrize(("user", "seconds"), [("ann", 30), ("bob", 3600)])
 def test_a_second_connect_keeps_a_slow_function_only_if_it_is_for_that_user(user, seconds):
     first = f"if (seconds < 1) await sleep({LOGIN_S + 3}); return mint('ann', 30)"
-    with Model(STABLE) as model:
-        login = f"connect(options, device.entries, {{ token: mint('{user}', {seconds}) }})"
-        _, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
+    model = Model(STABLE)
+    login = f"connect(options, device.entries, {{ token: mint('{user}', {seconds}) }})"
+    _, users = log_in(model, login, replace(PHONE, token=first), after_s=150)
 
     assert users == [f"node:{user}"] * 2
 
@@ -140,8 +140,8 @@ def test_a_second_connect_keeps_a_slow_function_only_if_it_is_for_that_user(user
 def test_a_second_connect_with_a_text_overrides_an_unfinished_login():
     login = """setToken(peer, async () => { await sleep(5); return mint('bob', 3600) })
     connect(options, device.entries, { token: mint('ann', 3600) })"""
-    with Model(STABLE) as model:
-        _, users = log_in(model, login, after_s=70)
+    model = Model(STABLE)
+    _, users = log_in(model, login, after_s=70)
 
     assert users == ["node:ann"] * 2
 

@@ -294,10 +294,8 @@ def test_a_pair_that_has_paused_its_punches_tries_again_after_a_move(mover):
     }"""
     moves = [move([PORT, SYMMETRIC][mover], 500, mover)]
 
-    with Model("0.5.4") as model:
-        run = play(
-            model, habit, members=[HOME, PHONE], disruptions=moves, is_idle=True, length_s=600
-        )
+    model = Model("0.5.4")
+    run = play(model, habit, members=[HOME, PHONE], disruptions=moves, is_idle=True, length_s=600)
 
     for member in run.journals:
         seconds = [(at_ms - run.start_ms) / 1000 for at_ms, _ in member.notes]

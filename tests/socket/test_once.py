@@ -515,8 +515,8 @@ def test_missed_values_keep_their_order_beside_a_member_that_has_them():
     }"""
     homes = {"sender": {"nat": NatKind.FULL_CONE}, "reader": {"nat": NatKind.FULL_CONE}}
 
-    with Model("0.6.0-rc.8") as model:
-        run = play_visits(model, ann, bob, start=SAMPLE, length_s=45, **homes)
+    model = Model("0.6.0-rc.8")
+    run = play_visits(model, ann, bob, start=SAMPLE, length_s=45, **homes)
 
     assert list_heard(run) == {1: ["met", *map(str, range(17, 37, 2))]}
 

@@ -12,8 +12,8 @@ from tests.support.wire.reference import VERSIONS
 def test_a_relayed_pair_exchanges_events_and_direct_messages(version):
     population = Population([Member(SYMMETRIC)] * 2, arrival_s=1, length_s=40)
 
-    with Model(version) as model:
-        run = model.run(population, seed=1, module=True)
+    model = Model(version)
+    run = model.run(population, seed=1, module=True)
 
     outcome = count([run])
     assert min(outcome.messages, outcome.publishes) > 0

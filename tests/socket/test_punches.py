@@ -96,8 +96,8 @@ def test_a_partner_that_has_slept_for_ten_minutes_returns_on_its_old_path(jump_s
     jumps = [disrupt("setClockBack", 100, -jump_s), disrupt("setClockBack", 110, jump_s)]
     scene = {"members": [PHONE, HOME], "disruptions": jumps, "mapping_s": 900, "length_s": 640}
 
-    with Model("0.5.4") as model:
-        runs = [play(model, habit, seed=seed, **scene) for seed in range(2)]
+    model = Model("0.5.4")
+    runs = [play(model, habit, seed=seed, **scene) for seed in range(2)]
 
     # One pair in eight is relayed from the start.
     assert any(ms > run.start_ms + 630_000 for run in runs for ms, _ in run.journals[1].notes)

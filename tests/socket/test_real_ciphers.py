@@ -21,8 +21,8 @@ room.on('#join', member => {
 def test_members_meet_and_talk_with_the_real_ciphers(version, monkeypatch):
     monkeypatch.setenv("SRPNODE_CIPHERS", "real")
 
-    with Model(version) as model:
-        run = play(model, SENDER + HABIT, is_idle=True, length_s=10)
+    model = Model(version)
+    run = play(model, SENDER + HABIT, is_idle=True, length_s=10)
 
     assert sorted(list_notes(run.journals[1])) == [
         "event 100 true",

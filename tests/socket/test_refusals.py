@@ -12,8 +12,7 @@ from tests.socket.scenes import MODULE
 from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.outcome import count, describe
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
-from tests.support.lab.model.runner import ISSUER, Cores, Model
-from tests.support.wire.reference import VERSIONS
+from tests.support.lab.model.runner import ISSUER, Cores
 
 pytestmark = [pytest.mark.full, pytest.mark.one_version]
 
@@ -62,12 +61,6 @@ class Refusing(Cores):
             core.run_command(node.ACCESS_SETTINGS, bytearray(packed))
             core.run_command(node.APPLICATIONS, bytearray(pack_settings([application])))
             core.run_command(node.RULES, bytearray(rules))
-
-
-@pytest.fixture(scope="module", params=VERSIONS)
-def model(request):
-    with Model(request.param) as model:
-        yield model
 
 
 def talk(model, cores, token="", module=MODULE, habit="", **settings):

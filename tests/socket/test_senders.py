@@ -77,8 +77,7 @@ GENUINE = {"name": "cat"}
 def model(request):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("SRPNODE_CIPHERS", "real")
-        with Model(request.param) as model:
-            yield model
+        return Model(request.param)
 
 
 def hear(model, habit, sender=HOME, receiver=HOME, **scene):

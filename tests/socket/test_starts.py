@@ -111,8 +111,8 @@ def test_calls_in_one_tick_share_one_peer_in_0_5_4(calls):
     note([new Set(peers).size, device.sockets.size])
     return peers[0]"""
 
-    with Model("0.5.4") as model:
-        run = play(model, members=[replace(PHONE, start=start)] * 2)
+    model = Model("0.5.4")
+    run = play(model, members=[replace(PHONE, start=start)] * 2)
 
     assert [list_notes(member) for member in run.journals] == [[[1, 2]]] * 2
     assert_no_loss(run)

@@ -58,8 +58,7 @@ DECOYS = {
 def model():
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("SRPNODE_CIPHERS", "real")
-        with Model("0.5.4") as model:
-            yield model
+        return Model("0.5.4")
 
 
 def play_stranger(model, ann, bob, starts_s=(20,), setup="", **changes):

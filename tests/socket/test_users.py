@@ -140,8 +140,8 @@ def test_a_server_that_the_program_adds_is_offered_the_whole_cache():
       peer.sync(added.peerId)
     }, 20_000)"""
 
-    with Model("0.6.0-rc.8") as model:
-        run = play(model, habit, members=[Member(PORT, start=start)], servers=2)
+    model = Model("0.6.0-rc.8")
+    run = play(model, habit, members=[Member(PORT, start=start)], servers=2)
 
     assert list_notes(run.journals[0])[0]
 
@@ -176,8 +176,8 @@ def test_rc8_compares_its_cache_for_a_relayed_partner_only_on_request():
     peer.on('#sync-start', other => other.indexed || note(other.peerId === member?.peerId))
     setTimeout(() => peer.sync(member.peerId), 10_000)"""
 
-    with Model("0.6.0-rc.8") as model:
-        run = play(model, habit)
+    model = Model("0.6.0-rc.8")
+    run = play(model, habit)
 
     assert [list_notes(journal) for journal in run.journals] == [[True]] * 2
 
@@ -187,7 +187,7 @@ def test_a_stream_of_rc8_reaches_each_member_whole_after_another_has_left():
     leaves = [disrupt("restart", 10, 10_000)]
     population = replace(PAIR, members=[PHONE] * 4, disruptions=leaves, is_idle=True, length_s=160)
 
-    with Model("0.6.0-rc.8") as model:
-        run = model.run(population, 1, module=MODULE, habit=habit)
+    model = Model("0.6.0-rc.8")
+    run = model.run(population, 1, module=MODULE, habit=habit)
 
     assert [journal.received for journal in run.journals[1:]] == [["to all"] * 2] * 3

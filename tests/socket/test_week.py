@@ -175,8 +175,8 @@ def test_a_plain_peer_gets_six_hours_even_beside_a_member_that_has_fetched_more(
     ]
     changes = {"members": members, "disruptions": closings, "length_s": 140}
 
-    with Model("0.6.0-rc.8") as model:
-        bob, run = play_absence(model, 9 * HOUR_S, **changes)
+    model = Model("0.6.0-rc.8")
+    bob, run = play_absence(model, 9 * HOUR_S, **changes)
 
     assert (sorted(bob.received), run.journals[2].received) == (TEN, [])
 
@@ -434,9 +434,9 @@ def test_a_server_that_the_program_adds_is_read_too():
             is_foreign = datagram and datagram[1].startswith("198.51.") and datagram[1] != own
             return super().step(identity, mono_us, wall_ms, [] if is_foreign else datagram)
 
-    with Model("0.6.0-rc.8") as model:
-        changes = {"servers": 2, "outages": [Outage(0, 0, QUITS_S + 3)], "length_s": 100}
-        journal, _ = play_absence(model, DAY_S, bob, cores=Unlinked({}), **changes)
+    model = Model("0.6.0-rc.8")
+    changes = {"servers": 2, "outages": [Outage(0, 0, QUITS_S + 3)], "length_s": 100}
+    journal, _ = play_absence(model, DAY_S, bob, cores=Unlinked({}), **changes)
 
     assert sorted(journal.received) == TEN
 

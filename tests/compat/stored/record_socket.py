@@ -70,9 +70,9 @@ def main(release: str = "") -> None:
     habit = HABIT.replace("EVICTS", json.dumps(not release)) + WATCH_MEMBERS
     FOLDER.mkdir(exist_ok=True)
     for version in VERSIONS:
-        with Model(version) as model:
-            run = model.run(PAIR, seed=1, module=release or True, habit=habit)
-            record_outbox(model, release)
+        model = Model(version)
+        run = model.run(PAIR, seed=1, module=release or True, habit=habit)
+        record_outbox(model, release)
         ((_, text),) = run.journals[0].notes
         (FOLDER / f"{release or __version__}_{version}.json").write_text(text + "\n")
 

@@ -7,6 +7,7 @@ populations   who takes part, behind which NAT, and what happens to them
 users         populations of any size: the users of one application
 habits        what applications add, on the advice of the manual
 runner        runs a population, and steps the node's core on request of main.mjs
+process       the processes of main.mjs, which all runs share
 watched       a node that restarts as a real one does, and tells what became of each event
 outcome       counts what a run has lost
 

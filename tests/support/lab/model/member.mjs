@@ -8,11 +8,11 @@ import { randomId } from './standins.mjs'
 
 // This import needs the hooks that load.mjs has registered.
 const { network } = await import('socket:network')
-const { createId, createKeyPair } = Encryption
+const { createId, createKeyPair, createSharedKey } = Encryption
 const idMakers = new WeakMap() // by module, which replaces these two in its own page only
 
 export async function importModule(release) {
-  Object.assign(Encryption, { createId, createKeyPair })
+  Object.assign(Encryption, { createId, createKeyPair, createSharedKey }) // also after earlier runs
   const module = await makeInstance(release)
   idMakers.set(module, { createId: Encryption.createId, createKeyPair: Encryption.createKeyPair })
   return module
