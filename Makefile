@@ -64,7 +64,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard examples/socket-relay.* *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/socket web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest test-debian basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest test-foreground test-background test-debian basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 
 all: build
@@ -429,7 +429,7 @@ endif
 # The gate runs the server's tests on what the .deb runs on. The long tier runs them on both Pythons.
 DEBIAN_TESTS := $(wildcard $(addprefix tests/,archive cli daemon service))
 USES_DEBIAN  := $(if $(ARGS)$(SRPNODE_LONG),,$(IS_PRIVILEGED))
-REST_TESTS   := tests $(if $(USES_DEBIAN),$(DEBIAN_TESTS:%=--ignore=%))
+TEST_REST     = $(PYTEST) --numprocesses=auto --tier=rest
 TEST_DEBIAN   = PATH="$(CURDIR)/$(DEBIAN_VENV)/bin:$$PATH" $(PYTEST) --numprocesses=auto $(or $(ARGS),$(DEBIAN_TESTS))
 
 test-debian: basic-tools test-tools nats proxies released $(STAMPS)/debian-venv $(if $(ARGS),,docs)
@@ -438,11 +438,23 @@ test-debian: basic-tools test-tools nats proxies released $(STAMPS)/debian-venv 
 
 test-rest: test-builds
 	@$(MAKE) optimized
-	$(PYTEST) --numprocesses=auto --tier=rest $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),$(REST_TESTS))
-	$(if $(USES_DEBIAN),$(TEST_DEBIAN))
+ifeq ($(USES_DEBIAN),)
+	$(TEST_REST) $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),tests)
+else
+	@$(MAKE) $(if $(IS_SMALL),,--jobs=2) --keep-going test-foreground test-background
+endif
 	@[ -e $(STAMPS)/systemd ] || echo "Left out without the Debian packages $(TEST_PACKAGES): make lint."
 	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: Debian's Python, the lossy link, and the skipped tests above.")
 	@$(if $(ABSENT_RELEASE),echo "Left out without git history: the tests with $(ABSENT_RELEASE).")
+
+test-foreground:
+	$(TEST_DEBIAN)
+	$(TEST_REST) -m 'not background' tests $(DEBIAN_TESTS:%=--ignore=%)
+
+# These tests fill the time in which the others wait. Their report comes in one piece, at their end.
+test-background:
+	@nice $(TEST_REST) --maxprocesses=$$(nproc) --timeout=3600 -m background tests/socket >build/background.log 2>&1; \
+	  status=$$?; cat build/background.log; exit $$status
 
 prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg $(STAMPS)/debian-venv) released test-tools nats proxies compiled-tests $(if $(LONG_PART),,docs)
 # Its prerequisites inherit this shell, so each slow step prints its time.

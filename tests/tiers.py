@@ -20,6 +20,9 @@ depends only on the module and the server.
 also the `full` tests of RELAY_FOLDERS that need neither a prepared machine nor a running node.
 The mark `relay` adds single `full` tests: the cheapest that cover each file and each main duty of
 the daemon. They may need no more than `make test` does, and neither may their files' imports.
+
+The tests of tests/socket that use the model get the mark `background`. They run in virtual time, so
+the gate gives them a low priority, and they use the CPU while the other tests wait.
 """
 
 import os
@@ -38,6 +41,7 @@ MARKS = [
     "second: a second version, which the gates run only with the first case of each test",
     "one_version: the peer's version does not decide it, so the gates run only the first",
     "long: runs only with SRPNODE_LONG=1, as in `make test-long`",
+    "background: no clock decides it, so the gate runs it with a low priority",
 ]
 KINDS_BY_SELECTION = {
     "basic": {"unit", "main_job", "main_job_on_link"},
@@ -101,6 +105,12 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if FULL_FILE.search(source) and "main_job" not in source:
         return True
     return None
+
+
+def pytest_itemcollected(item: pytest.Function) -> None:
+    uses_model = "model" in item.fixturenames or hasattr(item.module, "Model")
+    if uses_model and item.path.parent.name == "socket" and "make_node" not in item.fixturenames:
+        item.add_marker(pytest.mark.background)
 
 
 def mark_further_combinations(items: list[pytest.Item]) -> None:
