@@ -53,6 +53,8 @@ export class Group extends EventTarget {
   #removed = []
   #cursor = '' // of the last notice that was read
   #isLeft = false
+  /** @type {Error | undefined} why a room of the newest notice could not be joined */
+  #failure
   /** @type {Promise<unknown>} */
   #paging = Promise.resolve()
   /** @type {Promise<unknown>} to use `notices`, which #refresh() replaces */
@@ -99,9 +101,10 @@ export class Group extends EventTarget {
     }
   }
 
-  /** Waits until `members` and `lines` have been read from the server. */
+  /** Waits until `members` and `lines` have been read from the server, or rejects if they cannot be. */
   async catchUp() {
-    await this.#until(() => this.#isRead)
+    await this.#until(() => this.#failure ?? this.#isRead)
+    if (this.#failure) throw this.#failure
   }
 
   /**
@@ -277,10 +280,17 @@ export class Group extends EventTarget {
     this.#removed.push(...this.members.filter(each => !members.includes(each)))
     Object.assign(this, { number, isMember: Boolean(state), members, epochs })
     this.#recount()
-    for (const { key } of this.epochs) {
-      if (!this.rooms.has(key) && !this.#isOver) await this.#joinRoom(key)
+    this.#failure = undefined
+    try {
+      for (const { key } of this.epochs) {
+        if (!this.rooms.has(key) && !this.#isOver) await this.#joinRoom(key)
+      }
+    } catch (error) {
+      this.#failure = error
+      throw error
+    } finally {
+      this.#announce()
     }
-    this.#announce()
   }
 
   /** @param {string} key */

@@ -170,4 +170,16 @@ await admins[1].stop()
 await admins[1].start({ latest: 2 })
 await admins[1].until(() => admins[1].texts.at(-1) === 'goodbye')
 await Promise.all(everybody.map(device => device.stop()))
+
+// An admin that names an invalid room keeps nobody waiting.
+await admin.start()
+await admin.group.catchUp()
+admin.group.rooms.set('00', admin.group.rooms.get(admin.group.epochs[0].key))
+admin.group.epochs.push({ key: '00' })
+await admin.group.invite(bob.key)
+const options = { clusterId, peers, token, signingKeys: bob.signingKeys }
+const net = await network(options)
+const broken = await Group.join(net, address)
+await assert.rejects(broken.catchUp(), /32 bytes/)
+await Promise.all([net.close(), admin.stop()])
 console.log('agreed')

@@ -78,7 +78,7 @@ export class Conversation {
   #unsent
   /** @type {List} */
   #list
-  /** @type {Promise<void>} resolves once the group has been read, or left */
+  /** @type {Promise<void>} resolves once the group has been read, was left or has failed */
   firstRead
   /** @type {Merger | undefined} from our own list, where no flood of lines can hide it */
   storedMerger
@@ -368,7 +368,7 @@ export class Conversation {
     try {
       await this.group.catchUp()
     } catch {
-      return // the conversation was left
+      return // the conversation was left, or its admin has named an invalid room
     }
     this.#isRead = true
     if (countItem(this.group.address) in localStorage) this.#convertCount()
