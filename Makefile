@@ -441,15 +441,16 @@ test-rest: test-builds
 ifeq ($(USES_DEBIAN),)
 	$(TEST_REST) $(WORKERS_$(LONG_PART)) $(or $(ARGS),$(TESTS_$(LONG_PART)),tests)
 else
-	@$(MAKE) $(if $(IS_SMALL),,--jobs=2) --keep-going test-foreground test-background
+	@$(MAKE) --keep-going test-foreground test-background
 endif
 	@[ -e $(STAMPS)/systemd ] || echo "Left out without the Debian packages $(TEST_PACKAGES): make lint."
 	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: Debian's Python, the lossy link, and the skipped tests above.")
 	@$(if $(ABSENT_RELEASE),echo "Left out without git history: the tests with $(ABSENT_RELEASE).")
 
+# The run on Debian's Python ends with few busy workers, so it comes while the background has work.
 test-foreground:
-	$(TEST_DEBIAN)
-	$(TEST_REST) -m 'not background' tests $(DEBIAN_TESTS:%=--ignore=%)
+	$(TEST_DEBIAN); status=$$?; \
+	  $(TEST_REST) -m 'not background' tests $(DEBIAN_TESTS:%=--ignore=%) && exit $$status
 
 # These tests fill the time in which the others wait. Their report comes in one piece, at their end.
 test-background:
