@@ -9,7 +9,10 @@ async with private_node() as node:
 
 import asyncio
 import contextlib
+import errno
+import itertools
 import os
+import secrets
 import signal
 import socket
 import sys
@@ -30,6 +33,8 @@ from srpnode.peer.network import Network, network
 require_linux("srpnode.testing")
 
 LOOPBACK = "127.0.0.1"
+# Above the ephemeral ports, which Linux could give to a client while the node starts or is stopped.
+PORTS = range(61_000, 65_536)
 CLUSTER = "test"
 WITH_HISTORY = 'application = [{name = "test", history = "1d"}]'
 POLL_S = 0.02
@@ -47,14 +52,13 @@ class PrivateNode:
     config_file  for commands such as `srpnode status -c FILE`
     """
 
-    def __init__(self, folder: Path, config: str, timeout_s: float, has_http: bool = False) -> None:
-        self.config_file = folder / "srpnode.toml"
+    def __init__(self, file: Path, config: str, timeout_s: float, has_http: bool) -> None:
+        folder = file.parent
+        self.config_file = file
         self._log_file = folder / "log"
         self._timeout_s = timeout_s
         self._processes: list[asyncio.subprocess.Process] = []
         self._clients: list[Network] = []
-        settings = _make_settings(folder)
-        self.config_file.write_text(write.text(settings), "utf-8")
         (folder / "srpnode.toml.d").mkdir()
         (folder / "srpnode.toml.d/config.toml").write_text(config, "utf-8")
         try:
@@ -148,8 +152,7 @@ async def private_node(
 
     `config` is TOML as in srpnode.toml. Raises NetworkError with the node's own message.
     """
-    with tempfile.TemporaryDirectory(prefix="srpnode-") as folder:
-        node = PrivateNode(Path(folder), config, parse.seconds(timeout_s, "timeout_s"))
+    with _prepare(config, timeout_s, has_http=False) as node:
         async with contextlib.aclosing(node):
             await node.start()
             yield node
@@ -188,12 +191,10 @@ def private_server(
 ) -> Iterator[PrivateServer]:
     """Like private_node(), but without `await`. By default, the application "test" has history."""
     with (
-        tempfile.TemporaryDirectory(prefix="srpnode-") as folder,
+        _prepare(config, timeout_s, has_http=True) as node,
         contextlib.closing(asyncio.new_event_loop()) as loop,
         ThreadPoolExecutor(1) as thread,  # the caller's thread may run an event loop of its own
     ):
-        timeout_s = parse.seconds(timeout_s, "timeout_s")
-        node = PrivateNode(Path(folder), config, timeout_s, has_http=True)
         server = PrivateServer(
             node, lambda work: thread.submit(loop.run_until_complete, work).result()
         )
@@ -210,23 +211,47 @@ async def _end(process: asyncio.subprocess.Process) -> None:
     await process.wait()
 
 
-def _make_settings(folder: Path) -> dict[str, Any]:
-    with contextlib.ExitStack() as reserved:
+@contextlib.contextmanager
+def _claim_port() -> Iterator[int]:
+    """Yields a free port, which no other private node takes while ours starts or is stopped."""
+    first = secrets.randbelow(len(PORTS))
+    for port in itertools.chain(PORTS[first:], PORTS[:first]):
+        with socket.socket(socket.AF_UNIX) as claim:
+            try:
+                claim.bind(f"\0srpnode.testing {port}")
+                for kind in socket.SOCK_DGRAM, socket.SOCK_STREAM:
+                    with socket.socket(type=kind) as probe:
+                        probe.bind((LOOPBACK, port))
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            else:
+                yield port
+                return
+    raise NetworkError(f"all ports from {PORTS[0]} on are taken: end some private nodes")
 
-        def find_port(kind: int = socket.SOCK_DGRAM) -> int:
-            probe = reserved.enter_context(socket.socket(type=kind))
-            probe.bind((LOOPBACK, 0))
-            return int(probe.getsockname()[1])
 
-        return {
+@contextlib.contextmanager
+def _prepare(config: str, timeout_s: float | str, has_http: bool) -> Iterator[PrivateNode]:
+    """Yields a node that is not started yet, and keeps its folder and ports meanwhile."""
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="srpnode-")))
+
+        def find_port() -> int:
+            return stack.enter_context(_claim_port())
+
+        settings = {
             "state_dir": str(folder / "state"),
             "listen": [
                 {"address": LOOPBACK, "port": find_port(), "probe_port": find_port()} for _ in "ab"
             ],
-            "http": {"listen": f"{LOOPBACK}:{find_port(socket.SOCK_STREAM)}"},
+            "http": {"listen": f"{LOOPBACK}:{find_port()}"},
             "metrics": {"listen": ""},
             "control": {"socket": str(folder / "control.sock")},
         }
+        file = folder / "srpnode.toml"
+        file.write_text(write.text(settings), "utf-8")
+        yield PrivateNode(file, config, parse.seconds(timeout_s, "timeout_s"), has_http)
 
 
 def _end_with_input() -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from tests.support.base.waiting import eventually_async as eventually
 pytestmark = pytest.mark.full
 
 KEY = b"k" * 32
+LAST_EPHEMERAL_PORT = 60_999  # the default of Linux
 KILLED = """
 import asyncio, os
 from srpnode.testing import private_node
@@ -38,6 +40,24 @@ def test_a_server_without_asyncio_stops_and_starts():
         room.flush(waiting.DEADLINE_S)
         assert room.latest("news")[0].data == "late"
     assert not server.config_file.parent.exists()
+
+
+@asynchronous
+async def test_neither_a_client_nor_another_node_can_get_the_ports_of_a_stopped_node(monkeypatch):
+    async with private_node() as first:
+        await first.stop()
+        ports = [
+            int(port) for port in re.findall(r"(?:port = |:)(\d+)", first.config_file.read_text())
+        ]
+        assert len(set(ports)) == 5
+        assert min(ports) > LAST_EPHEMERAL_PORT
+
+        monkeypatch.setattr("srpnode.testing.PORTS", ports)
+        with pytest.raises(NetworkError, match="end some private nodes"):
+            async with private_node():
+                pass
+
+        await first.start()
 
 
 @asynchronous
