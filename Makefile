@@ -447,7 +447,7 @@ endif
 	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: Debian's Python, the lossy link, and the skipped tests above.")
 	@$(if $(ABSENT_RELEASE),echo "Left out without git history: the tests with $(ABSENT_RELEASE).")
 
-# The run on Debian's Python ends with few busy workers, so it comes while the background has work.
+# Debian's run comes first: its last tests leave cores idle, which the background tests then use.
 test-foreground:
 	$(TEST_DEBIAN); status=$$?; \
 	  $(TEST_REST) -m 'not background' tests $(DEBIAN_TESTS:%=--ignore=%) && exit $$status

@@ -61,6 +61,7 @@ class Group:
         self.members: list[str] = []
         self._number = 0  # of the newest notice
         self._epochs: list[Epoch] = []  # the last one is in use
+        self._failure: Exception | None = None  # to join a room of the newest notice
         self._latest = latest
         self._readings: dict[str, Reading] = {}  # by room key
         self._paging = asyncio.Lock()
@@ -232,10 +233,16 @@ class Group:
             self.members = state["members"]
             self._epochs = state["epochs"]
             self._recount()
-        for epoch in self._epochs:
-            if epoch["key"] not in self._readings:
-                await self._join_room(epoch["key"])
-        self._announce()
+        self._failure = None
+        try:
+            for epoch in self._epochs:
+                if epoch["key"] not in self._readings:
+                    await self._join_room(epoch["key"])
+        except Exception as error:
+            self._failure = error
+            raise
+        finally:
+            self._announce()
 
     def _open_notice(self, notice: dict[str, Any]) -> dict[str, Any] | None:
         """Returns None if no box is for us."""
@@ -275,6 +282,8 @@ class Group:
 
     async def _wait_until(self, is_met: Callable[[], bool]) -> None:
         while not is_met():
+            if self._failure and self._notices.synced:
+                raise self._failure
             self._changed.clear()
             await self._changed.wait()
 

@@ -33,7 +33,7 @@ from srpnode.peer.network import Network, network
 require_linux("srpnode.testing")
 
 LOOPBACK = "127.0.0.1"
-# Above the ephemeral ports, which Linux could give to a client while the node starts or is stopped.
+# Above Linux's default ephemeral ports, which a client could get while the node is not running.
 PORTS = range(61_000, 65_536)
 CLUSTER = "test"
 WITH_HISTORY = 'application = [{name = "test", history = "1d"}]'

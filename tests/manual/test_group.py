@@ -4,6 +4,8 @@ import asyncio
 import runpy
 from unittest import mock
 
+import pytest
+
 from srpnode import Encryption
 from tests.support.clients.manual import ROOT
 from tests.support.clients.simulated import simulated
@@ -49,6 +51,20 @@ async def test_a_line_on_a_dead_link_waits_for_the_new_key(world):
 
     await asyncio.sleep(5)
     assert (admin.lines, eve.lines) == ([b"secret"], [])
+
+
+@simulated
+async def test_an_admin_that_names_an_invalid_room_keeps_nobody_waiting(world):
+    admin, bob, eve = await start(world)
+    admin._readings["00"] = admin._readings[admin._epochs[0]["key"]]
+    admin._epochs.append({"key": "00"})
+    await admin.remove(key_of(eve))
+    await asyncio.sleep(5)
+
+    with pytest.raises(ValueError, match="32 bytes"):
+        await bob.catch_up()
+    with pytest.raises(ValueError, match="32 bytes"):
+        await bob.say("lost")
 
 
 @simulated

@@ -101,10 +101,9 @@ export class Group extends EventTarget {
     }
   }
 
-  /** Waits until `members` and `lines` have been read from the server, or rejects if they cannot be. */
+  /** Waits until `members` and `lines` have been read from the server. */
   async catchUp() {
-    await this.#until(() => this.#failure ?? this.#isRead)
-    if (this.#failure) throw this.#failure
+    await this.#until(() => this.#isRead)
   }
 
   /**
@@ -341,11 +340,12 @@ export class Group extends EventTarget {
     queueMicrotask(() => this.dispatchEvent(new Event('change')))
   }
 
-  /** Returns the first truthy result. */
+  /** Returns the first truthy result. Rejects if a room of the newest notice cannot be joined. */
   async #until(check) {
     while (!this.#isOver) {
       const result = check()
       if (result) return result
+      if (this.#failure && this.notices.synced) throw this.#failure
       await new Promise(resolve => this.addEventListener('change', resolve, { once: true }))
     }
     throw new Error('this group was left, or the network is closed: join it again')

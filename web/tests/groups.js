@@ -181,5 +181,6 @@ const options = { clusterId, peers, token, signingKeys: bob.signingKeys }
 const net = await network(options)
 const broken = await Group.join(net, address)
 await assert.rejects(broken.catchUp(), /32 bytes/)
+await assert.rejects(broken.say('lost'), /32 bytes/)
 await Promise.all([net.close(), admin.stop()])
 console.log('agreed')

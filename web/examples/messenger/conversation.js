@@ -368,7 +368,7 @@ export class Conversation {
     try {
       await this.group.catchUp()
     } catch {
-      return // the conversation was left, or its admin has named an invalid room
+      return // the conversation was left, or one of its rooms cannot be joined
     }
     this.#isRead = true
     if (countItem(this.group.address) in localStorage) this.#convertCount()
