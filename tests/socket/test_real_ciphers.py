@@ -18,10 +18,9 @@ room.on('#join', member => {
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_members_meet_and_talk_with_the_real_ciphers(version, monkeypatch):
-    monkeypatch.setenv("SRPNODE_CIPHERS", "real")
+def test_members_meet_and_talk_with_the_real_ciphers(version):
+    model = Model(version, ciphers="real")
 
-    model = Model(version)
     run = play(model, SENDER + HABIT, is_idle=True, length_s=10)
 
     assert sorted(list_notes(run.journals[1])) == [

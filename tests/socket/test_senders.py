@@ -75,9 +75,7 @@ GENUINE = {"name": "cat"}
 
 @pytest.fixture(scope="module", params=VERSIONS)
 def model(request):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("SRPNODE_CIPHERS", "real")
-        return Model(request.param)
+    return Model(request.param, ciphers="real")
 
 
 def hear(model, habit, sender=HOME, receiver=HOME, **scene):

@@ -56,9 +56,7 @@ DECOYS = {
 
 @pytest.fixture(scope="module")
 def model():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("SRPNODE_CIPHERS", "real")
-        return Model("0.5.4")
+    return Model("0.5.4", ciphers="real")
 
 
 def play_stranger(model, ann, bob, starts_s=(20,), setup="", **changes):
