@@ -7,6 +7,7 @@ import gc
 import json
 import os
 import sys
+from collections.abc import Iterator
 
 from srpnode.config import load as configuration
 from srpnode.config.installation import explain_missing_file
@@ -16,6 +17,17 @@ from srpnode.daemon.state import accepted
 from srpnode.errors import OperatorError
 from srpnode.process import tcp_ports
 from srpnode.terminal import printable
+
+
+@contextlib.contextmanager
+def _importing() -> Iterator[None]:
+    """The modules stay, so no garbage collection needs to visit them, now or later."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def run(options: argparse.Namespace) -> int:
@@ -28,9 +40,8 @@ def run(options: argparse.Namespace) -> int:
     if options.web:
         os.environ[SUPERVISED] = str(os.getpid())
     loaded = configuration.load(options.config)
-    from srpnode.daemon import main_loop
-
-    gc.freeze()  # the modules stay, so no collection needs to visit them
+    with _importing():
+        from srpnode.daemon import main_loop
     if not options.web:
         return main_loop.run(loaded, options.config)
     from srpnode.cli import supervisor
@@ -62,7 +73,8 @@ def web(options: argparse.Namespace) -> int:
     supervisor.end_with_parent()
     loaded = configuration.load(options.config)
     try:
-        from srpnode.gateway import service
+        with _importing():
+            from srpnode.gateway import service
     except ImportError as error:
         if "libusrsctp" in str(error):
             remedy = "apt install libusrsctp2, or your system's package of usrsctp"
@@ -70,7 +82,6 @@ def web(options: argparse.Namespace) -> int:
         remedy = "install the Debian package srpnode-web, or build with SRPNODE_WEB=1"
         raise OperatorError(f"the gateway for browsers is not installed: {remedy}") from error
     _sync(loaded)
-    gc.freeze()
     return service.run(loaded)
 
 
@@ -81,7 +92,8 @@ def http(options: argparse.Namespace) -> int:
     supervisor.end_with_parent()
     loaded = configuration.load(options.config)
     try:
-        from srpnode.service import process
+        with _importing():
+            from srpnode.service import process
     except ImportError as error:
         if isinstance(error, ModuleNotFoundError) and not str(error.name).startswith("srpnode"):
             raise  # main() names the missing package
@@ -90,7 +102,6 @@ def http(options: argparse.Namespace) -> int:
     from srpnode.daemon.state.server_files import nats_files
 
     _sync(loaded, *nats_files(loaded.config).values())
-    gc.freeze()
     return process.run(loaded.config, options.config)
 
 

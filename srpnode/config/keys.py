@@ -4,10 +4,13 @@ A string below a field explains it.
 """
 
 import dataclasses
+import functools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Any, get_args, get_origin, get_type_hints
+
+_read_hints = functools.cache(get_type_hints)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +59,7 @@ class Entry:
 
 def entries(table: type) -> Iterator[Entry]:
     """The fields of a dataclass in their order, except those that the loader derives."""
-    hints = get_type_hints(table)
+    hints = _read_hints(table)
     for item in (each for each in dataclasses.fields(table) if each.init):
         hint, known = hints[item.name], item.metadata.get("key")
         array = known is None and get_origin(hint) is list

@@ -1,29 +1,22 @@
 """Tells the node who is connected to history, because such a client may have no peer.
 
 The list has addresses and subjects, so it is not part of the status file, which everybody can read.
-The HTTP service writes it to each connection of a Unix socket that comes from the node's user.
+The node reads it from a Unix socket, which service/client_list.py serves.
 """
 
-import asyncio
-import contextlib
 import ipaddress
-import json
-import os
 import socket
-import struct
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Annotated, NotRequired, TypedDict
 
 from srpnode.config.schema import Config
 from srpnode.process import exchange
 from srpnode.process.exchange import Figures, Text, matching
-from srpnode.process.service import listing_path
 
 TIMEOUT_S = 2.0
 LIST_BYTES_MAX = 32_000_000  # 100 000 clients take about 15 MB
 PART_BYTES = 1 << 16
-CREDENTIALS = struct.Struct("iII")  # struct ucred: process, user, group
 # The further keys of each row of `srpnode peers --json`.
 AS_PEER: Figures = {
     "identity": "history",
@@ -69,27 +62,8 @@ def socket_path(config: Config) -> str:
     return config.http.status_file + ".clients"
 
 
-async def serve(config: Config, list_clients: Callable[[], list[HistoryClient]]) -> asyncio.Server:
-    """The side of the HTTP service. Raises OSError."""
-
-    def respond(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(writer), contextlib.suppress(OSError):
-            if _user_of(writer.get_extra_info("socket")) == os.stat(listing_path(config)).st_uid:
-                writer.write(json.dumps(list_clients()).encode())
-
-    server = await asyncio.start_unix_server(respond, socket_path(config))
-    os.chmod(socket_path(config), 0o666)
-    return server
-
-
-def _user_of(connection: socket.socket) -> int:
-    packed = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
-    _, user, _ = CREDENTIALS.unpack(packed)
-    return int(user)
-
-
 def read(config: Config) -> Iterator[Figures]:
-    """The side of the node: rows for `srpnode peers`. Raises OSError or ValueError."""
+    """The rows for `srpnode peers`. Raises OSError or ValueError."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(TIMEOUT_S)
         try:

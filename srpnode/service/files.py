@@ -1,5 +1,6 @@
 """Serves srpnode.js, its npm package, the start page and the examples from memory."""
 
+import functools
 import gzip
 import hashlib
 import re
@@ -39,12 +40,9 @@ class File:
 
     def __init__(self, path: Path) -> None:
         self._plain = path.read_bytes()
-        self._compressed: dict[str, bytes] = {}  # by content coding, the shortest first
         brotli = path.with_name(f"{path.name}.br")
-        if brotli.exists():
-            self._compressed["br"] = brotli.read_bytes()
-        if path.suffix != ".tgz":
-            self._compressed["gzip"] = gzip.compress(self._plain, compresslevel=6)
+        self._brotli = brotli.read_bytes() if brotli.exists() else b""
+        self._is_compressible = path.suffix != ".tgz"
         self._tag = f'"{hashlib.sha256(self._plain).hexdigest()[:20]}"'
         self._headers = {
             **ANY_ORIGIN,
@@ -57,6 +55,11 @@ class File:
             "X-Content-Type-Options": "nosniff",
         }
 
+    @functools.cached_property
+    def _gzipped(self) -> bytes:
+        """Made on demand, because most servers are never asked for most files."""
+        return gzip.compress(self._plain, compresslevel=6)
+
     def respond(self, request: web.BaseRequest) -> web.Response:
         """The shortest response that the client can use."""
         if self._tag in request.headers.get("If-None-Match", ""):
@@ -64,9 +67,12 @@ class File:
         accepted = _list_codings(request.headers.get("Accept-Encoding", ""))
         body = self._plain
         headers = dict(self._headers)
-        if coding := next((each for each in self._compressed if each in accepted), None):
-            body = self._compressed[coding]
-            headers["Content-Encoding"] = coding
+        if "br" in accepted and self._brotli:
+            body = self._brotli
+            headers["Content-Encoding"] = "br"
+        elif "gzip" in accepted and self._is_compressible:
+            body = self._gzipped
+            headers["Content-Encoding"] = "gzip"
         headers["Content-Length"] = str(len(body))
         return web.Response(body=_paced_by_reader(request, body), headers=headers)
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import gc
 import logging
 import os
 import resource
@@ -28,6 +27,7 @@ from srpnode.process import (
     tcp_ports,
 )
 from srpnode.process.journal import Journal
+from srpnode.service import client_list
 from srpnode.service.admission import describe
 from srpnode.service.connections import REQUEST_BYTES
 from srpnode.service.files import MISSING
@@ -47,7 +47,6 @@ def run(config: Config, path: str | None) -> int:
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     with contextlib.suppress(OSError, ValueError):  # the unit forbids it, and sets its own limit
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    gc.freeze()
     try:
         state_dir.prepare(config.http.state_dir)
         with tcp_ports.listen(config.http.listen, "http.listen") as listener:
@@ -111,9 +110,7 @@ class Process:
     async def _offer_client_list(self) -> asyncio.Server | None:
         config, history = self._server.config, self._server.history
         try:
-            return await history_clients.serve(
-                config, lambda: [*starmap(describe, history.clients())]
-            )
+            return await client_list.serve(config, lambda: [*starmap(describe, history.clients())])
         except OSError as error:
             text = f"`srpnode peers` cannot list the clients of history ({error})"
             self._log.write(journal.STATE, f"{text}: choose another http.status_file")

@@ -82,13 +82,14 @@ def test_top_without_a_node_says_so_in_one_line(make_node: Callable[[], Node]) -
     assert re.fullmatch(r".*: no srpnode is running there; start it, .*\n", done.stderr)
 
 
-def test_the_node_does_not_load_rich(make_node: Callable[[], Node]) -> None:
+def test_the_node_loads_no_large_unused_package(make_node: Callable[[], Node]) -> None:
     node = make_node()
     node.write()
     node.start(environment={"PYTHONPROFILEIMPORTTIME": "1"})
     loaded = {line.rpartition("|")[2].strip() for line in node.lines if "import time:" in line}
     assert "srpnode.daemon.main_loop" in loaded
     assert "rich" not in loaded
+    assert "asyncio" not in loaded
     assert "pyroute2" not in loaded  # because it is bound to loopback
 
 
