@@ -74,7 +74,7 @@ async def test_a_restarted_node_reaches_the_peers_of_both_addresses(assignment):
             wanted.add(("a", peer.peer_id))
         await eventually_async(lambda: wanted <= validated(server), "both peers")
 
-        await server.node.stop()
+        await server.node.stop(DEADLINE_S)  # it saves its peers now
         await start(scene, server)
 
         await eventually_async(lambda: wanted <= validated(server), "both peers again")

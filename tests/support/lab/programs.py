@@ -69,7 +69,7 @@ class Program:
         if self.process.returncode is not None:
             raise self.failure(f"ended with {self.process.returncode}")
 
-    async def stop(self) -> None:
+    async def stop(self, patience_s: float = END_S) -> None:
         """End it: first politely, by the end of its input and SIGTERM, then for good."""
         if self.process.stdin is not None:
             self.process.stdin.close()
@@ -77,7 +77,7 @@ class Program:
             with contextlib.suppress(ProcessLookupError):
                 self.process.terminate()
         try:
-            await asyncio.wait_for(self.process.wait(), END_S)
+            await asyncio.wait_for(self.process.wait(), patience_s)
         except TimeoutError:
             with contextlib.suppress(ProcessLookupError):  # it may end in this very moment
                 self.process.kill()

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import json
+import socket
 import sys
 import tempfile
 import time
@@ -62,6 +63,12 @@ async def outage_s(talkers, since):
     return max(pauses)
 
 
+def is_listening(path):
+    """The file of a Unix socket exists before its owner listens, and outlasts a killed owner."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) == 0
+
+
 class Scene(contextlib.AsyncExitStack):
     def __init__(self):
         super().__init__()
@@ -102,7 +109,7 @@ class Scene(contextlib.AsyncExitStack):
         argv = [*command, "run", "-c", site.config]
         site.node = await self.start(Program, site.hosts[0], argv, skew_s)
         async with asyncio.timeout(DEADLINE_S):
-            while not control.exists():
+            while not is_listening(control):
                 site.node.check()
                 await asyncio.sleep(0.05)
         return site
