@@ -114,6 +114,7 @@ class Group:
         """
         async with self._turn:
             await self._refresh()
+            await self._wait_until(lambda: self._is_current() or not self.is_member)
             if not self.is_member:
                 raise PermissionError("you are not a member of this group: ask its admin")
             removed_before = len(self._removed)
@@ -148,7 +149,7 @@ class Group:
         """Joins again, to get a fresh response: `synced` stays true for a while on a dead link."""
         self._notices.leave()
         await self._join_notices()
-        await self._wait_until(self._is_current)
+        await self._wait_until(lambda: self._notices.synced)
 
     def _list_readings(self) -> list[Reading]:
         keys = (epoch["key"] for epoch in self._epochs)

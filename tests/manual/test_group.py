@@ -1,18 +1,13 @@
 """The example's group when a member's link dies silently, in virtual time."""
 
 import asyncio
-import runpy
 from unittest import mock
 
 import pytest
 
+from examples.group import PAGE_LINES, Group
 from srpnode import Encryption
-from tests.support.clients.manual import ROOT
 from tests.support.clients.simulated import simulated
-
-EXAMPLE = runpy.run_path(str(ROOT / "examples/group.py"))
-Group = EXAMPLE["Group"]
-PAGE_LINES = EXAMPLE["PAGE_LINES"]
 
 
 def key_of(group):
@@ -39,6 +34,12 @@ def newest_room(group):
     return group._readings[group._epochs[-1]["key"]].room
 
 
+def add_invalid_room(admin):
+    """Its next notice names that room."""
+    admin._readings["00"] = admin._readings[admin._epochs[0]["key"]]
+    admin._epochs.append({"key": "00"})
+
+
 @simulated
 async def test_a_line_on_a_dead_link_waits_for_the_new_key(world):
     admin, bob, eve = await start(world)
@@ -56,8 +57,7 @@ async def test_a_line_on_a_dead_link_waits_for_the_new_key(world):
 @simulated
 async def test_an_admin_that_names_an_invalid_room_keeps_nobody_waiting(world):
     admin, bob, eve = await start(world)
-    admin._readings["00"] = admin._readings[admin._epochs[0]["key"]]
-    admin._epochs.append({"key": "00"})
+    add_invalid_room(admin)
     await admin.remove(key_of(eve))
     await asyncio.sleep(5)
 
@@ -65,6 +65,36 @@ async def test_an_admin_that_names_an_invalid_room_keeps_nobody_waiting(world):
         await bob.catch_up()
     with pytest.raises(ValueError, match="32 bytes"):
         await bob.say("lost")
+
+
+@simulated
+async def test_a_later_notice_repairs_a_group_and_a_removed_member_is_told(world):
+    admin, bob, eve = await start(world)
+    add_invalid_room(admin)
+    await admin.invite(key_of(bob))
+    await asyncio.sleep(5)
+    admin._epochs = [each for each in admin._epochs if each["key"] != "00"]
+    await admin.remove(key_of(eve))
+
+    assert await bob.say("repaired") == []
+    with pytest.raises(PermissionError):
+        await eve.say("removed")
+
+
+@simulated
+async def test_a_stored_line_does_not_fail_because_of_a_later_invalid_room(world):
+    admin, bob, eve = await start(world)
+    room = newest_room(bob)
+    flush = room.flush
+
+    async def flush_before_removal(timeout_s):
+        await flush(timeout_s)
+        add_invalid_room(admin)
+        await admin.remove(key_of(eve))
+
+    room.flush = flush_before_removal
+
+    assert await bob.say("stored") == [key_of(eve)]
 
 
 @simulated
