@@ -54,6 +54,8 @@ def pytest_configure(config: pytest.Config) -> None:
     # Hypothesis looks for the owner of its own generator, and misses it after our gc.freeze().
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
     needs.find_unpacked_programs()
+    # Compiling the client's modules is a fifth of each start of Node.js.
+    os.environ.setdefault("NODE_COMPILE_CACHE", str(needs.ROOT / "build/tests/node-cache"))
     used.fills_cache = not tiers.is_for_everybody(config)
     if parallel.is_worker(config) and not tiers.is_for_everybody(config) and needs.is_privileged():
         parallel.enter_own_network()

@@ -90,7 +90,7 @@ def fill(state_dir, *clusters):
             shutil.copy(path, state_dir)
 
 
-@functools.lru_cache(maxsize=2)
+@functools.cache
 def _make_full_archive(clusters):
     """The same packets each time, so that federated nodes have little to synchronise."""
     folder = tempfile.TemporaryDirectory(prefix="srpnode-used-")
