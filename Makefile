@@ -43,11 +43,12 @@ endif
 # The Python packages that the .deb runs on.
 RUNTIME_PACKAGES := python3-aiohttp python3-nacl python3-pyroute2 python3-rich python3-systemd python3-toml
 MACHINE_PACKAGES := $(shell echo dbus iproute2 libusrsctp2 procps $(RUNTIME_PACKAGES) systemd systemd-sysv | tr ' ' ,)
-# The runner of debian/tests, and what the examples for a first server run with: one on each release.
-TESTER_PACKAGES_bookworm := autopkgtest,cloud-init,curl,ufw
-TESTER_PACKAGES_trixie   := ansible-core,libgnutls30t64,python3-apt,ufw
+# autopkgtest runs debian/tests. The long tier adds what the examples for a first server run with.
+TESTER_PACKAGES_bookworm := autopkgtest,curl,ufw
+TESTER_PACKAGES_trixie   := libgnutls30t64,ufw
 ifdef SRPNODE_LONG
-TESTER_PACKAGES_trixie   := autopkgtest,$(TESTER_PACKAGES_trixie)
+TESTER_PACKAGES_bookworm := cloud-init,$(TESTER_PACKAGES_bookworm)
+TESTER_PACKAGES_trixie   := ansible-core,autopkgtest,python3-apt,$(TESTER_PACKAGES_trixie)
 endif
 
 # `locked` has the versions of the lock files. `newest` has the newest that the requirements allow.

@@ -5,7 +5,7 @@
 | none       | `make test`      | cheap tests that need no privileges and no further program   |
 | `main_job` | `make test`      | the few tests of a `full` file that show the product working |
 | `full`     | `make test-all`  | all others                                                   |
-| `long`     | `make test-long` | further combinations, seeds and hours                        |
+| `long`     | `make test-long` | further combinations, seeds and hours, and some rare cases   |
 
 The tests of the main job that use `shared_net` run again in the rest of `make test-all`, this time
 on the lossy link.

@@ -182,6 +182,7 @@ async def store_finished_answers(url, secret, count):
             await room.send("answer", {"id": question.id, "text": "word " * 400})
 
 
+@pytest.mark.long
 def test_a_reload_follows_none_of_30_finished_answers(site, window):
     secret = create_secret()
     asyncio.run(store_finished_answers(site.url, secret, 30))

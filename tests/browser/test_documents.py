@@ -216,7 +216,7 @@ def test_the_page_and_the_react_component_of_the_manual_edit_together(manual, pa
     poll(lambda: react.request("edited")["names"] == ["Alice"], "a named cursor")
 
 
-@pytest.mark.parametrize("editor", ["lexical", "tiptap"])
+@pytest.mark.parametrize("editor", [pytest.param("lexical", marks=pytest.mark.long), "tiptap"])
 def test_a_rich_text_editor_starts_with_its_content_and_edits_along(
     internet, bundle, pages, title, editor
 ):
@@ -357,6 +357,7 @@ def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
     assert saved <= set(re.findall(r"<\d+>", open_editor(pages[1]).load()))
 
 
+@pytest.mark.long
 def test_the_chat_loads_older_messages_on_scrolling(internet, pages, title, monkeypatch):
     monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
     pages[0].request("desk", action="chat", title=title, peers=internet.url, count=120)
@@ -578,6 +579,7 @@ def test_the_chat_keeps_an_unsent_line_for_the_next_tab(internet, pages, title, 
     assert "not sent yet" not in sees(page, "anybody there?")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_overlay", [False, True], ids=["android", "safari"])
 def test_a_keyboard_leaves_the_newest_line_in_view(internet, pages, title, monkeypatch, is_overlay):
     monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
@@ -593,6 +595,7 @@ def test_a_keyboard_leaves_the_newest_line_in_view(internet, pages, title, monke
     page.request("discard")
 
 
+@pytest.mark.long
 def test_the_messenger_copes_with_back_a_second_tab_and_a_discarded_one(
     internet, pages, title, monkeypatch
 ):

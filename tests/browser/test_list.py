@@ -233,6 +233,7 @@ def test_an_older_edit_of_a_closed_tab_arrives_last_and_loses(stage, front, user
     user.other_tab.shows()
 
 
+@pytest.mark.long
 def test_a_first_visit_says_loading_and_shows_no_removed_item(stage, front, user, secret, tmp_path):
     with join(stage.site.url, "hello", secret, state=tmp_path) as room:
         for _ in range(PAGE_RECORDS):
@@ -254,6 +255,7 @@ def test_a_first_visit_says_loading_and_shows_no_removed_item(stage, front, user
     assert "loading" not in user.tab.page.request("text")
 
 
+@pytest.mark.long
 def test_the_link_of_a_friend_leaves_the_own_list_in_place(stage, front, user, secret):
     friends = create_secret()
     write(stage.site, secret, "milk")
@@ -272,6 +274,7 @@ def test_the_link_of_a_friend_leaves_the_own_list_in_place(stage, front, user, s
     user.tab.shows("beer")
 
 
+@pytest.mark.long
 def test_the_first_link_of_a_friend_does_not_become_the_own_list(stage, front, user, secret):
     write(stage.site, secret, "beer")
     user.tab.set_own_list(front, "")
@@ -417,6 +420,7 @@ def test_after_a_restore_the_screen_has_the_backup_and_the_new_items(
         leave(user.tab.page)
 
 
+@pytest.mark.long
 def test_expired_items_leave_the_screen(front, user, secret):
     with start_server("2s") as site, join(site.url, "hello", secret) as room:
         front.server = site.url
@@ -467,6 +471,7 @@ def break_page(_):
     return 200, b"document.body.id = 'broken'; throw new Error('a bad release')"
 
 
+@pytest.mark.long
 def test_an_upgrade_repairs_a_page_whose_script_throws(front, user, secret):
     user.tab.install(secret)
     front.edits = {"/page.js": break_page}
@@ -477,6 +482,7 @@ def test_an_upgrade_repairs_a_page_whose_script_throws(front, user, secret):
     user.tab.visit_until(secret, "[data-synced=true]")
 
 
+@pytest.mark.long
 def test_a_page_keeps_its_release_until_it_is_gone(front, user, secret):
     old, new = user.tab, user.other_tab
     old.install(secret)

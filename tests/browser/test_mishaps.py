@@ -384,6 +384,7 @@ def test_the_chat_tells_a_path_from_a_whisper(pages, key):
     assert "secret" not in sees(bob, "/usr/bin is where it lives")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "field"),
     [("chat", "#say input"), ("team", "#line"), ("hello", "#line")],
@@ -400,6 +401,7 @@ def test_hebrew_runs_from_right_to_left(pages, key, name, field):
     poll(lambda: page.request("runsLeftward", selector="#talk", text=HEBREW), "the direction")
 
 
+@pytest.mark.long
 def test_each_line_of_the_editor_has_its_own_direction(pages, key):
     page = pages[0]
     visit(page, f"/examples/editor.html#{key}", "alice")
@@ -491,6 +493,7 @@ def test_a_file_outlasts_its_first_sender(internet, pages, key, tmp_path):
             terminal.kill()
 
 
+@pytest.mark.long
 def test_an_interrupted_transfer_says_so(pages, key):
     alice, bob = pages
     open_file_drop(pages, key)
@@ -503,6 +506,7 @@ def test_an_interrupted_transfer_says_so(pages, key):
     sees(bob, "The transfer from alice failed: it was interrupted")
 
 
+@pytest.mark.long
 def test_the_command_of_the_empty_host_page_publishes_the_chat(internet, pages, tmp_path):
     page = pages[1]  # the command names its web server, which the author must reach
     visit(page, "/examples/host/")

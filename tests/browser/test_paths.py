@@ -29,7 +29,6 @@ pytestmark = pytest.mark.full
 __all__ = ["laboratory"]
 
 SERVER6 = "2001:db8::10"
-IN_NODEJS = pytest.param("nodejs", marks=pytest.mark.long)
 IN_FIREFOX = pytest.param("firefox", marks=pytest.mark.long)
 
 
@@ -132,7 +131,8 @@ def test_the_handshake_of_a_distant_browser_with_both_families_finishes(
     assert counters()["connections"] == counters()["opened"]
 
 
-@pytest.mark.parametrize("browser", ["chromium", IN_FIREFOX])
+@pytest.mark.long
+@pytest.mark.parametrize("browser", ["chromium", "firefox"])
 def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack, browser):
     """Chromium needs a second gateway as its STUN server."""
     world, first, web = dual_stack.world, dual_stack.server, dual_stack.local_webs["ipv6"]
@@ -150,7 +150,8 @@ def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack, browser):
             member.close()
 
 
-@pytest.mark.parametrize("kind", [IN_NODEJS, "chromium", IN_FIREFOX])
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["nodejs", "chromium", "firefox"])
 def test_a_peer_follows_the_name_of_its_server(internet, kind, tmp_path):
     """Another name never resolves. Firefox dials no names, so its page asks a web server."""
     home = internet.home("home").namespace

@@ -93,6 +93,7 @@ def test_chromium_streams_into_the_file_that_the_user_picks(internet, send, tmp_
     sees(visit(internet, "chromium", sender, is_local=True), "Another browser has already received")
 
 
+@pytest.mark.long
 def test_firefox_streams_a_folder_to_disk_across_a_restart_of_the_sender(internet, send, tmp_path):
     (tmp_path / "root/empty").mkdir(parents=True)
     for name, size in {"a": 5, "b": 0, "größe" * 30: 6_000_000, "z": 512}.items():

@@ -83,6 +83,7 @@ def add_container(scene, server):
     return Host(container, "172.17.0.2")
 
 
+@pytest.mark.long
 @clients("nodejs")
 @asynchronous
 async def test_a_laptop_with_wifi_and_a_cable_is_local(client):
@@ -168,6 +169,7 @@ async def test_the_join_of_a_container_reaches_the_members_of_another_server():
         await settle(talkers, "relay", "relay")
 
 
+@pytest.mark.long
 @clients("nodejs")
 @asynchronous
 async def test_a_laptop_with_a_temporary_and_a_dhcpv6_address_is_direct(client):

@@ -81,6 +81,7 @@ def test_tunnels_carry_a_large_message_across_a_restart_of_the_server():
         other.wait_message(data)
 
 
+@pytest.mark.long
 def test_the_network_report_tells_the_kinds_apart():
     keys = ("udp", "tcp", "ipv4", "ipv6", "natType", "maxDatagram")
     expected = {

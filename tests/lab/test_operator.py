@@ -37,6 +37,7 @@ def names(subject):
     return [finding["name"] for finding in subject["findings"]]
 
 
+@pytest.mark.long
 def test_an_application_with_one_entry_is_stuck_although_its_nat_forgets_it(internet):
     """The NAT has Linux's default timeouts, so the node's first heartbeat may come too late."""
     peer = start(internet, "one entry", internet.server.entries[:1])
@@ -76,6 +77,7 @@ def test_two_peers_of_0_5_in_two_rooms_hear_of_the_lobby(internet):
     eventually(lambda: "lobby" in names(ask(internet, a.peer_id, b.peer_id)["pair"]), "the fault")
 
 
+@pytest.mark.long
 def test_pages_are_unknown_by_their_addresses_and_marked_by_their_ids(internet):
     pages = [
         settle(Client(internet.page("chromium"), name, "", internet.server.entries))

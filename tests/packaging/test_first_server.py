@@ -10,7 +10,7 @@ from tests.packaging.booting import MAIN, OTHER, booted, repository_of
 from tests.packaging.machine import ROOT, Machine
 from tests.packaging.server import CONF, package, wait_active
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.long]
 
 PUBLIC = "203.0.113.9"
 REPOSITORY = "https://srpnode.example/apt"  # as the examples name it

@@ -146,6 +146,7 @@ def test_stop_returns_when_all_three_have_stopped(machine):
     eventually(lambda: "3511" not in machine.run("ss", "-uln").stdout, "systemd closes the sockets")
 
 
+@pytest.mark.long
 def test_one_name_starts_stops_enables_and_disables_all_three(machine):
     assert systemctl(machine, "disable", "--now", "srpnode") == [0, 0, 0]
     assert started_at_boot(machine) == set()

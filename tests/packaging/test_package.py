@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from srpnode.process import journal
+from tests.packaging.booting import OTHER, booted
 from tests.packaging.machine import ROOT, Machine
 from tests.packaging.server import (
     CONF,
@@ -27,6 +28,7 @@ from tests.packaging.server import (
     install,
     left_behind,
     package,
+    process_ids,
     show,
     started_at_boot,
     systemctl,
@@ -138,6 +140,14 @@ def test_figures_are_served_in_the_sandbox(machine: Machine) -> None:
 
 def test_reference_peers_meet_through_it(machine: Machine) -> None:
     check_introduction(machine)
+
+
+def test_all_three_serve_on_the_other_release_of_debian():
+    with booted(OTHER) as machine:
+        install(machine)
+
+        assert all(process_ids(machine))
+        check_introduction(machine)
 
 
 def test_the_example_unit_exposes_a_port(machine: Machine) -> None:

@@ -162,7 +162,7 @@ def cpu_s(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-@pytest.mark.parametrize("jobs", ["1", "2"])
+@pytest.mark.parametrize("jobs", ["1", pytest.param("2", marks=pytest.mark.long)])
 @pytest.mark.full
 def test_an_interrupt_prints_what_there_is(small: str, jobs: str) -> None:
     command = [
