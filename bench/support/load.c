@@ -17,7 +17,7 @@
  *                       would, and answer the node's pings. Without it: a bare program
  *   --known             with --srp: an earlier run has made the endpoints known
  *   --endpoints N       (1000) from --base (127.1.0.1) upwards, on --sockets N (1) ports each, from
- *                       --port (20000)
+ *                       --port (12000)
  *   --cluster-size N    (20) endpoints share a cluster
  *   --clusters N        (1) that publishes name; they have no members
  *   --rooms             the endpoints of each cluster join one room, and publish there
@@ -384,7 +384,7 @@ int main(int argc, char **argv)
     static load l = {.sockets = 1,
                      .endpoint_count = 1000,
                      .base = 0x7f010001,
-                     .port = 20000,
+                     .port = 12000,
                      .cluster_size = 20,
                      .clusters = 1,
                      .window = 1024,

@@ -11,7 +11,7 @@ from typing import Any
 
 from bench.support.servers import ADDRESS, END_WITH_PARENT, Server
 
-LOAD_PORT = 20000
+LOAD_PORT = 12000  # as in load.c, which binds it on all addresses: no node of a test may get it
 FIRST_ADDRESS = (127 << 24) | (1 << 16) | 1  # 127.1.0.1
 # Two-sided 95 % quantiles of Student's t for 1, 2, … degrees of freedom; beyond the table 2.0.
 T95 = (12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23, 2.20, 2.18, 2.16, 2.14, 2.13)

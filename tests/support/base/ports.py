@@ -10,7 +10,7 @@ import socket
 
 from tests.support.base import parallel
 
-FIRST_PORT = 14_000  # above the fixed ports of tests/compat
+FIRST_PORT = 14_000  # above the fixed ports of tests/compat and of the load in bench/
 PORTS_PER_WORKER = 1700  # the last range ends below 32768
 
 # A process that a test starts has the range of its worker, and so must begin elsewhere in it.
