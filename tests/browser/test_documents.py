@@ -595,7 +595,6 @@ def test_a_keyboard_leaves_the_newest_line_in_view(internet, pages, title, monke
     page.request("discard")
 
 
-@pytest.mark.long
 def test_the_messenger_copes_with_back_a_second_tab_and_a_discarded_one(
     internet, pages, title, monkeypatch
 ):

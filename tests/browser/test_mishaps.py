@@ -493,7 +493,6 @@ def test_a_file_outlasts_its_first_sender(internet, pages, key, tmp_path):
             terminal.kill()
 
 
-@pytest.mark.long
 def test_an_interrupted_transfer_says_so(pages, key):
     alice, bob = pages
     open_file_drop(pages, key)
