@@ -17,6 +17,8 @@ from tests.support.core.world import Peer, Sent
 from tests.support.servers.node import Node
 from tests.support.wire.webrtc import TIMEOUT_S, Browser, Datagram, Endpoint
 
+SESSION_PORT = 49_152  # the default range overlaps that of tests/support/base/ports.py
+
 
 class Gateway(Node):
     """`srpnode web` beside a node, with the same configuration."""
@@ -39,7 +41,7 @@ class Gateway(Node):
             *(["[limits]", limits] if limits else []),
             "[web]",
             f"port = {self.port}",
-            "session_port = 49152",  # the default range overlaps that of tests/support/base/ports.py
+            f"session_port = {SESSION_PORT}",
             f'state_dir = "{self.directory}"',
             f'status_file = "{self.directory}/web.json"',
             *(f"{name} = {value}" for name, value in keys.items()),

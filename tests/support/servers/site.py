@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 
 from tests.support.base.ports import free_port
-from tests.support.servers.gateway import Gateway
+from tests.support.servers.gateway import SESSION_PORT, Gateway
 from tests.support.servers.node import DEADLINE_S, Node
 from tests.support.wire import used
 
@@ -43,8 +43,9 @@ class Site:
         """Writes the configuration: further lines, top-level keys, and keys of [http] and [web]."""
         home = self.gateway.directory
         paths = {"state_dir": str(home), "status_file": f"{home}/web.json"}
+        ports = {"port": self.gateway.port, "session_port": SESSION_PORT}
         self.node.write(
-            *_table("web", {"port": self.gateway.port, **paths, **(web or {})}),
+            *_table("web", {**ports, **paths, **(web or {})}),
             *_table("http", {"listen": f"127.0.0.1:{self.port}", **(http or {})}),
             *lines,
             top=top,
