@@ -1,4 +1,4 @@
-/*! From srpnode 0.21.0. SPDX-License-Identifier: Apache-2.0 */
+/*! From srpnode 0.22.0. SPDX-License-Identifier: Apache-2.0 */
 export type Emitter = {
     on: (event: string, listener: (...values: any[]) => unknown) => unknown;
     emit: (event: string, value: any, options?: object) => Promise<any>;

@@ -1,6 +1,6 @@
 // @ts-nocheck
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
-/*! From srpnode 0.21.0. SPDX-License-Identifier: Apache-2.0 */
+/*! From srpnode 0.22.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
 // These are its public calls. wiring.js lists what it changes in Socket's peer.
 

@@ -8,7 +8,7 @@ import { ServiceError } from '../base/errors.js'
 import { proxyFor } from './proxy.js'
 
 const MESSAGE_BYTES = 1 << 20 // above those of the tunnel and the log
-const VERSION = '0.21.0'
+const VERSION = '0.22.0'
 const HEADERS = { 'User-Agent': `srpnode/${VERSION}` } // some firewalls block requests without it
 // Node.js would give up each address of a name but the last after 250 ms.
 const CONNECTING = { autoSelectFamilyAttemptTimeout: 2500 }
