@@ -5077,7 +5077,7 @@ function skipStrangers(core, gossip) {
 // echo    the last `id` that the sender has got from the receiver, or empty
 // asks    "1" if the receiver should respond. A response never asks.
 // clock   the low 32 bits of the sender's time in ms (channel.js)
-// signed  "1" if the sender signs all its messages, and so this hello. 0.20.0 omits the word.
+// signed  "1" if the sender signs all its messages, and so this hello.
 
 const HELLO_LABEL = 'srp/hello' // in `usr1`
 const HELLO_INDEX = 1
@@ -5114,8 +5114,8 @@ function readHello(core, packet) {
     const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
     const [sender, id, echo, asks, clock, signed] = text.split(' ')
     const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
-    const signs = signed === undefined ? undefined : signed === '1'
-    if (!isOwnName || !clock) return undefined
+    const signs = signed === '1'
+    if (!isOwnName || !signed) return undefined
     if (signs && !isSigned(findRoomKey(core, packet), packet)) return undefined
     return { id, echo, asks: asks === '1', clockMs: Number(clock), signs }
   } catch {
@@ -5283,7 +5283,6 @@ class Members {
     if (!arrival) return
     const presence = this.#present.get(peerId)
     noteSigner(presence, packet, hello.signs)
-    presence.maySign = hello.signs === undefined
     if (hello.id) presence.itsId = hello.id
     if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
     if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
@@ -5337,7 +5336,7 @@ class Members {
 
   /**
    * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
-   * The event may be old, so it proves that a member signs only if its hello does not tell.
+   * The event may be old, so it does not prove that the member still signs.
    * @type {Wrapper}
    */
   deliverEvent = (deliver, packet, port, address, isOwn) => {
@@ -5347,7 +5346,6 @@ class Members {
     const claimants = isOwn ? [] : [...this.#present.values()].filter(isSender)
     const sender = claimants.find(each => each.signs) ?? claimants[0]
     if (!sender || isDisowned(sender, packet)) return callHandlers()
-    if (sender.maySign) noteSigner(sender, packet, packet.verified)
     packet.streamFrom = sender.peerId
     return sender.arrivals.get(room).deliver(callHandlers)
   }

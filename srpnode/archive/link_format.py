@@ -6,8 +6,7 @@
               has only that number, and the nonce as its message.
     listing   One to five follow the copies. Each describes either packets or losses.
 
-Times are ages in seconds, so the clocks of two servers need not agree. A server of 0.20.0 uses the
-same packets, with cursors of its own.
+Times are ages in seconds, so the clocks of two servers need not agree.
 """
 
 import struct
@@ -59,7 +58,7 @@ class Request(NamedTuple):
     nonce: bytes  # the fetcher's secret for this reading
     round: int
     listings: int  # with 0, the response has one listing without records
-    wants_news: bool  # a cursor at the end begins the next pass, and items have slots
+    wants_news: bool  # a cursor at the end begins the next pass
     wants_losses: bool  # the pass ends with the table of losses
     cursor: bytes
     wishes: list[Wish]
@@ -114,8 +113,6 @@ class Loss(NamedTuple):
 class Flag(IntFlag):
     ENDS_RESPONSE = 1
     ENDS_PASS = 2
-    HAS_MEMBERS = 4  # records that only 0.20.0 sends and reads
-    HAS_SLOTS = 8
     HAS_LOSSES = 16
 
 
@@ -139,7 +136,7 @@ class Listing(NamedTuple):
         return cls._make((*_LISTING.unpack_from(message), message[_LISTING.size :]))
 
     def read_items(self) -> list[Item]:
-        if self.flags & (Flag.HAS_MEMBERS | Flag.HAS_LOSSES):
+        if self.flags & Flag.HAS_LOSSES:
             return []
         records = _ITEM.iter_unpack(_trim(self.records, _ITEM))
         return [
@@ -159,7 +156,7 @@ def _trim(records: bytes, layout: struct.Struct) -> bytes:
 
 
 class Stage(IntEnum):
-    """What a pass lists next. 0.20.0 has smaller numbers, so it takes our cursor for START."""
+    """What a pass lists next. Linked servers store these numbers in their cursors."""
 
     ALL_PACKETS = 16
     ALL_LOSSES = 17

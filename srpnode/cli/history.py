@@ -284,9 +284,6 @@ def _purge_cache(
         time.sleep(control.POLL_S)
         answer = control.ask(config, "follow_purge", ticket=ticket)
     warning = ""
-    if problem := answer["unsaved"]:
-        warning = f"\nthe node cannot remember all purged packets ({problem}); "
-        warning += "if it restarts while they would still be cached, purge again"
     if answer.get("continues"):
         warning = "\nthe node is still importing older files, and purges their packets as well"
     return answer["packets"], warning

@@ -11,7 +11,7 @@ from tests.support.lab.model.outcome import count, describe, list_copies
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import ISSUER, Cores
 
-# SRPNODE_MODULE=0.20.0 shows which faults the released copy has.
+# SRPNODE_MODULE=0.21.0 shows which faults the released copy has.
 MODULE = os.environ.get("SRPNODE_MODULE", True)
 PHONE = Member(SYMMETRIC)
 PAIR = Population([PHONE] * 2, arrival_s=1, every_s=2, length_s=30)

@@ -70,13 +70,16 @@ def test_a_listener_sends_no_pings_while_events_keep_their_pace(model, every_s):
 
 @pytest.mark.one_version
 def test_only_a_member_without_the_module_gets_copies_from_members(model):
+    """A sender also sends its copies if its event does not return, because it has reached both
+    identities at the same moment.
+    """
     members = [HOME, HOME, Member(PORT, module=RELEASE), Member(PORT, module=False)]
     habit = COUNT_COPIES + EVENTS_ONLY
 
     current = play(model, habit, members=members[:3], **TALK)
     mixed = play(model, habit, members=members, **TALK)
 
-    assert [list_notes(each) for each in current.journals] == [[0]] * 3
+    assert max(list_notes(each)[0] for each in current.journals) <= 1  # of twelve events
     assert list_notes(mixed.journals[3])[0] >= 18  # one for each event of the others
     assert measure_longest_delay_s(current) < 0.2
     assert measure_longest_delay_s(mixed) < 0.2

@@ -8,7 +8,7 @@
 // echo    the last `id` that the sender has got from the receiver, or empty
 // asks    "1" if the receiver should respond. A response never asks.
 // clock   the low 32 bits of the sender's time in ms (channel.js)
-// signed  "1" if the sender signs all its messages, and so this hello. 0.20.0 omits the word.
+// signed  "1" if the sender signs all its messages, and so this hello.
 
 import { Buffer } from 'socket:buffer'
 import { findRoomKey, steadyMs } from '../base/base.js'
@@ -49,8 +49,8 @@ export function readHello(core, packet) {
     const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
     const [sender, id, echo, asks, clock, signed] = text.split(' ')
     const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
-    const signs = signed === undefined ? undefined : signed === '1'
-    if (!isOwnName || !clock) return undefined
+    const signs = signed === '1'
+    if (!isOwnName || !signed) return undefined
     if (signs && !isSigned(findRoomKey(core, packet), packet)) return undefined
     return { id, echo, asks: asks === '1', clockMs: Number(clock), signs }
   } catch {

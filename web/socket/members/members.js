@@ -179,7 +179,6 @@ export class Members {
     if (!arrival) return
     const presence = this.#present.get(peerId)
     noteSigner(presence, packet, hello.signs)
-    presence.maySign = hello.signs === undefined
     if (hello.id) presence.itsId = hello.id
     if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
     if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
@@ -233,7 +232,7 @@ export class Members {
 
   /**
    * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
-   * The event may be old, so it proves that a member signs only if its hello does not tell.
+   * The event may be old, so it does not prove that the member still signs.
    * @type {Wrapper}
    */
   deliverEvent = (deliver, packet, port, address, isOwn) => {
@@ -243,7 +242,6 @@ export class Members {
     const claimants = isOwn ? [] : [...this.#present.values()].filter(isSender)
     const sender = claimants.find(each => each.signs) ?? claimants[0]
     if (!sender || isDisowned(sender, packet)) return callHandlers()
-    if (sender.maySign) noteSigner(sender, packet, packet.verified)
     packet.streamFrom = sender.peerId
     return sender.arrivals.get(room).deliver(callHandlers)
   }

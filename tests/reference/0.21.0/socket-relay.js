@@ -1,6 +1,6 @@
 // @ts-nocheck
 // Copy this file unchanged. `make generated` joins it from the files in srpnode's web/socket.
-/*! From srpnode 0.20.0. SPDX-License-Identifier: Apache-2.0 */
+/*! From srpnode 0.21.0. SPDX-License-Identifier: Apache-2.0 */
 // Connects a Socket application to your own servers, and keeps it going through outages.
 // These are its public calls. wiring.js lists what it changes in Socket's peer.
 
@@ -34,15 +34,20 @@ const outboxes = new WeakMap() // by peer
  * @param {object} options those of `network()`, or a saved state
  * @param {string | readonly (string | object)[]} nodes the name or IPv4 address of each server, or
  *   the output of `srpnode info --json`
- * @param {{token?: Token, clearSignatures?: boolean | 'accept'}} [settings] `token` is for a private
- *   server. `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
+ * @param {{token?: Token, replay?: boolean | number, clearSignatures?: boolean | 'accept'}}
+ *   [settings] `token` is for a private server. `replay` also brings the events that earlier starts
+ *   have had: all that the server still has, or those of so many milliseconds. Pass it whenever the
+ *   program's own store is empty.
+ *   `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
  *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
  *   with the name `AccessError`, and of a start that fails, with the code `unreachable`.
+ *   An error with the code `events_missed` has the `room` that has lost events.
  */
 export async function connect(options, nodes, settings) {
   const entries = readEntries(nodes)
   const credential = new TokenSupply(settings?.token)
+  const replayMs = readReplayMs(settings?.replay)
   const onCore = core => credentials.set(core, credential)
   const { peer, core } = await startPeer(options, entries, onCore)
   if (!core && credentials.has(peer.peer)) {
@@ -52,7 +57,7 @@ export async function connect(options, nodes, settings) {
     keepConvertedKeys()
     const { signingKeys } = /** @type {any} */ (options)
     const signing = readSigning(signingKeys, settings?.clearSignatures)
-    const given = { signing, hasState: 'data' in options }
+    const given = { signing, hasState: 'data' in options, replayMs }
     const { outbox } = attachParts(peer, core, entries, credential, given)
     outboxes.set(peer, outbox)
   } else {
@@ -81,10 +86,10 @@ export function setToken(peer, token) {
  * @param {Peer | object} subject The result of an `emit()` stands for that message. The result of
  *   `connect()` stands for all events that the program has emitted so far.
  * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
- *   `unconfirmed` if an event had to be given up, with `expired` if the ttl of the one event has
- *   passed, and with `closed` if the peer closes first. For a direct message, it resolves when the
- *   member has it. It rejects with `undelivered` if the message had to be given up, and with
- *   `unconfirmable` if it went out only once.
+ *   `unconfirmed` if an event has waited for 30 days or the device has lost it, with `expired` if
+ *   the ttl of the one event has passed, and with `closed` if the peer closes first. For a direct
+ *   message, it resolves when the member has it. It rejects with `undelivered` if the message had
+ *   to be given up, and with `unconfirmable` if it went out only once.
  */
 export async function sent(subject) {
   await awaitSending(subject)
@@ -100,12 +105,14 @@ export async function sent(subject) {
 export async function unsent(peer) {
   const outbox = outboxes.get(peer)
   if (!outbox) throw new TypeError('unsent() needs the peer that `await connect()` returns')
+  await awaitBlobs()
   return outbox.countUnsent()
 }
 
 /**
  * Waits until the room's handlers have got every event that a server holds at the time of the
- * call. It keeps waiting while the device is offline, or no server responds and admits it.
+ * call, or until `events_missed` has told of the rest. It waits for no handler to be added or to
+ * finish, but it keeps waiting while the device is offline, or no server responds and admits it.
  *
  * @param {Room} room the result of `subcluster()`, with its handlers added
  * @returns {Promise<void>} rejects with the code `closed` if the peer closes first, and with
@@ -129,6 +136,14 @@ export function watchMembers(room) {
   const members = new Map()
   room.on('#join', member => members.set(member.peerId, member))
   return members
+}
+
+/** @type {(replay: unknown) => number} */
+function readReplayMs(replay) {
+  if (replay === true) return Infinity
+  if (replay === false || replay === undefined || replay === null) return 0
+  if (typeof replay === 'number' && replay >= 0) return replay
+  throw new TypeError('`replay` must be true, false, or a number of milliseconds')
 }
 
 /**
@@ -173,6 +188,7 @@ function measureAgeMs(held, sinceMs) {
 
 const TICK_MS = 1000
 const REMEMBERED_MEMBERS = 1024 // four times as many as the peer lists
+const FULL_PACKET_BYTES = 1400 // about, with its headers
 const TYPE_AT = 4 // in a datagram
 const PING = 1
 const PONG = 2
@@ -249,9 +265,31 @@ function wrap(owner, name, ...wrappers) {
   owner[name] = wrappers.reduceRight((next, wrapper) => wrapper.bind(null, next), method)
 }
 
+/**
+ * Wraps a callback that the program may set or replace at any time.
+ * @type {<T>(owner: T, name: keyof T, wrapper: Wrapper) => void}
+ */
+function wrapCallback(owner, name, wrapper) {
+  let wrapped
+  const set = callback => (wrapped = callback && wrapper.bind(null, callback.bind(owner)))
+  set(owner[name])
+  Object.defineProperty(owner, name, { get: () => wrapped, set, configurable: true })
+}
+
 /** @type {(core: Core) => Promise<void>} */
 function waitOneTick(core) {
   return new Promise(resolve => core._setTimeout(resolve, TICK_MS))
+}
+
+/** @type {(core: Core, promise: Promise<unknown>, ms: number) => Promise<boolean>} if in time */
+function waitAtMost(core, promise, ms) {
+  return new Promise(resolve => {
+    const timer = core._setTimeout(() => resolve(false), ms)
+    promise.then(() => {
+      core._clearTimeout(timer)
+      resolve(true)
+    })
+  })
 }
 
 /**
@@ -278,11 +316,125 @@ function warnOnce(text, ...details) {
 
 /**
  * Fires `#error`. It is asynchronous, so that a listener that throws does not disturb the caller.
- * @type {(core: Core, text: string, fields: {name?: string, code: string}) => Promise<void>}
+ * @type {(core: Core, text: string, fields: Record<string, unknown>) => Promise<void>}
  */
 async function reportError(core, text, fields) {
   warnOnce(text)
   core.onError(Object.assign(new Error(text), fields))
+}
+
+// --- base/database.js ---
+// A table in IndexedDB, which may be missing, forbidden, full or unresponsive.
+
+const DATABASE_TIMEOUT_MS = 20_000
+
+/**
+ * Each call resolves, to undefined if it has failed. The calls take effect in their order.
+ *
+ * Each has a connection of its own. WebKit closes those of a suspended application, as after a
+ * visit to the camera, and an open one would keep the program from deleting the database.
+ */
+class Database {
+  #core
+  #names
+
+  /**
+   * @param {Core} core for its timers
+   * @param {string} database
+   * @param {string} table its only one
+   */
+  constructor(core, database, table) {
+    this.#core = core
+    this.#names = { database, table }
+  }
+
+  /** @returns {Promise<string[] | undefined>} */
+  listKeys() {
+    return this.#run('readonly', table => table.getAllKeys())
+  }
+
+  /** @type {(key: string) => Promise<any>} null without such a key */
+  read(key) {
+    return this.#run('readonly', table => table.get(key))
+  }
+
+  /** @type {(key: string, value: unknown) => Promise<string | undefined>} the key */
+  write(key, value) {
+    return this.#run('readwrite', table => table.put(value, key))
+  }
+
+  /** @param {string} key */
+  remove(key) {
+    return this.#run('readwrite', table => table.delete(key))
+  }
+
+  /** @type {(keys: string[]) => Promise<any[] | undefined>} */
+  readAll(keys) {
+    return this.#run('readonly', table => keys.map(key => table.get(key)))
+  }
+
+  /** @type {(writes: {key: string, value: unknown}[], removals: string[]) => Promise<unknown>} */
+  change(writes, removals) {
+    return this.#run('readwrite', table => [
+      ...removals.map(key => table.delete(key)),
+      ...writes.map(({ key, value }) => table.put(value, key))
+    ])
+  }
+
+  /**
+   * @param {IDBTransactionMode} mode
+   * @param {(table: IDBObjectStore) => IDBRequest | IDBRequest[]} ask
+   * @returns {Promise<any>}
+   */
+  async #run(mode, ask) {
+    let timer
+    const timeout = new Promise(
+      (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
+    )
+    try {
+      return await Promise.race([transact(this.#names, mode, ask), timeout])
+    } catch {
+      return undefined
+    } finally {
+      this.#core._clearTimeout(timer)
+    }
+  }
+}
+
+/**
+ * @param {{database: string, table: string}} names
+ * @param {IDBTransactionMode} mode
+ * @param {(table: IDBObjectStore) => IDBRequest | IDBRequest[]} ask
+ * @returns {Promise<any>}
+ */
+async function transact({ database, table }, mode, ask) {
+  const connection = await openDatabase(database, table)
+  try {
+    const transaction = connection.transaction(table, mode, { durability: 'strict' })
+    const asked = ask(transaction.objectStore(table))
+    await awaitCommit(transaction)
+    return Array.isArray(asked) ? asked.map(each => each.result) : (asked.result ?? null)
+  } finally {
+    connection.close()
+  }
+}
+
+/** @type {(database: string, table: string) => Promise<IDBDatabase>} */
+function openDatabase(database, table) {
+  return new Promise((resolve, reject) => {
+    const request = globalThis.indexedDB.open(database)
+    request.onupgradeneeded = () => request.result.createObjectStore(table)
+    request.onsuccess = () => resolve(request.result)
+    request.onerror = () => reject(request.error)
+  })
+}
+
+/** @type {(transaction: IDBTransaction) => Promise<unknown>} */
+function awaitCommit(transaction) {
+  return new Promise((resolve, reject) => {
+    transaction.oncomplete = resolve
+    transaction.onabort = () => reject(transaction.error)
+  })
 }
 
 // --- base/items.js ---
@@ -316,6 +468,20 @@ function readItem(key) {
   return useStorage(storage => storage.getItem(key)) ?? undefined
 }
 
+/** @type {(key: string) => any} undefined if it is missing or damaged */
+function parseItem(key) {
+  return parseJson(readItem(key))
+}
+
+/** @type {(text: string | undefined) => any} undefined if it is damaged */
+function parseJson(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
 /** @type {(prefix: string) => string[]} */
 function listKeys(prefix) {
   const list = storage => Array.from({ length: storage.length }, (_, at) => storage.key(at))
@@ -330,6 +496,17 @@ const SHORT_ID_DIGITS = 12
 /** @type {(packet: Decoded) => string} */
 function shortenId(packet) {
   return packet.packetId.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
+function findEventId(packet) {
+  const id = packet.index > 0 ? packet.previousId : packet.packetId
+  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+}
+
+/** @type {(room: {subclusterId: Uint8Array}) => string} */
+function shortenRoom({ subclusterId }) {
+  return Buffer.from(subclusterId).toString('hex').slice(-SHORT_ID_DIGITS)
 }
 
 /**
@@ -848,7 +1025,10 @@ class Relays {
     const entry = findAt(this.#entries, from)
     const linked = this.findLinked(from)
     if (linked) linked.lastUpdate = Date.now()
-    if (entry && packet.type === JOIN) this.#addLinked(packet.message ?? {})
+    if (entry && packet.type === JOIN) {
+      this.#addLinked(packet.message ?? {})
+      this.#admitSecondCopy(packet)
+    }
     const server = entry ?? linked
     if (server && packet.type === INTRO) this.addSign(packet.message?.requesterPeerId, server)
     if (server && packet.type === STREAM) this.addSign(packet.usr4.toString('hex'), server)
@@ -883,6 +1063,12 @@ class Relays {
     this.#signs.clear()
   }
 
+  /** @param {string} peerId it has restarted, so the servers of its earlier signs may not know it */
+  keepNewestSign(peerId) {
+    const newestFirst = [...this.#readSigns(peerId)].sort(([, one], [, other]) => other - one)
+    if (newestFirst.length > 1) this.#signs.set(peerId, new Map(newestFirst.slice(0, 1)))
+  }
+
   /** @param {any} message from a relayed join; it names the joiner's server as the rendezvous */
   #addLinked({ rendezvousAddress: address, rendezvousPort: port, rendezvousPeerId: peerId }) {
     const isValid = typeof address === 'string' && Number.isInteger(port)
@@ -891,6 +1077,23 @@ class Relays {
     const server = this.#linked.get(key) ?? { address, port, clusters: {}, lastUpdate: 0 }
     server.peerId = peerId
     setNewest(this.#linked, key, server, LINKED_SERVERS)
+  }
+
+  /**
+   * The peer responds only to the first copy of a join, and a member's copy is faster than that of
+   * the servers. The joiner's server must still get our response, or no server can relay to it.
+   * @param {Decoded} join one that an entry has passed on
+   */
+  #admitSecondCopy({ packetId, message }) {
+    const {
+      requesterPeerId: peerId,
+      rendezvousAddress: address,
+      rendezvousPort: port
+    } = message ?? {}
+    const { gate } = this.#core
+    const mayNeedRelay = this.#core.getPeer(peerId)?.proxy || gate.has(`CONN${peerId}`)
+    if (!mayNeedRelay || this.#readSigns(peerId).size > 0) return
+    if (this.findLinked({ address, port })) gate.delete(packetId.toString('hex'))
   }
 
   /** @type {(peerId: string, server: Partner) => void} */
@@ -1156,7 +1359,7 @@ const MARK_CHECKS_TOKENS = 0x01
 const MARK_ADMITTED = 0x02
 const MARK_CLUSTER_REFUSED = 0x20
 const MARK_APPLICATION_FULL = 0x40
-const MARK_FEATURES = 0x80 // a server of 0.19.0 has random bytes in their place
+const MARK_FEATURES = 0x80 // without it, random bytes are in their place
 const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
 const TAKES_POLLS = 4
 
@@ -1277,16 +1480,19 @@ function readRefusal(pong) {
 //
 // * A message leaves when it is whole, so each one here lacks a packet.
 // * At most UNFINISHED_PACKETS wait. Beyond that, the message that has been idle longest is lost.
+// * Anybody who knows the room's ID can send a packet. So one with a higher `srpTrust` takes the
+//   place of another, and only the ID of one with some trust counts as known.
 // * A message that stays idle for the whole lifetime expires.
 
 const UNFINISHED_PACKETS = 50_000 // six messages of the largest size
 const PAYLOAD_BYTES = 1024 // of a fragment
 
 class Assembly {
-  /** @type {Map<string, Unfinished>} by the ID of the head, the longest idle first */
+  /** @type {Map<string, Unfinished>} by room and head, the longest idle first */
   #messages = new Map()
-  /** @type {Set<string>} the short IDs of all packets */
+  /** @type {Set<string>} the short IDs of the packets with some trust */
   #ids = new Set()
+  #packets = 0
   #lifetimeMs
   #onLoss
 
@@ -1304,9 +1510,14 @@ class Assembly {
     return this.#ids.has(id)
   }
 
-  /** @type {(packet: Decoded) => number | undefined} the fragments of its message, by its head */
-  countFragments(packet) {
-    return this.#messages.get(nameHead(packet))?.parts.get(0)?.message.indexes
+  /** Whether half of the space is taken. */
+  get isCrowded() {
+    return this.#packets > UNFINISHED_PACKETS / 2
+  }
+
+  /** @type {(packet: Decoded, index: number) => Decoded | undefined} one of the same message */
+  findPart(packet, index) {
+    return this.#messages.get(nameMessage(packet))?.parts.get(index)
   }
 
   /** @returns {Unfinished[]} */
@@ -1319,8 +1530,8 @@ class Assembly {
    * @param {Decoded} packet a head or a fragment
    */
   fits(packet) {
-    const isRepeated = this.#messages.get(nameHead(packet))?.parts.has(packet.index)
-    if (isRepeated || this.has(shortenId(packet))) return false
+    const rival = this.findPart(packet, packet.index)
+    if (rival && (rival.srpTrust ?? 0) >= (packet.srpTrust ?? 0)) return false
     return packet.index === 0 ? isValidHead(packet.message) : packet.index < UNFINISHED_PACKETS
   }
 
@@ -1329,27 +1540,29 @@ class Assembly {
    * @returns {Decoded[] | undefined} the head and the fragments in order, if they are now all there
    */
   add(packet) {
-    const headId = nameHead(packet)
-    const message = this.#messages.get(headId) ?? makeUnfinished(headId, packet)
+    const name = nameMessage(packet)
+    const message = this.#messages.get(name) ?? makeUnfinished(name, packet)
+    if (message.parts.has(packet.index)) this.#uncount(message.parts.get(packet.index))
     message.parts.set(packet.index, packet)
     message.grownMs = packet.timestamp
     while (message.parts.has(message.run)) message.run += 1
-    this.#ids.add(shortenId(packet))
-    this.#messages.delete(headId)
-    this.#messages.set(headId, message)
+    this.#packets += 1
+    if (packet.srpTrust) this.#ids.add(shortenId(packet))
+    this.#messages.delete(name)
+    this.#messages.set(name, message)
 
     const length = message.parts.get(0)?.message.indexes + 1
     if (message.run >= length) {
-      this.#remove(message)
+      this.remove(message)
       return Array.from({ length }, (_, index) => message.parts.get(index))
     }
-    if (this.#ids.size > UNFINISHED_PACKETS) this.#loseIdlest()
+    if (this.#packets > UNFINISHED_PACKETS) this.#loseIdlest()
     return undefined
   }
 
   #loseIdlest() {
     const [idlest] = this.#messages.values()
-    this.#remove(idlest)
+    this.remove(idlest)
     this.#onLoss(idlest)
   }
 
@@ -1357,14 +1570,20 @@ class Assembly {
   expire() {
     for (const message of this.#messages.values()) {
       if (Date.now() - message.grownMs <= this.#lifetimeMs) return
-      this.#remove(message)
+      this.remove(message)
     }
   }
 
   /** @param {Unfinished} message */
-  #remove({ headId, parts }) {
-    this.#messages.delete(headId)
-    for (const packet of parts.values()) this.#ids.delete(shortenId(packet))
+  remove({ name, parts }) {
+    this.#messages.delete(name)
+    for (const packet of parts.values()) this.#uncount(packet)
+  }
+
+  /** @param {Decoded} packet */
+  #uncount(packet) {
+    this.#packets -= 1
+    if (packet.srpTrust) this.#ids.delete(shortenId(packet))
   }
 }
 
@@ -1373,9 +1592,14 @@ function nameHead({ index, packetId, previousId }) {
   return (index === 0 ? packetId : previousId).toString('hex')
 }
 
-/** @type {(headId: string, packet: Decoded) => Unfinished} */
-function makeUnfinished(headId, { subclusterId }) {
-  return { headId, subclusterId, parts: new Map(), run: 0 }
+/** @type {(packet: Decoded) => string} */
+function nameMessage(packet) {
+  return `${shortenRoom(packet)} ${nameHead(packet)}`
+}
+
+/** @type {(name: string, packet: Decoded) => Unfinished} */
+function makeUnfinished(name, { subclusterId }) {
+  return { name, subclusterId, parts: new Map(), run: 0 }
 }
 
 /** @type {(content: any) => boolean} anybody who knows the room's ID can send a head */
@@ -1398,6 +1622,73 @@ function composeMessage(core, [head, ...fragments]) {
   return core.cache.compose({ ...head, index, previousId, nextId }, parts)
 }
 
+// --- messages/commitments.js ---
+// Lets a sealed payload commit to its `meta`, so that the payload's signature covers that too.
+//
+// A sealed box begins with a public key that its sender has drawn. We derive that key from the
+// room's key, the box's content and the `meta` instead. The result is an ordinary sealed box, which
+// any peer opens. X25519 ignores the highest bit of a key, so that bit says that the box commits.
+
+const BOX_KEY_BYTES = 32
+const BOX_NONCE_BYTES = 24
+const CONTENT_ID_BYTES = 64 // the content begins with a signature of its random rest
+const COMMITS_BIT = 0x80 // in the last byte of the key
+const COMMITMENT_LABEL = 'srpnode\0meta'
+
+/** @type {(sealed: Uint8Array) => boolean} */
+function isCommitting(sealed) {
+  return Boolean(sealed[BOX_KEY_BYTES - 1] & COMMITS_BIT)
+}
+
+/** @type {(roomKey: Uint8Array, sealed: Uint8Array, text: string) => Uint8Array} */
+function commitTo(roomKey, sealed, text) {
+  const { content, receiver } = openOuterBox(roomKey, sealed)
+  const { publicKey, privateKey } = deriveBoxKeys(roomKey, content, text)
+  const nonce = sodium.crypto_generichash(BOX_NONCE_BYTES, joinBytes(publicKey, receiver))
+  return joinBytes(publicKey, sodium.crypto_box_easy(content, nonce, receiver, privateKey))
+}
+
+/** @type {(roomKey: Uint8Array, sealed: Uint8Array, text: string) => boolean} */
+function isCommittedTo(roomKey, sealed, text) {
+  try {
+    const { publicKey } = deriveBoxKeys(roomKey, openOuterBox(roomKey, sealed).content, text)
+    return sodium.memcmp(publicKey, sealed.subarray(0, BOX_KEY_BYTES))
+  } catch {
+    return false // it is no box for this room
+  }
+}
+
+/**
+ * @param {Uint8Array} roomKey its second half is the public key
+ * @param {Uint8Array} sealed
+ * @returns {{content: Uint8Array, receiver: Uint8Array}}
+ */
+function openOuterBox(roomKey, sealed) {
+  const receiver = sodium.crypto_sign_ed25519_pk_to_curve25519(roomKey.subarray(BOX_KEY_BYTES))
+  const secret = sodium.crypto_sign_ed25519_sk_to_curve25519(roomKey)
+  return { content: sodium.crypto_box_seal_open(sealed, receiver, secret), receiver }
+}
+
+/**
+ * @param {Uint8Array} roomKey
+ * @param {Uint8Array} content
+ * @param {string} text
+ * @returns {{publicKey: Uint8Array, privateKey: Uint8Array}}
+ */
+function deriveBoxKeys(roomKey, content, text) {
+  const covered = joinBytes(COMMITMENT_LABEL, content.subarray(0, CONTENT_ID_BYTES), text)
+  const keys = sodium.crypto_box_seed_keypair(
+    sodium.crypto_generichash(BOX_KEY_BYTES, covered, roomKey)
+  )
+  keys.publicKey[BOX_KEY_BYTES - 1] |= COMMITS_BIT
+  return keys
+}
+
+/** @type {(...parts: (Uint8Array | string)[]) => Uint8Array} */
+function joinBytes(...parts) {
+  return Buffer.concat(parts.map(part => Buffer.from(part)))
+}
+
 // --- messages/fragments.js ---
 // Repairs the handling of large messages, which travel in fragments.
 
@@ -1410,7 +1701,7 @@ const META_BYTES = 940 // the rest of the first fragment holds the size and the 
  * @type {Wrapper}
  */
 function makeHeadsUnique(split, type, message, fields) {
-  const isLarge = message?.length > FRAGMENT_BYTES // the answer to a query may be no buffer
+  const isLarge = message?.byteLength > FRAGMENT_BYTES // the answer to a query may be no buffer
   return split(type, message, { ...fields, meta: isLarge ? addNonce(fields.meta) : fields.meta })
 }
 
@@ -1422,6 +1713,12 @@ function addNonce(meta) {
   const content = escapeJson(meta?.toJSON?.() ?? meta)
   const unique = { ...content, ts: content?.ts || Date.now(), srpNonce: makeChallenge() }
   return Array.isArray(content) || JSON.stringify(unique).length > META_BYTES ? content : unique
+}
+
+/** @type {(earlierId: Uint8Array, content: Uint8Array) => Promise<Uint8Array>} as the peer does */
+async function deriveFragmentId(earlierId, content) {
+  const hash = bytes => sha256(bytes, { bytes: true })
+  return hash(Buffer.concat(await Promise.all([hash(earlierId), hash(content)])))
 }
 
 /**
@@ -1443,24 +1740,6 @@ function unescapeJson(value) {
     return Array.isArray(content) ? content : { ...added, ...content }
   } catch {
     return value // anybody can send such a field
-  }
-}
-
-/**
- * 0.5.4 hands each part of its own large event to the handlers, in order and without a pause.
- * @type {(core: Core) => Wrapper}
- */
-function composeOwnEvents(core) {
-  let parts
-  return async (onPacket, packet, ...rest) => {
-    if (packet.index < 0) return onPacket(packet, ...rest)
-    // compose() changes the head's `meta`, which mcast() is still encoding.
-    const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
-    if (packet.index === 0) parts = new Map()
-    parts.set(packet.packetId.toString('hex'), { ...packet, message })
-    const [head] = parts.values()
-    if (packet.index < head.message.indexes) return
-    onPacket(await core.cache.compose(packet, parts), ...rest)
   }
 }
 
@@ -1489,15 +1768,17 @@ function keepConvertedKeys() {
 }
 
 // --- messages/meta.js ---
-// Encrypts the `meta` of a large message, which the peer sends in the clear.
+// Sends the `meta` of a message of any size, encrypted and bound to its payload (commitments.js).
 //
-// It must fit into the first fragment, as ASCII text in JSON, and base64 would take a quarter of
+// The peer sends it in the clear, and only in the head of a large message. So a small message with
+// a `meta` becomes a head and one fragment.
+//
+// The `meta` must fit into that head, as ASCII text in JSON, and base64 would take a quarter of
 // that space. So a stream cipher maps each character to another of the same 94. Each message has
 // its own key stream, from the room's key and the random start of the sealed payload.
-// Like a clear `meta`, the result is not authenticated.
 
-const SMALL_MESSAGE_BYTES = 1024 // such a message has no `meta` on the wire
-const META_CHARACTERS = 956 // the rest of the first fragment holds the size and the time
+const SMALL_MESSAGE_BYTES = 1024 // when it is sealed
+const META_CHARACTERS = 956 // the rest of the head holds the size and the time
 const SEED_BYTES = 32
 const ASCII = String.fromCharCode(...Array.from({ length: 96 }, (_, at) => 0x20 + at))
 const PLAIN_ALPHABET = ASCII.replace(/[~\x7f]/g, '') // JSON can escape these two
@@ -1506,29 +1787,60 @@ const CIPHER_ALPHABET = ASCII.replace(/["\\]/g, '') // and would have to escape 
 /** @type {(core: Core, signing: Signing) => Wrapper} */
 function encryptMeta(core, { sendsClear }) {
   return async (split, kind, sealed, fields) => {
-    const hasMeta = fields.meta && sealed?.length > SMALL_MESSAGE_BYTES
-    const roomKey = hasMeta && findRoomKey(core, fields)
-    if (!roomKey) return split(kind, sealed, fields)
+    if (!fields.sig) return split(kind, sealed, fields) // the answer to a query
     const text = writeMeta(fields.meta)
-    if (sendsClear) return split(kind, sealed, fields)
-    const shifts = deriveShifts(roomKey, sealed, text.length)
-    const srp = shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET)
-    return split(kind, sealed, { ...fields, meta: { srp } })
+    if (!text && sealed.length <= SMALL_MESSAGE_BYTES) return split(kind, sealed, fields)
+    if (sendsClear) return split(kind, demandHead(sealed), fields)
+    const roomKey = findRoomKey(core, fields)
+    const committed = commitTo(roomKey, sealed, text)
+    const shifts = deriveShifts(roomKey, committed, text.length)
+    const meta = text ? { srp: shiftText(text, shifts, PLAIN_ALPHABET, CIPHER_ALPHABET) } : {}
+    return split(kind, demandHead(committed), { ...fields, meta })
   }
 }
 
-/** @type {(core: Core) => Wrapper} */
+/**
+ * The peer decides on a head by `byteLength`, and then splits by `length`.
+ * @type {(sealed: Uint8Array) => Uint8Array}
+ */
+function demandHead(sealed) {
+  if (sealed.length > SMALL_MESSAGE_BYTES) return sealed
+  const value = SMALL_MESSAGE_BYTES + 1
+  return Object.defineProperty(Buffer.from(sealed), 'byteLength', { value })
+}
+
+/**
+ * It follows verifyMessages(). A verified message keeps only its encrypted `meta` and the time that
+ * the peer adds, because anybody can write the rest of a head.
+ * @type {(core: Core) => Wrapper}
+ */
 function decryptMeta(core) {
   return (deliver, packet, ...rest) => {
-    packet.meta = readEncrypted(core, packet) ?? unescapeJson(packet.meta)
+    const { srp, ...added } = packet.meta ?? {}
+    const roomKey = findRoomKey(core, packet)
+    const text = decryptText(roomKey, packet.message, srp)
+    if (packet.verified && !isSendersText(roomKey, packet.message, text)) delete packet.verified
+    const time = Number.isFinite(added.ts) ? { ts: added.ts } : {}
+    if (packet.verified) packet.meta = parseMeta(text, time) ?? time
+    else packet.meta = parseMeta(text, added) ?? unescapeJson(packet.meta)
     return deliver(packet, ...rest)
   }
 }
 
-/** @type {(meta: unknown) => string} */
+/**
+ * The payloads of 0.20.0 commit to nothing, but its small messages never have a `meta`.
+ * @type {(roomKey: Uint8Array, sealed: Uint8Array, text: string) => boolean}
+ */
+function isSendersText(roomKey, sealed, text) {
+  if (isCommitting(sealed)) return isCommittedTo(roomKey, sealed, text)
+  return !text || sealed.length > SMALL_MESSAGE_BYTES
+}
+
+/** @type {(meta: unknown) => string} empty if there is nothing to send */
 function writeMeta(meta) {
   const escapeCharacter = each => `\\u00${each.charCodeAt(0).toString(16)}`
-  const text = JSON.stringify(escapeJson(meta)).replace(/[~\x7f]/g, escapeCharacter)
+  const text = JSON.stringify(escapeJson(meta || {})).replace(/[~\x7f]/g, escapeCharacter)
+  if (text === '{}') return ''
   if (text.length <= META_CHARACTERS) return text
   const message =
     `\`meta\` takes ${text.length} bytes, but only ${META_CHARACTERS} fit. ` +
@@ -1536,16 +1848,19 @@ function writeMeta(meta) {
   throw Object.assign(new RangeError(message), { code: 'too_large' })
 }
 
-/** @type {(core: Core, packet: Decoded) => unknown} nothing for a clear or a damaged `meta` */
-function readEncrypted(core, packet) {
-  const { srp, ...added } = packet.meta ?? {}
-  if (typeof srp !== 'string') return undefined
+/** @type {(roomKey: Uint8Array, sealed: unknown, srp: unknown) => string} empty without one */
+function decryptText(roomKey, sealed, srp) {
+  if (!roomKey || !(sealed instanceof Uint8Array) || typeof srp !== 'string') return ''
+  const shifts = deriveShifts(roomKey, sealed, srp.length)
+  const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
+  return shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET)
+}
+
+/** @type {(text: string, added: object) => unknown} nothing for an empty or a damaged text */
+function parseMeta(text, added) {
+  if (!text) return undefined
   try {
-    const shifts = deriveShifts(findRoomKey(core, packet), packet.message, srp.length)
-    const backwards = shifts.map(shift => CIPHER_ALPHABET.length - shift)
-    const meta = unescapeJson(
-      JSON.parse(shiftText(srp, backwards, CIPHER_ALPHABET, PLAIN_ALPHABET))
-    )
+    const meta = unescapeJson(JSON.parse(text))
     return meta.constructor === Object ? { ...added, ...meta } : meta
   } catch {
     return undefined
@@ -1565,6 +1880,79 @@ function shiftText(text, shifts, from, to) {
   return shifts.map((shift, at) => to[(from.indexOf(text[at]) + shift) % to.length]).join('')
 }
 
+// --- messages/payloads.js ---
+// Makes what a program emits the thing that arrives.
+//
+// The peer sends any object as JSON, so a Blob, a Map or a promise would arrive as `{}`. It also
+// cuts each number of a typed array to one byte. We send the bytes of a Blob or an array, and
+// refuse the others.
+//
+// A Blob takes time to read. Later emits wait for it, so that all keep their order.
+
+const BLOB_KINDS = ['Blob', 'File']
+const WAITING_TTL_MS = 1000 // a message with a shorter ttl, such as a position, waits for nothing
+
+/** @type {Promise<unknown> | undefined} the turn of the last emit that waits for a Blob */
+let lastTurn
+
+/** @type {Wrapper} for each `emit` */
+async function convertPayload(emit, name, value, options) {
+  if (options?.meta) writeJson(options.meta)
+  const isBlob = BLOB_KINDS.includes(nameKind(value))
+  if (isBlob) checkMessageSize(value.size)
+  const content = isBlob ? value : convertValue(value)
+  const mayPass = !lastTurn || (options?.ttl > 0 && options.ttl < WAITING_TTL_MS)
+  if (!isBlob && mayPass) return emit(name, content, options)
+
+  const readContent = async () => (isBlob ? new Uint8Array(await value.arrayBuffer()) : content)
+  const turn = awaitBlobs().then(readContent)
+  const result = turn.then(payload => emit(name, payload, options))
+  const ended = Promise.allSettled([turn]).then(() => {
+    if (lastTurn === ended) lastTurn = undefined
+  })
+  lastTurn = ended
+  return result
+}
+
+/** Resolves when the peer has got all emits so far. */
+async function awaitBlobs() {
+  await lastTurn
+}
+
+/** @type {(value: any) => unknown} */
+function convertValue(value) {
+  const kind = nameKind(value)
+  if (typeof value !== 'object' || kind === 'Uint8Array' || kind.endsWith('ArrayBuffer'))
+    return value
+  if (!ArrayBuffer.isView(value)) return writeJson(value)
+  return new Uint8Array(value.buffer, value.byteOffset, value.byteLength)
+}
+
+/** @type {(value: unknown) => string} throws if it or a part of it would turn into `{}` */
+function writeJson(value) {
+  return JSON.stringify(value, (key, part) => {
+    if (!isOpaque(part)) return part
+    const kind = part.constructor?.name || nameKind(part)
+    const advice =
+      kind === 'Promise' ? 'Await it first.' : 'Emit plain data, a string, bytes or a Blob instead.'
+    const where = key && ` in "${key}"`
+    throw new TypeError(`The ${kind}${where} would arrive as {}. ${advice}`)
+  })
+}
+
+/** @type {(part: any) => boolean} whether JSON shows nothing of an instance of a class */
+function isOpaque(part) {
+  const prototype = part && typeof part === 'object' && Object.getPrototypeOf(part)
+  const isInstance = prototype && Object.getPrototypeOf(prototype) && !Array.isArray(part)
+  if (!isInstance || part.length === 0 || Object.keys(part).length > 0) return false
+  return JSON.stringify(part) === '{}'
+}
+
+/** @type {(value: unknown) => string} unlike `instanceof`, also for a value of another frame */
+function nameKind(value) {
+  return Object.prototype.toString.call(value).slice('[object '.length, -1)
+}
+
 // --- messages/reassembly.js ---
 // Takes the fragments that we receive away from the peer, and hands it only whole messages.
 //
@@ -1573,42 +1961,48 @@ function shiftText(text, shifts, from, to) {
 // direct message when another one begins. So both kinds wait in an Assembly instead.
 //
 // The saved state lists the fragments of unfinished events in `data`, after the cached packets.
+//
+// A stranger can forge a part of an event. A walk therefore skips only a part that it has fetched
+// itself, or whose ID is the hash that follows from its head. If a whole event does not open, a
+// walk fetches it once more, and if the server's copy does not open either, the program gets a
+// notice.
 
 // Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
 // An event that has no more enters the cache when it is whole.
 const GOSSIPED_FRAGMENTS = 64
 const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
 const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
+const FAILED_EVENTS = 1024
+// The values of `srpTrust`. No hash covers the name and the signature, which come from the head.
+const HASHED = 1
+const FETCHED = 2
 
 class LargeEvents {
   #core
   #eviction
+  #notices
   #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
-  /** @type {Set<Promise<void>>} */
-  #deliveries = new Set()
+  /** @type {Map<string, number>} the trust that the parts of a failed event need, by its name */
+  #failed = new Map()
 
   /**
    * @param {Core} core
-   * @param {Eviction} eviction
+   * @param {{eviction: Eviction, notices: Notices, ledger: Ledger}} parts
    */
-  constructor(core, eviction) {
+  constructor(core, { eviction, notices, ledger }) {
     this.#core = core
     this.#eviction = eviction
-    this.#restore()
+    this.#notices = notices
+    this.#restore(ledger)
   }
 
-  /** Takes the unfinished events out of the cache of a saved state. */
-  #restore() {
+  /** @param {Ledger} ledger takes the unfinished events out of the cache of a saved state */
+  #restore(ledger) {
     const { data } = this.#core.cache
-    const isFragment = each => each.index >= 0 && !each.srpUnread
-    const fragments = [...data.values()].filter(each => isFragment(each) && !this.#isPast(each))
+    const isPast = packet => ledger.knows(nameHead(packet).slice(0, SHORT_ID_DIGITS))
+    const fragments = [...data.values()].filter(each => each.index >= 0 && !isPast(each))
     for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
     for (const [id] of this.#listEntries()) data.delete(id)
-  }
-
-  /** @param {Decoded} packet whose event may have been delivered or given up */
-  #isPast(packet) {
-    return this.#eviction.hasDropped(nameHead(packet).slice(0, SHORT_ID_DIGITS))
   }
 
   /** @returns {[string, Decoded][]} as in the cache */
@@ -1628,69 +2022,91 @@ class LargeEvents {
     return this.#assembly.has(id)
   }
 
+  get isCrowded() {
+    return this.#assembly.isCrowded
+  }
+
   /** @type {(room: RoomIds) => Unfinished[]} */
   listUnfinished({ subclusterId }) {
     return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
   }
 
-  /** @returns {Promise<unknown>} resolves when the peer has got the events that are whole by now */
-  awaitDeliveries() {
-    return Promise.allSettled(this.#deliveries)
-  }
+  /** @type {(arrived: Arrived) => Promise<Decoded[] | undefined>} its event, once it is whole */
+  async add({ packet, from, isFetched }) {
+    const rival = this.#assembly.findPart(packet, packet.index)
+    if (isFetched) packet.srpTrust = FETCHED
+    else if (!rival?.srpTrust)
+      await prove(packet, this.#assembly.findPart(packet, packet.index - 1))
+    const isBarred = (packet.srpTrust ?? 0) < this.#failed.get(nameMessage(packet))
+    if (isBarred || !this.#assembly.fits(packet)) return undefined
 
-  /** @type {Wrapper} */
-  takeFragments = async (onPublish, packet, port, address, data) => {
-    const core = this.#core
-    if (!isReadableFragment(core, packet)) return onPublish(packet, port, address, data)
-    const isCached = core.cache.data.has(packet.packetId.toString('hex'))
-    if (isCached || this.has(shortenId(packet))) return
-    // Without its ID, each walk would ask for the packet again.
-    if (this.#isPast(packet) || !this.#assembly.fits(packet)) return this.#eviction.remember(packet)
-
-    liftRateLimit(core, { address, port })
     const packets = this.#assembly.add(packet)
+    if (!rival && !this.#eviction.has(packet)) this.#passOn(packet, from)
     if (packets) this.#retire(packets)
-    this.#passOn(packet, { address, port })
-    if (!packets) return
-    const delivery = this.#deliver(packets, { address, port })
-    this.#deliveries.add(delivery)
-    await delivery.finally(() => this.#deliveries.delete(delivery))
+    return packets
   }
 
   /**
-   * A server gives a large event to each member itself, so further copies would only fill the lines.
+   * A server gives a large event to each member itself, so further copies only fill the lines.
    * @type {(packet: Decoded, from: Endpoint) => void}
    */
   #passOn(packet, from) {
     const core = this.#core
     /** @type {Partner} */
     const sender = findAt(core.peers, from)
-    const fragments = Math.max(this.#assembly.countFragments(packet) ?? 0, packet.index)
+    const head = this.#assembly.findPart(packet, 0)
+    const fragments = Math.max(head?.message.indexes ?? 0, packet.index)
     const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
     if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
   }
 
   /** @param {Decoded[]} packets of a whole event */
   #retire(packets) {
-    if (packets.at(-1).index <= GOSSIPED_FRAGMENTS) {
-      for (const packet of packets) this.#eviction.keep(packet)
-    } else {
-      // The head's ID stands for the whole event, so it must be forgotten last.
-      for (const packet of [...packets].reverse()) this.#eviction.remember(packet)
+    const isGossiped = packets.at(-1).index <= GOSSIPED_FRAGMENTS
+    for (const packet of packets) {
+      if (isGossiped) this.#eviction.keep(packet)
+      else this.#eviction.remember(packet)
     }
   }
 
-  /** @type {(packets: Decoded[], from: Endpoint) => Promise<void>} */
-  async #deliver(packets, { port, address }) {
-    this.#core.onPacket(await composeMessage(this.#core, packets), port, address)
+  /**
+   * Drops the unfinished editions of an event (sending/editions.js).
+   * @param {Decoded[]} packets of a whole event that has opened
+   * @returns {string[][]} for each edition, the short IDs that a walk may skip from now on
+   */
+  dropEditions(packets) {
+    const listParts = ({ parts }) => [...parts.values()]
+    const isEdition = event => listParts(event).every(each => isPartOf(each, packets))
+    const editions = this.listUnfinished(packets[0]).filter(isEdition)
+    for (const each of editions) this.#assembly.remove(each)
+    // A head has trust only if a walk has fetched it, but the ID of a fragment may prove it too.
+    const isProven = (part, { parts }) =>
+      part.srpTrust || (part.index === 0 && parts.get(1)?.srpTrust)
+    return editions.map(event =>
+      listParts(event)
+        .filter(each => isProven(each, event))
+        .map(shortenId)
+    )
+  }
+
+  /**
+   * Returns whether a walk should fetch the event again.
+   * @param {Decoded[]} packets of a whole event that does not open
+   */
+  noteSpoilt(packets) {
+    const [head] = packets
+    const name = nameMessage(head)
+    const isFinal = packets.every(each => each.srpTrust === FETCHED)
+    setNewest(this.#failed, name, isFinal ? Infinity : FETCHED, FAILED_EVENTS)
+    if (isFinal) this.#notices.report(head, 'a large event is damaged or forged, so it is lost.')
+    return !isFinal
   }
 
   /** @param {Unfinished} event */
-  #giveUp({ headId, parts }) {
-    for (const packet of parts.values()) this.#eviction.remember(packet)
-    this.#eviction.remember({ packetId: Buffer.from(headId, 'hex') })
+  #giveUp(event) {
+    setNewest(this.#failed, event.name, Infinity, FAILED_EVENTS)
     const text = 'too many large events are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
+    this.#notices.report(event, text)
   }
 
   /** Runs once a tick. */
@@ -1699,13 +2115,47 @@ class LargeEvents {
   }
 }
 
+/** @type {(fragment: Decoded, before: Decoded | undefined) => Promise<void>} sets its trust */
+async function prove(fragment, before) {
+  const earlierId = fragment.index === 1 ? fragment.previousId : before?.srpTrust && before.packetId
+  if (!earlierId || !(fragment.message instanceof Uint8Array)) return
+  const trueId = await deriveFragmentId(earlierId, fragment.message)
+  if (fragment.packetId.equals(trueId)) fragment.srpTrust = HASHED
+}
+
+/** @type {(part: Decoded, packets: Decoded[]) => boolean} whether a whole event has its content */
+function isPartOf({ index, message }, packets) {
+  const other = packets[index]?.message
+  if (index === 0) return JSON.stringify({ ...message, ts: other.ts }) === JSON.stringify(other)
+  return (
+    [message, other].every(each => each instanceof Uint8Array) && !Buffer.compare(message, other)
+  )
+}
+
+/**
+ * Returns whether a walk may skip the IDs of these packets from now on.
+ * @type {(packets: Decoded[], isVerified: boolean) => Promise<boolean>} of an event that has opened
+ */
+async function hasTrueIds(packets, isVerified) {
+  const [head, ...fragments] = packets
+  const isHeadTrue = async () => (await sha256(head.message)) === head.packetId.toString('hex')
+  if (head.srpTrust !== FETCHED && !(isVerified && (await isHeadTrue()))) return false
+  for (const each of fragments) if (!each.srpTrust) await prove(each, packets[each.index - 1])
+  return fragments.every(each => each.srpTrust)
+}
+
 class LargeMessages {
   #core
-  #assembly = new Assembly(MESSAGE_LIFETIME_MS, () => this.#reportLoss())
+  #notices
+  #assembly = new Assembly(MESSAGE_LIFETIME_MS, message => this.#reportLoss(message))
 
-  /** @param {Core} core */
-  constructor(core) {
+  /**
+   * @param {Core} core
+   * @param {Notices} notices
+   */
+  constructor(core, notices) {
     this.#core = core
+    this.#notices = notices
   }
 
   /** @type {Wrapper} */
@@ -1721,9 +2171,10 @@ class LargeMessages {
     if (packets) await onStream(await composeMessage(core, packets), port, address, data)
   }
 
-  #reportLoss() {
+  /** @param {Unfinished} message */
+  #reportLoss(message) {
     const text = 'too many large direct messages are unfinished at once, so one of them is lost.'
-    reportError(this.#core, text, { code: 'events_missed' })
+    this.#notices.report(message, text)
   }
 
   /** Runs once a tick. */
@@ -2132,6 +2583,12 @@ class Partners {
     if (sender) this.#heardMs.set(sender, Date.now())
   }
 
+  /** @type {(at: Endpoint) => number} since its last packet */
+  measureSilenceMs(at) {
+    const heardMs = this.#heardMs.get(findAt(this.#core.peers, at)) ?? -Infinity
+    return Math.abs(Date.now() - heardMs) // the clock may have been set back
+  }
+
   /**
    * rc.8 takes a member's join for a sign of life, even if a server has passed it on. It would keep
    * a dead direct path for ever, because it ignores introductions to a listed member.
@@ -2338,16 +2795,371 @@ function pauseFailingPunches(core, entries) {
   }
 }
 
+// --- budget/budget.js ---
+// Shares the device's line among the uploads and the channels.
+//
+// Files and photos fill the line but keep its queue short, so a line of chat never waits long.
+// They take turns within one window (capacity.js). Small messages do not wait for it.
+//
+// The line sends in order. So a response from any receiver shows that all earlier packets have
+// left the line, and only the later ones count against the window.
+//
+// Invariants:
+// * A slow or silent receiver holds up no other. Its packets stop counting at the next response to
+//   a later one, and the flow with the fewest bytes in flight has the next turn.
+// * The timer runs while any bytes count. If no response comes, the line counts as empty.
+
+/** A flow with no larger backlog goes first. */
+const SMALL_BACKLOG_BYTES = 4 * FULL_PACKET_BYTES
+const TURNS_PER_WINDOW = 3
+
+class Budget {
+  capacity = new Capacity()
+  #core
+  /** @type {Set<Flow>} those that may have something to send, longest wait first */
+  #waiting = new Set()
+  #sentBytes = 0
+  #passedBytes = 0 // those of `#sentBytes` that have left the line
+  #presumedBytes = 0 // those that have probably left it, because no response has come
+  #timer
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** A turn of several packets needs fewer responses. */
+  get turnBytes() {
+    return Math.max(this.capacity.windowBytes / TURNS_PER_WINDOW, FULL_PACKET_BYTES)
+  }
+
+  get #lineBytes() {
+    return this.#sentBytes - Math.max(this.#passedBytes, this.#presumedBytes)
+  }
+
+  /**
+   * Whether the rest of a flow's backlog may leave at once, without turns.
+   * @type {(backlogBytes: number, flyingBytes: number) => boolean}
+   */
+  mayBurst(backlogBytes, flyingBytes) {
+    const othersBytes = Math.max(this.#lineBytes - flyingBytes, 0)
+    return this.#waiting.size === 0 && othersBytes + backlogBytes <= this.capacity.burstBytes
+  }
+
+  /** @type {(bytes: number) => Departure} for those that leave now */
+  charge(bytes) {
+    const isEmpty = this.#sentBytes - this.#passedBytes <= FULL_PACKET_BYTES
+    this.#sentBytes += bytes
+    if (isEmpty && bytes > 0) this.capacity.noteEmptyLine(this.#sentBytes)
+    this.#startTimer()
+    return { sentMs: steadyMs(), bytes, position: this.#sentBytes }
+  }
+
+  /**
+   * wake() must follow.
+   * @param {Departure} departure the one that has caused a response
+   * @param {boolean} isBulk a chat with a near member says nothing about a file for a far one
+   */
+  noteResponse(departure, isBulk) {
+    if (departure.position <= this.#passedBytes) return
+    this.#passedBytes = departure.position
+    if (isBulk) this.capacity.noteRoundTrip(departure)
+    this.#stopTimer()
+    this.#startTimer()
+  }
+
+  /** @param {Flow} flow it may have something to send */
+  wake(flow) {
+    this.#waiting.add(flow)
+    this.#serve()
+  }
+
+  #serve() {
+    for (let flow = this.#chooseFlow(); flow; flow = this.#chooseFlow()) {
+      if (!this.#hasRoom(flow.countTurnBytes())) return
+      this.#waiting.delete(flow)
+      this.#waiting.add(flow)
+      flow.takeTurn()
+    }
+  }
+
+  /** @returns {Flow | undefined} it also forgets those that have nothing to send */
+  #chooseFlow() {
+    let chosen
+    let fewestBytes = Infinity
+    for (const flow of this.#waiting) {
+      if (flow.countTurnBytes() === 0) {
+        this.#waiting.delete(flow)
+      } else if (flow.countFlyingBytes() < fewestBytes) {
+        chosen = flow
+        fewestBytes = flow.countFlyingBytes()
+      }
+    }
+    return chosen
+  }
+
+  /** @type {(bytes: number) => boolean} on average, the line then has the whole window */
+  #hasRoom(bytes) {
+    return this.#lineBytes === 0 || this.#lineBytes + bytes / 2 <= this.capacity.windowBytes
+  }
+
+  #startTimer() {
+    if (this.#lineBytes === 0) return
+    this.#timer ??= this.#core._setTimeout(() => this.#timeOut(), this.capacity.silenceMs)
+  }
+
+  #stopTimer() {
+    if (this.#timer !== undefined) this.#core._clearTimeout(this.#timer)
+    this.#timer = undefined
+  }
+
+  #timeOut() {
+    this.#timer = undefined
+    this.#presumedBytes = this.#sentBytes
+    if (!this.#core.closing) this.#serve()
+  }
+}
+
+// --- budget/capacity.js ---
+// Estimates how many bytes the device's line takes without a long queue.
+//
+// The window is the highest recent rate of arrivals, times the *horizon*: the round trip of the
+// empty line, plus the queue that we allow. While responses take less than the horizon, the window
+// grows with each round trip. On a full line, the queue settles at the allowed length. A radio's
+// jitter stays within the horizon, so it does not count as a queue.
+//
+// Two things change the horizon:
+//
+// late responses  The path may have become longer. So we let the line run empty now and then, and
+//                 measure its round trip again, as BBR does.
+// many losses     The line's queue is shorter than the one that we allow. The horizon then stays
+//                 below the round trip at which that queue overflows.
+//
+// Either sign shows that the line is *limited*. Until then, it counts as fast.
+
+const ALLOWED_QUEUE_MS = 200
+const FIRST_ROUND_TRIP_MS = 100
+const LEAST_ROUND_TRIP_MS = 1 // the rate needs an interval, also if the clock has been set back
+const LONGEST_ROUND_TRIP_MS = 4000 // a sleep is no round trip
+const FIRST_BUDGET_BYTES = 10 * FULL_PACKET_BYTES // the initial window of RFC 6928
+const STARTUP_GAIN = 2 // or the window would grow slowly on a long way
+const LEAST_BUDGET_BYTES = 2 * FULL_PACKET_BYTES
+const DRAIN_AFTER_MS = 2000
+const DRAIN_AFTER_ROUND_TRIPS = 20 // a drain costs about one
+const OVERFLOW_LOSS_SHARE = 0.15 // a radio also loses packets on an empty line, but fewer
+const LOSS_MEMORY_PACKETS = 32
+const OVERFLOW_DECREASE = 0.7
+const LEAST_HORIZON_ROUND_TRIPS = 1.5 // so that the window can still grow
+const REMEMBERED_MS = 60_000 // the device may be on another line by then
+const LARGEST_BURST_BYTES = 64 * FULL_PACKET_BYTES
+
+class Capacity {
+  #rate = new ArrivalRate()
+  #emptyRoundTripMs = FIRST_ROUND_TRIP_MS
+  #latestRoundTripMs = FIRST_ROUND_TRIP_MS
+  #measuredMs = -Infinity // when the line was last empty
+  #emptyPosition = 0 // the first response from there on measures the empty line
+  #isDraining = false
+  #lossShare = 0 // a moving average
+  #overflow = { atMs: -Infinity, horizonMs: Infinity }
+  #full = { atMs: -Infinity, bytes: Infinity } // the window when the line was last full
+
+  get windowBytes() {
+    if (this.#isDraining) return LEAST_BUDGET_BYTES
+    if (this.isLimited) return Math.max(this.#provenBytes, LEAST_BUDGET_BYTES)
+    return STARTUP_GAIN * this.#provenBytes + FIRST_BUDGET_BYTES
+  }
+
+  /** So much may leave at once. */
+  get burstBytes() {
+    return Math.min(isRecent(this.#full) ? this.#full.bytes : Infinity, LARGEST_BURST_BYTES)
+  }
+
+  /** After so long without any response, all receivers are probably silent. */
+  get silenceMs() {
+    return Math.max(this.#latestRoundTripMs, this.#emptyRoundTripMs) + ALLOWED_QUEUE_MS
+  }
+
+  get isLimited() {
+    return isRecent(this.#full)
+  }
+
+  get #provenBytes() {
+    return this.#rate.peakBytesPerMs * this.#horizonMs
+  }
+
+  get #horizonMs() {
+    const usualMs = this.#emptyRoundTripMs + ALLOWED_QUEUE_MS
+    if (!isRecent(this.#overflow)) return usualMs
+    const leastMs = LEAST_HORIZON_ROUND_TRIPS * this.#emptyRoundTripMs
+    return Math.min(Math.max(this.#overflow.horizonMs, leastMs), usualMs)
+  }
+
+  /** @param {Departure} departure its response has just come */
+  noteRoundTrip({ sentMs, position }) {
+    const measuredMs = Math.max(steadyMs() - sentMs, LEAST_ROUND_TRIP_MS)
+    const roundTripMs = Math.min(measuredMs, LONGEST_ROUND_TRIP_MS)
+    const wasEmpty = position >= this.#emptyPosition
+    if (wasEmpty) this.#emptyPosition = Infinity
+    this.#latestRoundTripMs = roundTripMs
+    if (wasEmpty || roundTripMs < this.#emptyRoundTripMs) {
+      this.#emptyRoundTripMs = roundTripMs
+      this.#measuredMs = steadyMs()
+    }
+    if (roundTripMs <= this.#horizonMs) return
+    const pauseMs = Math.max(DRAIN_AFTER_MS, DRAIN_AFTER_ROUND_TRIPS * this.#emptyRoundTripMs)
+    this.#isDraining ||= !this.isLimited || sentMs > this.#measuredMs + pauseMs
+    this.#noteFull()
+  }
+
+  /** @param {number} position of a departure that has at most one packet ahead of it */
+  noteEmptyLine(position) {
+    this.#emptyPosition = Math.min(this.#emptyPosition, position)
+    this.#isDraining = false
+    this.#measuredMs = steadyMs()
+  }
+
+  /** @param {number} bytes that a receiver has confirmed */
+  noteArrival(bytes) {
+    this.#rate.add(bytes, this.#horizonMs)
+    this.#full.bytes = Math.max(this.#full.bytes, this.#provenBytes)
+    const packets = Math.ceil(bytes / FULL_PACKET_BYTES)
+    this.#lossShare *= (1 - 1 / LOSS_MEMORY_PACKETS) ** packets
+  }
+
+  /** A flow has lost nothing for a while, so the others' losses are not those of our line. */
+  noteSoundFlow() {
+    this.#lossShare = 0
+  }
+
+  /**
+   * Each flow reports at most one loss for each round trip, so a lossy receiver weighs little.
+   * @param {Departure} departure
+   */
+  noteLoss({ bytes }) {
+    if (bytes === 0) return // a small message overflows no queue
+    this.#lossShare += (1 - this.#lossShare) / LOSS_MEMORY_PACKETS
+    if (this.#lossShare < OVERFLOW_LOSS_SHARE) return
+    this.#lossShare = 0
+    this.#overflow = { atMs: steadyMs(), horizonMs: OVERFLOW_DECREASE * this.#latestRoundTripMs }
+    this.#noteFull()
+  }
+
+  #noteFull() {
+    this.#full = { atMs: steadyMs(), bytes: this.#provenBytes }
+  }
+}
+
+/** @type {(finding: {atMs: number}) => boolean} */
+function isRecent({ atMs }) {
+  return steadyMs() - atMs < REMEMBERED_MS
+}
+
+// --- budget/rate.js ---
+// Measures the highest rate at which the receivers have lately confirmed our bytes.
+
+const PEAK_MS = 4000 // it outlasts the pause in which the line runs empty
+
+class ArrivalRate {
+  /** @type {{atMs: number, bytes: number}[]} those of the last interval, oldest first */
+  #arrivals = []
+  #arrivedBytes = 0 // their sum
+  #earlierMs = Infinity // of the arrival before them
+  /** @type {{atMs: number, bytesPerMs: number}[]} each is faster than all later ones */
+  #peaks = []
+
+  get peakBytesPerMs() {
+    return this.#peaks.find(each => each.atMs > steadyMs() - PEAK_MS)?.bytesPerMs ?? 0
+  }
+
+  /** @type {(bytes: number, intervalMs: number) => void} the rate is a mean over that interval */
+  add(bytes, intervalMs) {
+    const atMs = steadyMs()
+    const fromMs = atMs - intervalMs
+    this.#arrivals.push({ atMs, bytes })
+    this.#arrivedBytes += bytes
+    while (this.#arrivals[0].atMs < fromMs) {
+      const earlier = this.#arrivals.shift()
+      this.#arrivedBytes -= earlier.bytes
+      this.#earlierMs = earlier.atMs
+    }
+    // The first response of the interval also confirms what has arrived since the one before it.
+    const gapMs = Math.min(Math.max(fromMs - this.#earlierMs, 0), intervalMs)
+    const bytesPerMs = this.#arrivedBytes / (intervalMs + gapMs)
+    const isStillPeak = each => each.bytesPerMs > bytesPerMs && each.atMs > atMs - PEAK_MS
+    this.#peaks = [...this.#peaks.filter(isStillPeak), { atMs, bytesPerMs }]
+  }
+}
+
+// --- budget/window.js ---
+// The congestion window of one flow, for the losses on the way to its receiver.
+//
+// It follows NewReno (RFC 9002) with the decrease of CUBIC, and tells capacity.js what it learns.
+
+const LEAST_WINDOW_BYTES = 4 * FULL_PACKET_BYTES
+const SOUND_BYTES = 12 * FULL_PACKET_BYTES
+const WINDOW_DECREASE = 0.7
+
+class CongestionWindow {
+  bytes = LEAST_WINDOW_BYTES
+  /** Whether it has seen a loss or a stall. */
+  isTroubled = false
+  #capacity
+  #largestBytes
+  #slowStartUntilBytes
+  #cutMs = -Infinity
+  #losslessBytes = 0
+
+  /**
+   * @param {Budget} budget
+   * @param {number} largestPackets
+   */
+  constructor({ capacity }, largestPackets) {
+    this.#capacity = capacity
+    this.#largestBytes = largestPackets * FULL_PACKET_BYTES
+    this.#slowStartUntilBytes = this.#largestBytes
+  }
+
+  /** @type {(departure: Departure, flyingBytes: number) => void} */
+  noteArrival({ bytes, sentMs }, flyingBytes) {
+    this.#capacity.noteArrival(bytes)
+    this.#losslessBytes += bytes
+    if (this.#losslessBytes > SOUND_BYTES) this.#capacity.noteSoundFlow()
+    const isUsed = 2 * flyingBytes >= this.bytes // a sparse chat proves nothing about the path
+    if (!isUsed || sentMs < this.#cutMs) return
+    const isSlowStart = this.bytes < this.#slowStartUntilBytes
+    const growthBytes = isSlowStart ? bytes : (FULL_PACKET_BYTES * bytes) / this.bytes
+    this.bytes = Math.min(this.bytes + growthBytes, this.#largestBytes)
+  }
+
+  /** @param {Departure} departure all losses of one round trip count once */
+  noteLoss(departure) {
+    this.#losslessBytes = 0
+    if (departure.sentMs < this.#cutMs) return
+    this.#capacity.noteLoss(departure)
+    this.isTroubled = true
+    this.#cutMs = steadyMs()
+    this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
+    this.#slowStartUntilBytes = this.bytes
+  }
+
+  /** After a stall, the path may be another one. */
+  restart() {
+    this.isTroubled = true
+    this.bytes = LEAST_WINDOW_BYTES
+  }
+}
+
 // --- direct/channel.js ---
 // The direct messages between us and one member.
 //
 // If the member has this module, they arrive once and in the order of their emits, or the program
 // is told. Nothing is sent again to a member that has restarted, and nothing arrives after its ttl.
 //
-// undecided  No hello has told yet whether the member sends receipts. Each message goes out at once
-//            as an early copy, which only other software delivers, and also waits here.
-// open       Its hello has offered receipts. sender.js and receiver.js do the work.
-// plain      It has not, or it has sent none for UNDECIDED_TICKS. Each message goes out once.
+// undecided  No hello has come yet, so the member may lack this module. Each message goes out at
+//            once as an early copy, which only other software delivers, and also waits here.
+// open       Its hello has come. sender.js and receiver.js do the work.
+// plain      It has sent none for UNDECIDED_TICKS. Each message goes out once.
 // ended      The member has left or restarted, or our peer has closed. Nothing leads out of it.
 //
 // Invariants:
@@ -2355,7 +3167,8 @@ function pauseFailingPunches(core, entries) {
 // * The waiting messages have at most QUEUE_BYTES.
 // * After one report of a loss, the next needs a confirmation in between. So a departure causes one.
 //   That also holds for each room that the member has not opened again after a restart.
-// * While nothing is unconfirmed, the channel sends only receipts, and a few probes after a detour.
+// * While nothing is unconfirmed, the channel sends only receipts, a few probes after a detour, and
+//   those that check the path of fleeting messages.
 
 const UNDECIDED_TICKS = 35 // until our last hello has had its response
 const ATTEMPTS_PER_HELLO = 3
@@ -2364,12 +3177,14 @@ const ATTEMPTS_PER_HELLO = 3
  * @typedef {object} ChannelHooks
  * @property {Route} route the fields that lead a packet to the member
  * @property {Timers} timers
+ * @property {Budget} budget
  * @property {Paths} paths
  * @property {(packet: Decoded, to?: Endpoint) => void} send on the current path, unless `to` is given
  * @property {(packets: Decoded[], from: Endpoint) => void} deliver those of one message
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  * @property {() => void} sayHello
  * @property {() => void} reportLoss
+ * @property {(isUnconfirmed: boolean) => void} noteUnconfirmed whether a message awaits a receipt
  */
 
 class Channel {
@@ -2387,7 +3202,7 @@ class Channel {
   /** @type {Map<DirectMessage, (value?: unknown) => void>} only of waiting messages */
   #blockedEmits = new Map()
   #ticks = 0
-  #hasSentUnconfirmable = false // if the member then offers receipts, that may have been a loss
+  #hasSentUnconfirmable = false // if a hello then comes, that may have been a loss
   #hasReported = false
   /** @type {Set<string>} the member has refused their last message, and the program knows that */
   #refusedRooms = new Set()
@@ -2420,8 +3235,7 @@ class Channel {
   /** @type {(ourId: string, hello: Hello) => void} one with an ID */
   readHello(ourId, { id, clockMs }) {
     if (this.#state === 'open' || this.#state === 'ended') return
-    if (clockMs === undefined) this.#becomePlain()
-    else this.#open(new Stamps(ourId, id), clockMs)
+    this.#open(new Stamps(ourId, id), clockMs)
   }
 
   /** Runs once a tick. */
@@ -2433,6 +3247,17 @@ class Channel {
     }
     if (this.isOpen) this.#pathFinder.tick()
     if (this.#state === 'undecided' && this.#ticks >= UNDECIDED_TICKS) this.#becomePlain()
+  }
+
+  /** The member has the module after all, or has not been there. */
+  reportUnconfirmable() {
+    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.#hasSentUnconfirmable = false
+  }
+
+  /** A message has gone out past the channel. */
+  noteFleeting() {
+    if (this.isOpen) this.#pathFinder.noteFleeting()
   }
 
   /** Ends all waiting messages. Later ones use the same channel. */
@@ -2451,6 +3276,7 @@ class Channel {
     this.#state = 'ended'
     if (!isUnknown) this.#lateOutcome = outcome
     this.#fail([...this.#waiting], this.#lateOutcome)
+    this.#sender?.stop()
   }
 
   /**
@@ -2469,6 +3295,7 @@ class Channel {
       return message
     }
     this.#sender?.add(message)
+    this.#noteUnconfirmed()
     if (ttlMs === undefined) return message
     message.expiresMs = steadyMs() + ttlMs
     message.timer = this.#hooks.timers.set(() => this.#abandon(message), ttlMs)
@@ -2524,7 +3351,7 @@ class Channel {
 
   /** @type {(stamps: Stamps, itsClockMs: number) => void} */
   #open(stamps, itsClockMs) {
-    const { route, timers, paths, send, deliver, isOfOpenRoom } = this.#hooks
+    const { route, timers, budget, paths, send, deliver, isOfOpenRoom } = this.#hooks
     this.#state = 'open'
     this.#stamps = stamps
     this.#receiver = new Receiver({
@@ -2535,6 +3362,8 @@ class Channel {
     })
     const senderHooks = {
       timers,
+      budget,
+      countBacklog: () => this.#waitingBytes,
       send: (packet, stamp, way) => send(stamps.write(packet ?? makeBarePacket(route), stamp), way),
       onConfirmed: message => this.#settle(message, 'confirmed'),
       onRefused: message => this.#handleRefusal(message.room),
@@ -2543,9 +3372,14 @@ class Channel {
     }
     this.#sender = new Sender(senderHooks, { firstSeq: this.#firstSeq, itsClockMs })
     this.#pathFinder = new PathFinder(paths, this.#sender)
-    if (this.#hasSentUnconfirmable) this.#reportLoss()
+    this.reportUnconfirmable()
     for (const message of this.#waiting) this.#sender.add(message)
+    this.#noteUnconfirmed()
     this.#sender.flush()
+  }
+
+  #noteUnconfirmed() {
+    if (this.#sender) this.#hooks.noteUnconfirmed(this.#waiting.size > 0)
   }
 
   #becomePlain() {
@@ -2595,6 +3429,7 @@ class Channel {
     if (outcome !== 'confirmed') this.#sender?.withdraw(message)
     if (outcome === 'unconfirmable') message.goesOutOnce = true // if the peer still seals it
     this.#noteOutcome(outcome, message.room)
+    this.#noteUnconfirmed()
     message.settle(outcome)
     this.#unblockEmit(message)
     this.#unblockEmits()
@@ -2633,81 +3468,6 @@ class Channel {
   }
 }
 
-// --- direct/congestion.js ---
-// Decides how much a channel may have in flight, and how long it waits for a receipt.
-//
-// The window follows NewReno (RFC 9002) with the decrease of CUBIC, and the timeout RFC 6298.
-
-const FULL_PART_BYTES = 1400
-const LEAST_WINDOW_BYTES = 4 * FULL_PART_BYTES
-const LARGEST_WINDOW_BYTES = 64 * FULL_PART_BYTES // events wait behind it in the peer's send queue
-const WINDOW_DECREASE = 0.7
-const FIRST_RTO_MS = 400
-const LEAST_RTO_MS = 150
-const LONGEST_RTO_MS = 4000
-// A device finds its new endpoint within seconds, and the next attempt must follow soon.
-const EAGER_TIMEOUTS = 10
-const EAGER_RTO_MS = 700
-const RECEIPT_DELAY_MS = 20
-
-class CongestionWindow {
-  bytes = LEAST_WINDOW_BYTES
-  #slowStartUntilBytes = LARGEST_WINDOW_BYTES
-  #recoveryUntilSerial = 0
-
-  /** @type {(part: Part, flyingBytes: number) => void} */
-  noteArrival({ bytes, serial }, flyingBytes) {
-    const isUsed = 2 * flyingBytes >= this.bytes // a sparse chat proves nothing about the line
-    if (!isUsed || serial <= this.#recoveryUntilSerial) return
-    const isSlowStart = this.bytes < this.#slowStartUntilBytes
-    const growthBytes = isSlowStart ? bytes : (FULL_PART_BYTES * bytes) / this.bytes
-    this.bytes = Math.min(this.bytes + growthBytes, LARGEST_WINDOW_BYTES)
-  }
-
-  /**
-   * All losses of one round trip count once.
-   * @type {(part: Part, latestSerial: number) => void}
-   */
-  noteLoss({ serial }, latestSerial) {
-    if (serial <= this.#recoveryUntilSerial) return
-    this.#recoveryUntilSerial = latestSerial
-    this.bytes = Math.max(WINDOW_DECREASE * this.bytes, LEAST_WINDOW_BYTES)
-    this.#slowStartUntilBytes = this.bytes
-  }
-
-  /** After a stall, the path may be another one. */
-  restart() {
-    this.bytes = LEAST_WINDOW_BYTES
-  }
-}
-
-class RoundTrip {
-  /** @type {number | undefined} */
-  smoothedMs
-  #deviationMs = 0
-
-  /** @param {number} measuredMs */
-  addSample(measuredMs) {
-    const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
-    if (this.smoothedMs === undefined) {
-      this.smoothedMs = sampleMs
-      this.#deviationMs = sampleMs / 2
-      return
-    }
-    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
-    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
-  }
-
-  /** @type {(timeouts: number) => number} after this number of timeouts in a row */
-  computeTimeoutMs(timeouts) {
-    const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
-    const firstMs =
-      this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
-    const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
-    return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
-  }
-}
-
 // --- direct/detours.js ---
 // Finds a path for a channel: a detour when it stalls, and afterwards the direct path again.
 //
@@ -2727,6 +3487,7 @@ class PathFinder {
   #unusedDirect
   #ticks = 0
   #probedSeq = 0
+  #hasSentFleeting = false // since the last probe of the direct path
 
   /**
    * @param {Paths} paths
@@ -2743,16 +3504,23 @@ class PathFinder {
     for (const way of this.#paths.listDetours(attempt)) this.#probe(way)
   }
 
+  /** No receipt follows a fleeting message, so only a probe shows that its path has died. */
+  noteFleeting() {
+    this.#hasSentFleeting = true
+    if (this.#paths.isDirectPathQuiet()) this.#sender.checkPath()
+  }
+
   tick() {
     const direct = this.#paths.findUnusedDirect()
     if (direct !== this.#unusedDirect || this.#sender.isStalled) this.#ticks = 0
     this.#unusedDirect = direct
     if (!direct || this.#sender.isStalled) return
     this.#ticks += 1
-    const hasSent = this.#sender.nextSeq !== this.#probedSeq
+    const hasSent = this.#hasSentFleeting || this.#sender.nextSeq !== this.#probedSeq
     const isLaterTurn = hasSent && this.#ticks % LATER_RETURN_TICKS === 0
     if (!RETURN_TICKS.includes(this.#ticks) && !isLaterTurn) return
     this.#probedSeq = this.#sender.nextSeq
+    this.#hasSentFleeting = false
     this.#probe(direct)
   }
 
@@ -2775,6 +3543,10 @@ class PathFinder {
 // The peer still seals and splits a message. We take its packets away before they are sent, and
 // hand the peer each received message whole.
 
+/** In a received message that has come through a channel, as by `steadyMs()`. */
+const TTL_END = Symbol('end')
+/** Among the options of an emit, if the channel will notice a dead path by itself. */
+const HAS_PATH_CHECK = Symbol('path check')
 const FLEETING_MS = 1000 // a message with a shorter ttl goes out once, past the channel
 const LONGEST_TTL_MS = 86_400_000
 const FILL_MESSAGE = Symbol('fill') // among the options of an emit
@@ -2788,8 +3560,11 @@ const DIRECT_ERRORS = {
 
 class DirectMessages {
   #core
+  #budget
   #partners
   #ways
+  #eventsAhead
+  #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
   #channels = new Map()
   /** @type {Map<string, Channel>} those that have ended before they opened, for their successors */
@@ -2797,11 +3572,18 @@ class DirectMessages {
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
 
-  /** @param {{core: Core, entries: Entry[], relays: Relays, partners: Partners}} parts */
+  /** @param {Pick<Parts, 'core' | 'entries' | 'budget' | 'relays' | 'partners' | 'eventsAhead'>} parts */
   constructor(parts) {
     this.#core = parts.core
+    this.#budget = parts.budget
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
+    this.#eventsAhead = parts.eventsAhead
+    this.#unconfirmed = new UnconfirmedMembers(parts.core)
+    for (const peerId of this.#unconfirmed.takeFormer()) {
+      // The program adds its listener after connect().
+      this.#core._setTimeout(() => this.#reportLoss(peerId), TICK_MS)
+    }
   }
 
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
@@ -2818,24 +3600,32 @@ class DirectMessages {
         set: (action, ms) => core._setTimeout(action, ms),
         clear: timer => core._clearTimeout(timer)
       },
+      budget: this.#budget,
       paths: this.#ways.bindTo(peerId),
       send: (packet, to) => this.#send(peerId, packet, to),
-      deliver: (packets, from) => {
-        delivery = delivery.then(() => this.#deliver(peerId, packets, from))
+      deliver: (packets, from, ttlEndMs) => {
+        delivery = delivery.then(() => this.#deliver(peerId, packets, from, ttlEndMs))
       },
       isOfOpenRoom: packet => core.encryption.has(packet.subclusterId.toString('base64')),
       sayHello,
+      noteUnconfirmed: isUnconfirmed => this.#unconfirmed.note(peerId, isUnconfirmed),
       reportLoss: () => this.#reportLoss(peerId)
     }
     this.#channels.set(peerId, new Channel(hooks, former))
   }
 
-  /** @param {string} peerId */
-  endChannel(peerId) {
+  /** @type {(peerId: string, wasAbsent: boolean) => void} */
+  endChannel(peerId, wasAbsent) {
     const channel = this.#channels.get(peerId)
     if (channel && !channel.isOpen) setNewest(this.#unopened, peerId, channel, REMEMBERED_MEMBERS)
     channel?.end('undelivered')
+    if (wasAbsent) this.noteAbsent(peerId)
     this.#channels.delete(peerId)
+  }
+
+  /** @param {string} peerId of a member that has not been there since we met it */
+  noteAbsent(peerId) {
+    this.#channels.get(peerId)?.reportUnconfirmable()
   }
 
   /** @type {Wrapper} for `close`; the last packets need the socket for a few more microtasks */
@@ -2871,8 +3661,15 @@ class DirectMessages {
       channel = this.#channels.get(peerId) ?? channel
       const ttlMs = options?.ttl > 0 ? Math.min(options.ttl, LONGEST_TTL_MS) : undefined
       const emitWith = more => emit(name, value, { ...options, ...more })
-      if (ttlMs < FLEETING_MS) return trackDirect(await emitWith({}), 'unconfirmable', peerId)
-      return emitThrough(channel, emitWith, { ttlMs, peerId })
+      if (ttlMs < FLEETING_MS) {
+        channel.noteFleeting()
+        const marks = { [HAS_PATH_CHECK]: channel.isOpen && this.#ways.isDirect(peerId) }
+        return trackDirect(await emitWith(marks), 'unconfirmable', peerId)
+      }
+      const turn = takeTurn()
+      const sendEarlier = head =>
+        this.#eventsAhead.sendCopies({ peerId, turn }, head, copy => this.#ways.send(peerId, copy))
+      return emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier })
     }
   }
 
@@ -2921,13 +3718,14 @@ class DirectMessages {
     sending.finally(() => this.#sends.delete(sending))
   }
 
-  /** @type {(peerId: string, packets: Decoded[], from: Endpoint) => Promise<void>} */
-  async #deliver(peerId, packets, { address, port }) {
+  /** @type {(id: string, packets: Decoded[], from: Endpoint, endMs: number) => Promise<void>} */
+  async #deliver(peerId, packets, { address, port }, endMs) {
     const core = this.#core
     const partner = core.getPeer(peerId) ?? this.#partners.find(peerId)
     if (!partner) return
     try {
-      await core.onStream(joinParts(packets), partner, port, address)
+      const packet = Object.assign(joinParts(packets), { [TTL_END]: endMs })
+      await core.onStream(packet, partner, port, address)
     } catch (error) {
       warnOnce('a direct message could not be delivered.', error)
     }
@@ -2948,13 +3746,14 @@ class DirectMessages {
  * The peer hashes and seals at a pace of its own, so the message gets its place before that.
  * @param {Channel} channel
  * @param {(options: object) => Promise<any>} emitWith
- * @param {{ttlMs?: number, peerId: string}} details
+ * @param {{ttlMs?: number, peerId: string, sendEarlier: (head: Decoded) => Promise<void>}} details
  */
-async function emitThrough(channel, emitWith, { ttlMs, peerId }) {
+async function emitThrough(channel, emitWith, { ttlMs, peerId, sendEarlier }) {
   const message = channel.reserve(ttlMs)
   let taken
   const fill = async packets => {
     await Packet.encode(packets[0]) // it throws if the program's options do not fit
+    await sendEarlier(packets[0])
     taken = packets
     return channel.fill(message, packets)
   }
@@ -2993,6 +3792,108 @@ function joinParts([head, ...fragments]) {
   meta.ts ||= ts
   const message = Buffer.concat(fragments.map(each => each.message))
   return Object.assign(head.copy(), { message, meta, index: -1, isComposed: true })
+}
+
+// --- direct/order.js ---
+// Keeps a direct message from overtaking the small events that were emitted before it.
+//
+// An event takes the way through a server, and a direct message often a shorter one. So a member
+// gets its own copy of each event that is still on its way, just ahead of the message. An event is
+// on its way until a server sends it back to us. One that the outbox holds back gets no copy.
+
+const ORDERED_BYTES = 4096 // of a small event
+const ORDERED_PACKETS = 64 // of all events on their way
+const EARLIER_EMIT_MS = 100 // a direct message waits no longer for an earlier emit
+const COPY_HOPS = 2 // the member need not carry it to a server
+const NOTE_PACKETS = Symbol('note') // in the fields of an event
+const TURN = Symbol('turn') // among the options of an emit
+
+let turns = 0
+
+/** Counts the program's emits. The peer takes them at a pace of its own. */
+function takeTurn() {
+  return ++turns
+}
+
+/** @type {Wrapper} for the `emit` of a room or the peer */
+function noteTurn(emit, name, value, options) {
+  return emit(name, value, { ...options, [TURN]: takeTurn() })
+}
+
+class EventsAhead {
+  #core
+  #outbox
+  /** @type {Map<Promise<unknown>, number>} the turns of the small events whose emit has not ended */
+  #emits = new Map()
+  /** @type {Map<string, {packet: Decoded, turn: number, copies: Map<string, Promise<void>>}>} */
+  #onTheirWay = new Map() // by short ID
+
+  /** @param {{core: Core, outbox: Outbox}} parts */
+  constructor({ core, outbox }) {
+    this.#core = core
+    this.#outbox = outbox
+  }
+
+  /** @type {Wrapper} for `publish` */
+  noteEvents = async (publish, sharedKey, fields) => {
+    if (!(fields.message?.length <= ORDERED_BYTES)) return publish(sharedKey, fields)
+    let packets = []
+    const emit = publish(sharedKey, {
+      ...fields,
+      [NOTE_PACKETS]: made => (packets = made.map(copyPacket))
+    })
+    const noted = emit.then(
+      () => packets.forEach(each => this.#add(each, fields[TURN])),
+      () => {} // our own promise rejects too, so a program that ignores it still hears of it
+    )
+    this.#emits.set(noted, fields[TURN])
+    noted.finally(() => this.#emits.delete(noted))
+    return emit
+  }
+
+  /** @param {Decoded} event one that a server has sent to us */
+  noteReturned(event) {
+    this.#onTheirWay.delete(shortenId(event))
+  }
+
+  /**
+   * Resolves when the copies have left.
+   * @param {{peerId: string, turn: number}} emit of the direct message
+   * @param {Decoded} message
+   * @param {(copy: Uint8Array) => void} send
+   */
+  async sendCopies({ peerId, turn: ourTurn }, { subclusterId }, send) {
+    const earlier = [...this.#emits].filter(([, turn]) => turn < ourTurn).map(([emit]) => emit)
+    if (earlier.length > 0) await waitAtMost(this.#core, Promise.all(earlier), EARLIER_EMIT_MS)
+    for (const { packet, turn, copies } of [...this.#onTheirWay.values()]) {
+      if (turn > ourTurn || packet.subclusterId.join() !== subclusterId.join()) continue
+      const copy = copies.get(peerId) ?? Packet.encode({ ...packet, hops: COPY_HOPS }).then(send)
+      copies.set(peerId, copy)
+      await copy
+    }
+  }
+
+  /** @type {(packet: Decoded, turn: number) => void} */
+  #add(packet, turn) {
+    const id = shortenId(packet)
+    const isHeld = this.#outbox.find(id)?.event.isHeld
+    if (isHeld || this.#onTheirWay.size === ORDERED_PACKETS) return
+    this.#onTheirWay.set(id, { packet, turn, copies: new Map() })
+    this.#core._setTimeout(() => this.#onTheirWay.delete(id), TICK_MS)
+  }
+}
+
+/** @type {(packet: Decoded) => Decoded} composing an event changes its head's `meta` */
+function copyPacket(packet) {
+  const message = packet.index === 0 ? JSON.parse(JSON.stringify(packet.message)) : packet.message
+  return { ...packet, message }
+}
+
+/** @type {Wrapper} for `_message2packets`; publish() of rc.8 returns no fragments */
+async function noteEventsPackets(split, type, message, fields) {
+  const packets = await split(type, message, fields)
+  fields[NOTE_PACKETS]?.(packets)
+  return packets
 }
 
 // --- direct/queues.js ---
@@ -3035,7 +3936,7 @@ const UNFINISHED_PARTS = 10_000 // more than the largest message has
  * @typedef {object} ReceiverHooks
  * @property {Timers} timers
  * @property {(receipt: Stamp, heldBits: Uint8Array, to: Endpoint) => void} sendReceipt
- * @property {(packets: Decoded[], from: Endpoint) => void} deliver
+ * @property {(packets: Decoded[], from: Endpoint, ttlEndMs: number) => void} deliver
  * @property {(packet: Decoded) => boolean} isOfOpenRoom
  */
 
@@ -3086,7 +3987,7 @@ class Receiver {
   #release() {
     const { packet, stamp } = this.#held.get(this.#awaitedSeq)
     this.#held.delete(this.#awaitedSeq)
-    if (isPastItsTtl(stamp)) return // the sender withdraws it, or corrects its time
+    if (findTtlEndMs(stamp) < steadyMs()) return // the sender withdraws it, or corrects its time
     const beginsMessage = packet.index <= 0
     if (beginsMessage && !this.#hooks.isOfOpenRoom(packet)) {
       this.#refusedSeq = stamp.seq
@@ -3097,7 +3998,7 @@ class Receiver {
     this.#unfinished.push(packet)
     if (stamp.kind === KIND.part) return
     const packets = this.#unfinished.splice(0)
-    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from)
+    if (packets[0].index <= 0) this.#hooks.deliver(packets, this.#latest.from, findTtlEndMs(stamp))
   }
 
   #confirm() {
@@ -3111,9 +4012,10 @@ class Receiver {
   }
 }
 
-/** @type {(stamp: Stamp) => boolean} its time has only the low 32 bits of our clock */
-function isPastItsTtl({ kind, timeMs }) {
-  return kind === KIND.lastPartWithTtl && ((timeMs - steadyMs()) | 0) < 0
+/** @type {(stamp: Stamp) => number} its time has only the low 32 bits of our clock */
+function findTtlEndMs({ kind, timeMs }) {
+  const nowMs = steadyMs()
+  return kind === KIND.lastPartWithTtl ? nowMs + ((timeMs - nowMs) | 0) : Infinity
 }
 
 // --- direct/sender.js ---
@@ -3130,16 +4032,20 @@ function isPastItsTtl({ kind, timeMs }) {
 // * Parts are numbered in the order of their messages, and those of one message without a gap.
 // * A message is confirmed only by a receipt beyond its last part, so the member has delivered it.
 // * `floor` is the first number that we may still send. It lets the member skip what we withdraw.
-// * The timer runs exactly while a part is unconfirmed.
+// * The timer runs exactly while a part is unconfirmed, or a check of the path has no receipt.
 
 const PART_HEADER_BYTES = 300 // on average
+const LARGEST_WINDOW_PARTS = 64
 const STALL_TIMEOUTS = 3
 const GIVE_UP_MS = 120_000
 const REORDERED_SERIALS = 3
+const PATH_CHECK_MS = 5000 // for so long, a probe of checkPath() is repeated
 
 /**
  * @typedef {object} SenderHooks
  * @property {Timers} timers
+ * @property {Budget} budget
+ * @property {() => number} countBacklog the bytes of all unconfirmed messages
  * @property {(packet: Decoded | undefined, stamp: Stamp, way?: Way) => void} send a probe has no packet
  * @property {(message: DirectMessage) => void} onConfirmed
  * @property {(message: DirectMessage) => void} onRefused the member has not opened its room
@@ -3150,15 +4056,18 @@ const REORDERED_SERIALS = 3
 class Sender {
   nextSeq
   #hooks
-  #window = new CongestionWindow()
+  #window
   #roundTrip = new RoundTrip()
   /** @type {Set<DirectMessage>} those with parts that have no number yet */
   #unsent = new Set()
   /** @type {Map<number, Part>} the unconfirmed ones, by `seq` */
   #parts = new Map()
+  /** @type {Map<number, Departure>} of each packet on the current path, by serial */
+  #departures = new Map()
   #serial = 0
   #echoedSerial = 0
   #clockLeadMs // of the member's clock over ours; never too large, because reports take time
+  #checksUntilMs = -Infinity
   #timer
   #timeouts = 0 // in a row
   #waitedMs = 0 // since the last progress; a sum of timeouts, which a sleep does not advance
@@ -3169,6 +4078,7 @@ class Sender {
    */
   constructor(hooks, { firstSeq, itsClockMs }) {
     this.#hooks = hooks
+    this.#window = new CongestionWindow(hooks.budget, LARGEST_WINDOW_PARTS)
     this.nextSeq = firstSeq
     this.#clockLeadMs = itsClockMs - steadyMs()
   }
@@ -3194,9 +4104,53 @@ class Sender {
     if (this.#parts.size === 0) this.#restartTimer()
   }
 
-  /** Sends what the window allows. */
+  /** Sends a small backlog at once. A larger one waits for its turns in the budget. */
   flush() {
-    this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    if (this.#mayBurst) this.#transmitUpTo(Infinity, SPAN_PARTS)
+    else if (!this.#isBulk) this.#transmitUpTo(this.#window.bytes, SPAN_PARTS)
+    this.#startTimer()
+    this.#hooks.budget.wake(this)
+  }
+
+  get #isBulk() {
+    return this.#hooks.countBacklog() > SMALL_BACKLOG_BYTES
+  }
+
+  /** A reload would lose what waits, and a later event would overtake it. A file begins slowly. */
+  get #mayBurst() {
+    const { budget, countBacklog } = this.#hooks
+    return !this.#window.isTroubled && budget.mayBurst(countBacklog(), this.countFlyingBytes())
+  }
+
+  countFlyingBytes() {
+    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
+  }
+
+  countTurnBytes() {
+    const hasPart = this.#hasNextPart(SPAN_PARTS) || this.#listParts('lost').length > 0
+    const freeBytes = hasPart ? Math.max(this.#window.bytes - this.countFlyingBytes(), 0) : 0
+    return Math.min(freeBytes, this.#hooks.budget.turnBytes)
+  }
+
+  takeTurn() {
+    this.#transmitUpTo(this.countFlyingBytes() + this.countTurnBytes(), SPAN_PARTS)
+    this.#startTimer()
+  }
+
+  /** Probes the path, which stalls the channel if it is dead. */
+  checkPath() {
+    this.#checksUntilMs = steadyMs() + PATH_CHECK_MS
+    if (this.#timer === undefined) this.probe()
+    this.#startTimer()
+  }
+
+  /** The channel has ended. */
+  stop() {
+    this.#checksUntilMs = -Infinity
+    this.#restartTimer()
+  }
+
+  #startTimer() {
     if (this.#timer !== undefined) return
     this.#waitedMs = 0
     // After a long stall, the timeout would outlast a short ttl, and nothing would seek a detour.
@@ -3215,6 +4169,7 @@ class Sender {
   /** @type {(way?: Way) => number} asks for a receipt, and returns the serial that it will echo */
   probe(way) {
     this.#serial += 1
+    if (!way) this.#depart(0)
     this.#hooks.send(undefined, { kind: KIND.probe, floor: this.#floor, serial: this.#serial }, way)
     return this.#serial
   }
@@ -3226,7 +4181,7 @@ class Sender {
     const hasProgressed = this.#noteArrivals(awaitedSeq, heldBits)
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
-    if (hasProgressed || (isFresh && this.isStalled)) {
+    if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
       this.#timeouts = 0
       this.#restartTimer()
     }
@@ -3245,13 +4200,9 @@ class Sender {
     return [...this.#parts.values()].filter(part => part.state === state)
   }
 
-  #countFlyingBytes() {
-    return this.#listParts('flying').reduce((sum, part) => sum + part.bytes, 0)
-  }
-
   /** @type {(windowBytes: number, spanParts: number) => void} */
   #transmitUpTo(windowBytes, spanParts) {
-    let flyingBytes = this.#countFlyingBytes()
+    let flyingBytes = this.countFlyingBytes()
     while (flyingBytes < windowBytes) {
       const part = this.#listParts('lost')[0] ?? this.#numberNextPart(spanParts)
       if (!part) break
@@ -3260,10 +4211,16 @@ class Sender {
     }
   }
 
+  /** @type {(spanParts: number) => boolean} */
+  #hasNextPart(spanParts) {
+    const [message] = this.#unsent
+    return Boolean(message?.packets) && this.nextSeq - this.#floor < spanParts
+  }
+
   /** @type {(spanParts: number) => Part | undefined} */
   #numberNextPart(spanParts) {
+    if (!this.#hasNextPart(spanParts)) return undefined
     const [message] = this.#unsent
-    if (!message?.packets || this.nextSeq - this.#floor >= spanParts) return undefined
     const packet = message.packets[message.numberedParts]
     message.numberedParts += 1
     const isLast = message.numberedParts === message.packets.length
@@ -3277,7 +4234,8 @@ class Sender {
   /** @param {Part} part */
   #transmit(part) {
     this.#serial += 1
-    Object.assign(part, { state: 'flying', serial: this.#serial, sentMs: steadyMs() })
+    const departure = this.#depart(part.bytes)
+    Object.assign(part, { state: 'flying', serial: this.#serial, departure })
     const stamp = { kind: KIND.part, seq: part.seq, floor: this.#floor, serial: part.serial }
     const { expiresMs } = part.message
     if (part.isLast) stamp.kind = expiresMs ? KIND.lastPartWithTtl : KIND.lastPart
@@ -3285,24 +4243,39 @@ class Sender {
     this.#hooks.send(part.packet, { ...stamp, timeMs })
   }
 
+  /**
+   * Small messages do not wait for the budget. If they counted, they could starve a file.
+   * @type {(bytes: number) => Departure} of the packet with the current serial
+   */
+  #depart(bytes) {
+    const departure = this.#hooks.budget.charge(this.#isBulk ? bytes : 0)
+    setNewest(this.#departures, this.#serial, departure, SPAN_PARTS)
+    return departure
+  }
+
   /** @type {(serial: number, itsClockMs: number) => void} */
   #noteEcho(serial, itsClockMs) {
     this.#echoedSerial = serial
+    this.#checksUntilMs = -Infinity
     this.#clockLeadMs = itsClockMs - steadyMs()
-    const echoed = [...this.#parts.values()].find(part => part.serial === serial)
-    if (echoed) this.#roundTrip.addSample(steadyMs() - echoed.sentMs)
+    const departure = this.#departures.get(serial)
+    if (!departure) return
+    this.#roundTrip.addSample(steadyMs() - departure.sentMs)
+    this.#hooks.budget.noteResponse(departure, this.#isBulk)
+    const hasNeededRepeat = this.#timeouts > 0 && serial === this.#serial
+    if (hasNeededRepeat) this.#hooks.budget.capacity.noteLoss(departure)
   }
 
   /** @type {(awaitedSeq: number, heldBits: Uint8Array) => boolean} whether any part is news */
   #noteArrivals(awaitedSeq, heldBits) {
-    const flyingBytes = this.#countFlyingBytes()
+    const flyingBytes = this.countFlyingBytes()
     let hasProgressed = false
     for (const part of this.#parts.values()) {
       const isConfirmed = part.seq < awaitedSeq
       const isNewlyHeld = part.state !== 'held' && isHeldIn(heldBits, part.seq - awaitedSeq)
       if (!isConfirmed && !isNewlyHeld) continue
       hasProgressed = true
-      if (part.state === 'flying') this.#window.noteArrival(part, flyingBytes)
+      if (part.state === 'flying') this.#window.noteArrival(part.departure, flyingBytes)
       part.state = 'held'
       if (isConfirmed) this.#parts.delete(part.seq)
       if (isConfirmed && part.isLast) this.#hooks.onConfirmed(part.message)
@@ -3314,11 +4287,11 @@ class Sender {
   #noteLosses(awaitedSeq) {
     for (const part of this.#listParts('flying')) {
       const overtakenBy = this.#echoedSerial - part.serial
-      const isOverdue = steadyMs() - part.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
+      const isOverdue = steadyMs() - part.departure.sentMs >= (this.#roundTrip.smoothedMs ?? 0)
       const isLost = overtakenBy >= REORDERED_SERIALS || (overtakenBy >= 0 && isOverdue)
       if (!isLost) continue
       part.state = 'lost'
-      this.#window.noteLoss(part, this.#serial)
+      this.#window.noteLoss(part.departure)
     }
     // The member drops a held part that seems to have expired.
     const awaited = this.#parts.get(awaitedSeq)
@@ -3328,20 +4301,26 @@ class Sender {
   #restartTimer() {
     if (this.#timer !== undefined) this.#hooks.timers.clear(this.#timer)
     this.#timer = undefined
-    if (this.#parts.size === 0) return
-    const waitMs = this.#roundTrip.computeTimeoutMs(this.#timeouts)
+    const isIdle = this.#parts.size === 0
+    if (isIdle && steadyMs() >= this.#checksUntilMs) return
+    const needsBackoff = !isIdle || this.isStalled // a few probes burden no line
+    const waitMs = this.#roundTrip.computeTimeoutMs(needsBackoff ? this.#timeouts : 0)
     this.#timer = this.#hooks.timers.set(() => this.#timeOut(waitMs), waitMs)
   }
 
   /** @param {number} waitMs */
   #timeOut(waitMs) {
-    this.#waitedMs += waitMs
+    const oldest = this.#parts.get(this.#floor)
+    this.#waitedMs = oldest ? this.#waitedMs + waitMs : 0
     if (this.#waitedMs >= GIVE_UP_MS) return this.#hooks.onHopeless()
     this.#timeouts += 1
     this.#restartTimer()
-    this.#transmit(this.#parts.get(this.#floor)) // its receipt tells what else is lost
+    if (oldest)
+      this.#transmit(oldest) // its receipt tells what else is lost
+    else this.probe()
     if (!this.isStalled) return
     this.#window.restart()
+    this.#departures.clear() // a stall is no round trip
     this.#hooks.onStalled(this.#timeouts - STALL_TIMEOUTS)
   }
 }
@@ -3469,6 +4448,78 @@ function isHeldIn(bits, offset) {
   return Boolean(bits[offset >> 3] & (1 << (offset & 7)))
 }
 
+// --- direct/timeouts.js ---
+// Decides how long a channel waits for a receipt, as in RFC 6298.
+
+const FIRST_RTO_MS = 400
+const LEAST_RTO_MS = 150
+const LONGEST_RTO_MS = 4000
+// A device finds its new endpoint within seconds, and the next attempt must follow soon.
+const EAGER_TIMEOUTS = 10
+const EAGER_RTO_MS = 700
+const RECEIPT_DELAY_MS = 20
+
+class RoundTrip {
+  /** @type {number | undefined} */
+  smoothedMs
+  #deviationMs = 0
+
+  /** @param {number} measuredMs */
+  addSample(measuredMs) {
+    const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
+    if (this.smoothedMs === undefined) {
+      this.smoothedMs = sampleMs
+      this.#deviationMs = sampleMs / 2
+      return
+    }
+    this.#deviationMs += (Math.abs(sampleMs - this.smoothedMs) - this.#deviationMs) / 4
+    this.smoothedMs += (sampleMs - this.smoothedMs) / 8
+  }
+
+  /** @type {(timeouts: number) => number} after this number of timeouts in a row */
+  computeTimeoutMs(timeouts) {
+    const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
+    const firstMs =
+      this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
+    const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
+    return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
+  }
+}
+
+// --- direct/unconfirmed.js ---
+// Tells the next start which members had not confirmed all direct messages.
+//
+// A reload ends the page without a close, and direct messages are not stored. So localStorage lists
+// these members, for each cluster and window, until they confirm or the program is told.
+
+class UnconfirmedMembers {
+  #key
+  /** @type {Set<string>} */
+  #peerIds = new Set()
+
+  /** @param {Core} core */
+  constructor({ clusterId }) {
+    const cluster = Buffer.from(clusterId ?? '').toString('base64')
+    this.#key = `srpUnconfirmed ${cluster} ${globalThis.__args?.index ?? 0}`
+  }
+
+  /** @returns {string[]} the peer IDs that the last start has left behind */
+  takeFormer() {
+    const peerIds = readItem(this.#key)?.split(' ') ?? []
+    if (peerIds.length > 0) removeItem(this.#key)
+    return peerIds
+  }
+
+  /** @type {(peerId: string, isUnconfirmed: boolean) => void} */
+  note(peerId, isUnconfirmed) {
+    if (this.#peerIds.has(peerId) === isUnconfirmed) return
+    if (isUnconfirmed) this.#peerIds.add(peerId)
+    else this.#peerIds.delete(peerId)
+    if (this.#peerIds.size > 0) writeItem(this.#key, [...this.#peerIds].join(' '))
+    else removeItem(this.#key)
+  }
+}
+
 // --- direct/ways.js ---
 // Knows the ways to each member, for its channel: the relays, and the direct path that it has had.
 //
@@ -3476,6 +4527,7 @@ function isHeldIn(bits, offset) {
 // never punches towards a member that it lists, although NATs close a path that is not used.
 
 const FURTHER_PUNCHES = 2 // for each direct path that is lost
+const QUIET_PATH_MS = 1000
 const PING_EVERY_MS = 2000 // for all stalled channels together
 
 class Ways {
@@ -3503,6 +4555,7 @@ class Ways {
     return {
       checkOwnEndpoint: () => this.#checkOwnEndpoint(),
       listDetours: attempt => this.#listDetours(peerId, attempt),
+      isDirectPathQuiet: () => this.#isDirectPathQuiet(peerId),
       findUnusedDirect: () => this.#findUnusedDirect(peerId),
       take: way => this.#partners.takePath(peerId, way)
     }
@@ -3561,6 +4614,12 @@ class Ways {
     this.#core.send(data, way.port, way.address, socket)
   }
 
+  /** @type {(peerId: string) => boolean} whether its current path has no relay */
+  isDirect(peerId) {
+    const partner = this.#partners.find(peerId)
+    return Boolean(partner) && !this.#isRelay(peerId, partner.proxy ?? partner)
+  }
+
   /**
    * A move stalls a channel, and a server's pong reveals it (moves.js). That file pings only after
    * an emit, which may be long past amid a file.
@@ -3569,6 +4628,14 @@ class Ways {
     if (steadyMs() - this.#pingedMs < PING_EVERY_MS) return
     this.#pingedMs = steadyMs()
     findLive(this.#core, this.#entries)?.ping(this.#core)
+  }
+
+  /** @type {(peerId: string) => boolean} whether we use it, and nothing has come on it lately */
+  #isDirectPathQuiet(peerId) {
+    const partner = this.#partners.find(peerId)
+    const way = partner?.proxy ?? partner
+    if (!way || this.#partners.measureSilenceMs(way) < QUIET_PATH_MS) return false
+    return !this.#isRelay(peerId, way)
   }
 
   /** @type {(peerId: string) => Way | undefined} */
@@ -3606,22 +4673,17 @@ class Ways {
 }
 
 // --- members/arrival.js ---
-// One arrival of a member in a room: `#join` fires once, and the greeting of its handler arrives.
+// One arrival of a member in a room: `#join` fires once, when the member can receive messages.
 //
 // 1. The peer lists the member. We send it hellos at doubling intervals, until one is echoed.
 // 2. `#join` fires at that echo, or before the member's first message. Other software sends no
 //    echo, so it fires after ECHO_TICKS at the latest. By then the member has listed us too.
-// 3. A member that echoes but sends no receipts gets the first direct messages again, at the two
-//    ticks after the echo. It drops such copies.
 //
 // A server also introduces a member in the rooms that it had before a restart. So one that sends
 // hellos in other rooms must show itself in this room, or its arrival ends without any event.
 
 const ECHO_TICKS = 3
 const DOUBT_TICKS = 10
-const GREETING_TICKS = 32
-const GREETING_COPIES = 2
-const GREETING_PACKETS = 64
 
 class Arrival {
   /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
@@ -3634,8 +4696,6 @@ class Arrival {
   #isEchoed = false
   #isInDoubt = false
   #hasFired = false
-  #copiesLeft = GREETING_COPIES
-  #greeting = []
   /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
   #listening = Promise.resolve()
 
@@ -3663,16 +4723,11 @@ class Arrival {
     return this.#isInDoubt && this.#ticks >= DOUBT_TICKS
   }
 
-  /** @type {(sendsHellos: boolean) => Decoded[]} returns the packets to send again */
+  /** @param {boolean} sendsHellos */
   tick(sendsHellos) {
     this.#ticks += 1
     this.#isInDoubt = sendsHellos && !this.hasShownItself && !this.#hasFired
     if (this.#isEchoed || (this.#ticks >= ECHO_TICKS && !this.#isInDoubt)) this.#announce()
-    if (this.#ticks > GREETING_TICKS) this.#copiesLeft = 0
-    if (this.#copiesLeft === 0) this.#greeting = []
-    if (!this.#isEchoed || this.#copiesLeft === 0) return []
-    this.#copiesLeft -= 1
-    return this.#greeting
   }
 
   noteEcho() {
@@ -3680,17 +4735,11 @@ class Arrival {
     this.#announce()
   }
 
-  /** @param {Decoded[]} packets of a direct message to the member */
-  noteSent(packets) {
-    const fits = this.#greeting.length + packets.length <= GREETING_PACKETS
-    if (this.#copiesLeft > 0 && fits) this.#greeting.push(...packets)
-  }
-
   /** @param {() => unknown} callHandlers of a message from the member */
   async deliver(callHandlers) {
     this.#announce()
     await this.#listening
-    callHandlers()
+    return callHandlers()
   }
 
   end() {
@@ -3717,8 +4766,9 @@ class Arrival {
 // * The server says that it has sent the event to all its members (core/cache/coverage.pxd).
 //
 // A sender cannot know the second in advance. So it holds its copies back, and sends them if the
-// event returns without that mark. After HOLD_MS, it also sends them if no server has got the
-// event, or if the roster is no longer valid, as after a restart of the server.
+// event returns without that mark, or does not return in the usual time: the server may have died,
+// and the program may quit at any moment. After HOLD_MS, it also sends them if no server has got
+// the event, or if the roster is no longer valid, as after a restart of the server.
 //
 // A member needs up to a heartbeat to notice that it has lost its own way to the server. When it
 // then reports a lossy line, it gets the copies that we have dropped in the last SKIPPED_MS.
@@ -3726,6 +4776,9 @@ class Arrival {
 const SERVED_HOPS = 15 // the mark
 const RELAYED_HOPS = 2 // what such a copy would have had
 const HOLD_MS = 1800 // the outbox asks for the event within a tick
+const FIRST_RETURN_MS = 200 // until an event has returned
+const RETURN_SLACK_MS = 100
+const LATEST_RETURN_MS = HOLD_MS - RETURN_SLACK_MS
 const SKIPPED_MS = 40_000
 const SKIPPED_COPIES = 1000 // a member fetches any others from the server
 const WHOLE_EVENT = -1 // as an index
@@ -3736,6 +4789,9 @@ class Copies {
   #servers = new WeakMap()
   /** @type {Map<string, () => unknown>} sends the held copies, by the short ID of our event */
   #held = new Map()
+  /** @type {Map<string, number>} when each of those events has left, until a packet returns */
+  #unreturned = new Map()
+  #returnMs = FIRST_RETURN_MS
   /** @type {Map<string, number>} how often the servers have sent each event of the last second */
   #counts = new Map()
   /** @type {{partner: Partner, packetId: string, untilMs: number}[]} oldest first */
@@ -3753,6 +4809,15 @@ class Copies {
     if (isServed) this.#servers.set(event, entry)
     else this.#release(shortenId(event))
     this.#countCopy(event, isServed)
+    this.#noteReturn(findEventId(event)) // a server returns only the first few fragments
+  }
+
+  /** @param {string} id a slow return counts at once, and a quick one little by little */
+  #noteReturn(id) {
+    if (!this.#unreturned.has(id)) return
+    const sampleMs = steadyMs() - this.#unreturned.get(id)
+    this.#returnMs = Math.max(sampleMs, (3 * this.#returnMs + sampleMs) / 4)
+    this.#unreturned.delete(id)
   }
 
   /**
@@ -3782,6 +4847,10 @@ class Copies {
       this.#servers.delete(packet)
       return mcast(Object.assign(packet, { hops: 0 }), ...rest)
     })
+    const eventId = findEventId(packet)
+    if (eventId === id) this.#unreturned.set(id, steadyMs())
+    const overdueMs = Math.min(2 * this.#returnMs + RETURN_SLACK_MS, LATEST_RETURN_MS)
+    core._setTimeout(() => this.#unreturned.has(eventId) && this.#release(id), overdueMs)
     core._setTimeout(() => this.#endHold(id, server, packet), HOLD_MS)
     return mcast(packet, ...rest)
   }
@@ -3793,6 +4862,7 @@ class Copies {
     if (waiting && !waiting.hasArrived) rosters.forget() // so that further events do not wait
     if (!rosters.find(server, event)?.isWhole) this.#release(id)
     this.#held.delete(id)
+    this.#unreturned.delete(id)
   }
 
   /** @param {string} id */
@@ -4006,7 +5076,8 @@ function skipStrangers(core, gossip) {
 // id      random, and new whenever the sender begins to list the receiver; empty while it does not
 // echo    the last `id` that the sender has got from the receiver, or empty
 // asks    "1" if the receiver should respond. A response never asks.
-// clock   the low 32 bits of the sender's time in ms. This word offers receipts (channel.js).
+// clock   the low 32 bits of the sender's time in ms (channel.js)
+// signed  "1" if the sender signs all its messages, and so this hello. 0.20.0 omits the word.
 
 const HELLO_LABEL = 'srp/hello' // in `usr1`
 const HELLO_INDEX = 1
@@ -4019,12 +5090,13 @@ function isHello({ usr1 }) {
 
 /**
  * Returns the fields for a partner's write().
- * @type {(core: Core, signingKey: Uint8Array, hello: Hello) => object}
+ * @type {(core: Core, signing: Signing, hello: Hello) => object}
  */
-function writeHello(core, signingKey, { id = '', echo = '', asks }) {
+function writeHello(core, { key, sendsClear }, { id = '', echo = '', asks }) {
   const sender = core.peerId.slice(0, SENDER_DIGITS)
-  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0].join(' ')
-  return { usr1: Buffer.from(HELLO_LABEL), usr2: signingKey, message: Buffer.from(text) }
+  const text = [sender, id, echo, Number(asks), steadyMs() >>> 0, Number(!sendsClear)].join(' ')
+  const fields = { usr1: Buffer.from(HELLO_LABEL), usr2: key, message: Buffer.from(text) }
+  return sendsClear ? fields : { ...fields, sig: Buffer.alloc(1) } // signatures.js replaces it
 }
 
 /** @type {Wrapper} */
@@ -4035,14 +5107,17 @@ async function disguiseHello(split, ...message) {
 }
 
 /** @type {(core: Core, packet: Decoded) => Hello | undefined} none unless a member has sealed it */
-function readHello(core, { message, subclusterId, usr4 }) {
+function readHello(core, packet) {
+  const { message, subclusterId, usr4 } = packet
   try {
     const opened = core.encryption.open(message, subclusterId.toString('base64'))
     const text = Buffer.from(opened).toString() // rc.8 returns a plain Uint8Array
-    const [sender, id, echo, asks, clock] = text.split(' ')
+    const [sender, id, echo, asks, clock, signed] = text.split(' ')
     const isOwnName = usr4.toString('hex').slice(0, SENDER_DIGITS) === sender.toLowerCase()
-    const clockMs = clock ? Number(clock) : undefined
-    return isOwnName ? { id, echo, asks: asks === '1', clockMs } : undefined
+    const signs = signed === undefined ? undefined : signed === '1'
+    if (!isOwnName || !clock) return undefined
+    if (signs && !isSigned(findRoomKey(core, packet), packet)) return undefined
+    return { id, echo, asks: asks === '1', clockMs: Number(clock), signs }
   } catch {
     return undefined
   }
@@ -4059,7 +5134,12 @@ function readHello(core, { message, subclusterId, usr4 }) {
 // * if it sends no hellos: when a server introduces it at a new endpoint, or no longer at all.
 //
 // A server goes on introducing a member for minutes after it has vanished. So a member that has
-// not responded returns only with a sign of life.
+// not responded returns only with a sign of life. One that has vanished before we met it looks like
+// other software, which confirms nothing. But if we have never heard it, and the servers list it no
+// longer, the program is told that its messages are undelivered.
+//
+// Anybody can put a member's peer ID or public key on a packet. So once a member is known to sign,
+// an unverified message reaches only room.on(), and not member.on().
 
 const ABSENT_TICKS = 65 // two heartbeats, or one of the joins that a server takes
 const QUESTION_EVERY_TICKS = 4 // after that silence
@@ -4071,15 +5151,16 @@ const UNASKED_TICKS_PER_MEMBER = 30
 const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
 const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
 const ECHO_HOPS = 16 // of a join that a server writes about a member
-const COPY_HEARTBEATS = 3 // the peer may forget a packet's ID before its last copy arrives
+const DISOWNED = 'nobody' // in `streamFrom`, which the peer prefers to a packet's own claim
 
 class Members {
   #peer
   #core
   #entries
+  #relays
   #partners
   #direct
-  #signingKey
+  #signing
   /** @type {Map<string, Presence>} by peer ID */
   #present = new Map()
   #vanished = new Map() // its keys are peer IDs
@@ -4089,16 +5170,16 @@ class Members {
 
   /**
    * @param {Bus} peer
-   * @param {{core: Core, entries: Entry[], partners: Partners, direct: DirectMessages}} parts
-   * @param {Uint8Array} signingKey our public one
+   * @param {Pick<Parts, 'core' | 'entries' | 'relays' | 'partners' | 'direct'> & {signing: Signing}} parts
    */
-  constructor(peer, { core, entries, partners, direct }, signingKey) {
+  constructor(peer, { core, entries, relays, partners, direct, signing }) {
     this.#peer = peer
     this.#core = core
     this.#entries = entries
+    this.#relays = relays
     this.#partners = partners
     this.#direct = direct
-    this.#signingKey = signingKey
+    this.#signing = signing
   }
 
   /** @type {Wrapper} */
@@ -4107,7 +5188,8 @@ class Members {
     if (this.#repaired.has(room)) return room
     this.#repaired.add(room)
     this.#peer.setMaxListeners(this.#peer.getMaxListeners() + 1) // the room waits for `#ready`
-    wrap(room, 'emit', (emit, name, value, more) =>
+    if (room.stream) wrap(room, 'stream', convertPayload)
+    wrap(room, 'emit', convertPayload, noteTurn, (emit, name, value, more) =>
       emit(name, value, { ...more, [IS_EVENT]: true })
     )
     wrap(room, '_emit', (fire, event, ...values) => {
@@ -4127,7 +5209,7 @@ class Members {
     const isHeard = () => room.listenerCount('#join') > 0
     if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
     else room.peers.delete(peerId)
-    if (presence) wrap(member, 'emit', this.#direct.makeEmitter(peerId))
+    if (presence) wrap(member, 'emit', convertPayload, this.#direct.makeEmitter(peerId))
     if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
   }
 
@@ -4164,7 +5246,7 @@ class Members {
   /** @param {Presence} presence */
   #remove(presence) {
     this.#present.delete(presence.peerId)
-    this.#direct.endChannel(presence.peerId)
+    this.#direct.endChannel(presence.peerId, !presence.wasHeard)
     if (presence.itsId) setNewest(this.#vanished, presence.peerId, true, REMEMBERED_MEMBERS)
     this.#endArrivals(presence)
   }
@@ -4173,7 +5255,7 @@ class Members {
   async #sayHello(room, peerId, { asks, relay }) {
     await Promise.resolve() // partners.js and the reader of a hello finish first
     const { id, itsId: echo } = this.#present.get(peerId) ?? {}
-    const fields = writeHello(this.#core, this.#signingKey, { id, echo, asks })
+    const fields = writeHello(this.#core, this.#signing, { id, echo, asks })
     const partner = this.#partners.find(peerId)
     if (partner && relay)
       await this.#partners.writeThrough(relay, partner, [room.sharedKey, fields])
@@ -4185,7 +5267,6 @@ class Members {
     const isForUs = packet.usr3.toString('hex') === this.#core.peerId
     if (isForUs && isHello(packet)) return this.#takeHello(packet, { address, port })
     await onStream(packet, port, address, ...rest)
-    if (isForUs) this.#core.gate.set(packet.packetId.toString('hex'), COPY_HEARTBEATS)
   }
 
   /** @type {(packet: Decoded, from: Endpoint) => void} */
@@ -4201,6 +5282,8 @@ class Members {
     const arrival = this.#listSender(packet, partner)
     if (!arrival) return
     const presence = this.#present.get(peerId)
+    noteSigner(presence, packet, hello.signs)
+    presence.maySign = hello.signs === undefined
     if (hello.id) presence.itsId = hello.id
     if (hello.id) this.#direct.readHello(peerId, presence.id, hello, from)
     if (hello.asks && wasListed) this.#sayHello(room, peerId, { asks: false })
@@ -4214,6 +5297,8 @@ class Members {
    */
   #meetAgain(presence, room) {
     const otherRooms = [...presence.arrivals.keys()].filter(each => each !== room)
+    presence.signs = false
+    this.#relays.keepNewestSign(presence.peerId)
     this.#beginChannel(presence)
     this.#endArrivals(presence)
     for (const other of otherRooms) this.#sayHello(other, presence.peerId, { asks: true })
@@ -4227,9 +5312,7 @@ class Members {
     const room = this.#findRoom(packet)
     const isListed = room?.peers.get(partner.peerId)?._peer === partner
     if (!isListed) this.#core.onJoin(packet, partner, partner.port, partner.address)
-    const presence = this.#present.get(partner.peerId)
-    if (presence) presence.signingKey = packet.usr2
-    const arrival = presence?.arrivals.get(room)
+    const arrival = this.#present.get(partner.peerId)?.arrivals.get(room)
     if (arrival) arrival.hasShownItself = true
     return arrival
   }
@@ -4242,33 +5325,31 @@ class Members {
   /** @type {Wrapper} */
   deliverMessage = (deliver, packet, partner, ...rest) => {
     const callHandlers = () => deliver(packet, partner, ...rest)
+    if (isDisowned(this.#present.get(partner.peerId), packet)) {
+      packet.streamFrom = DISOWNED
+      return callHandlers()
+    }
     const arrival = this.#listSender(packet, partner)
+    const presence = this.#present.get(partner.peerId)
+    if (presence) noteSigner(presence, packet, packet.verified)
     return arrival ? arrival.deliver(callHandlers) : callHandlers()
   }
 
   /**
    * An event names its sender only by the signing key. `streamFrom` leads it to member.on().
+   * The event may be old, so it proves that a member signs only if its hello does not tell.
    * @type {Wrapper}
    */
   deliverEvent = (deliver, packet, port, address, isOwn) => {
     const callHandlers = () => deliver(packet, port, address, isOwn)
     const room = this.#findRoom(packet)
     const isSender = each => each.arrivals.has(room) && each.signingKey?.equals(packet.usr2)
-    const sender = !isOwn && [...this.#present.values()].find(isSender)
-    if (!sender) return callHandlers()
+    const claimants = isOwn ? [] : [...this.#present.values()].filter(isSender)
+    const sender = claimants.find(each => each.signs) ?? claimants[0]
+    if (!sender || isDisowned(sender, packet)) return callHandlers()
+    if (sender.maySign) noteSigner(sender, packet, packet.verified)
     packet.streamFrom = sender.peerId
     return sender.arrivals.get(room).deliver(callHandlers)
-  }
-
-  /** @type {Wrapper} */
-  keepGreetings = async (split, ...message) => {
-    const packets = await split(...message)
-    const [first] = packets
-    if (first.type !== STREAM || isHello(first)) return packets
-    const peerId = first.usr3.toString('hex')
-    const arrival = this.#present.get(peerId)?.arrivals.get(this.#findRoom(first))
-    if (!this.#direct.sendsReceipts(peerId)) arrival?.noteSent(packets)
-    return packets
   }
 
   /** @type {Wrapper} */
@@ -4285,6 +5366,7 @@ class Members {
     const presence = this.#present.get(author)
     if (!presence) return
     presence.silentTicks = 0
+    presence.wasHeard = true
     presence.isDirect = packet.type === PING || packet.type === PONG
   }
 
@@ -4338,11 +5420,18 @@ class Members {
     presence.isDirect = true // the next sign comes as soon as a heartbeat would
   }
 
+  /** @type {(peerId: string, isListed: boolean) => void} whether any roster has the member */
+  noteListing(peerId, isListed) {
+    const presence = this.#present.get(peerId)
+    if (presence) presence.isUnlisted = !isListed
+  }
+
   /** Runs once a tick. Without a server, a member's silence means nothing. */
   check() {
     const server = findLive(this.#core, this.#entries)
     for (const presence of this.#present.values()) {
       for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
+      if (presence.isUnlisted && !presence.wasHeard) this.#direct.noteAbsent(presence.peerId)
       presence.silentTicks = server ? presence.silentTicks + 1 : 0
       this.#checkSilence(presence, server)
     }
@@ -4351,21 +5440,11 @@ class Members {
   /** @type {(presence: Presence, room: Bus) => void} */
   #checkArrival({ peerId, itsId, arrivals }, room) {
     const arrival = arrivals.get(room)
-    const greeting = arrival.tick(Boolean(itsId))
-    if (!this.#direct.sendsReceipts(peerId)) {
-      for (const packet of greeting) this.#sendAgain(peerId, packet)
-    }
+    arrival.tick(Boolean(itsId))
     if (arrival.needsHello) this.#sayHello(room, peerId, { asks: true })
     if (!arrival.isMistaken) return
     arrivals.delete(room)
     room.peers.delete(peerId)
-  }
-
-  /** @type {(peerId: string, packet: Decoded) => Promise<void>} */
-  async #sendAgain(peerId, packet) {
-    const partner = this.#partners.find(peerId)
-    const way = partner?.proxy ?? partner
-    if (way) this.#core.send(await Packet.encode(packet), way.port, way.address, partner.socket)
   }
 
   /** @type {(presence: Presence, server: Entry) => void} */
@@ -4380,6 +5459,18 @@ class Members {
     if (isOurFault) presence.silentTicks = 0
     else this.#remove(presence)
   }
+}
+
+/** @type {(presence: Presence | undefined, packet: Decoded) => boolean} */
+function isDisowned(presence, packet) {
+  return Boolean(presence?.signs) && !packet.verified
+}
+
+/** @type {(presence: Presence, packet: Decoded, isVerified: boolean) => void} */
+function noteSigner(presence, { usr2 }, isVerified) {
+  if (presence.signs && !isVerified) return
+  presence.signingKey = usr2
+  presence.signs = Boolean(isVerified)
 }
 
 /** @type {(presence: Presence) => number} for how long the member may be silent */
@@ -4453,7 +5544,9 @@ class Moves {
 
   /** @type {Wrapper} */
   noteSent = (split, type, message, fields) => {
-    if (!isHello(fields)) this.#conversation.noteSent()
+    if (fields[HAS_PATH_CHECK])
+      this.#conversation.noteActivity() // a stall causes the ping
+    else if (!isHello(fields)) this.#conversation.noteSent()
     return split(type, message, fields)
   }
 
@@ -4542,6 +5635,10 @@ class Conversation {
 
   noteSent() {
     this.#hasSent = true
+    this.noteActivity()
+  }
+
+  noteActivity() {
     this.#idleTicks = 0
   }
 
@@ -4780,6 +5877,7 @@ class Routine {
     const found = new Map(rosters.listPolled().map(each => [each, rosters.find(each, room.join)]))
     const met = this.#listMet(room)
     const asked = new Set()
+    if (areComplete(found)) this.#noteListings([...found.values()], met)
     for (const [entry, roster] of found) {
       if (!roster) continue
       this.#noteMembers(entry, roster, met)
@@ -4819,14 +5917,18 @@ class Routine {
 
   /** @type {(found: Map<Entry, Roster | undefined>, met: Map<string, string>) => boolean} */
   #needsJoin(found, met) {
-    const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
     const lacksModule = shortId =>
       met.has(shortId) && !this.#parts.direct.sendsReceipts(met.get(shortId))
-    const suffices = roster =>
-      roster?.isWhole &&
-      [...roster.links].every(shortId => servers.includes(shortId)) &&
-      ![...roster.members.keys()].some(lacksModule)
-    return found.size === 0 || ![...found.values()].every(suffices)
+    const hasOtherSoftware = roster => [...roster.members.keys()].some(lacksModule)
+    return !areComplete(found) || [...found.values()].some(hasOtherSoftware)
+  }
+
+  /** @type {(rosters: Roster[], met: Map<string, string>) => void} */
+  #noteListings(rosters, met) {
+    for (const [shortId, peerId] of met) {
+      const isListed = rosters.some(each => each.members.has(shortId))
+      this.#parts.members.noteListing(peerId, isListed)
+    }
   }
 
   /** @type {(entry: Entry, roster: Roster, met: Map<string, string>) => void} */
@@ -4897,6 +5999,14 @@ class Routine {
     room.walkedAt = this.#heartbeats
     this.#parts.catchUp.begin(room.join)
   }
+}
+
+/** @type {(found: Map<Entry, Roster | undefined>) => boolean} whether they list the whole room */
+function areComplete(found) {
+  const servers = [...found.keys()].map(entry => shortenPeerId(entry.peerId))
+  const isComplete = roster =>
+    roster?.isWhole && [...roster.links].every(shortId => servers.includes(shortId))
+  return found.size > 0 && [...found.values()].every(isComplete)
 }
 
 /** @param {number} natType */
@@ -4997,6 +6107,130 @@ function reportRefusals(core, entries, credential) {
     const text = `the server does not admit this program (${code}). ${remedy}`
     reportError(core, text, { name: 'AccessError', code })
   }
+}
+
+// --- access/clones.js ---
+// Tells the program if another running device has its peer ID.
+//
+// A server leaves a peer ID with the endpoint that has had it longer, for as long as that endpoint
+// responds. The later device then enters no room. So if a roster does not list us, we ask why.
+//
+// A server sends the verdict `cloned` only for a pong that shows a trait and a cookie. It would
+// then stop working around the faults of this peer, so an ordinary pong follows each question.
+//
+// One verdict may be about our own former endpoint, as after a reload or a change of network. But
+// each question makes the server ping that endpoint, which loses the ID unless it responds. So only
+// a device that is still running can cause VERDICTS of them.
+
+const VERDICTS = 3
+const QUESTION_TICKS = 3 // a silent endpoint loses the ID within a second
+const UNANSWERED_QUESTIONS = 2 // in a row; the next roster may then begin another inquiry
+const CLONED_CODE = 16
+const QUESTION_TRAITS = 0x11 // we read verdicts, and stay metered (core/contact/traits.pxd)
+const TAKEN =
+  'another running device has this peer ID, so this one gets no members and no direct messages. ' +
+  'Give each device a peer ID of its own.'
+
+/**
+ * @typedef {object} Inquiry
+ * @property {Entry} entry
+ * @property {number} ticks
+ * @property {number} verdicts
+ * @property {number} unanswered
+ * @property {number} [cookie] of the open question, which its verdict echoes
+ */
+
+class Clones {
+  #core
+  #entries
+  #rosters
+  #prover
+  /** @type {WeakSet<Roster>} those that have begun an inquiry */
+  #doubted = new WeakSet()
+  /** @type {Inquiry | undefined} */
+  #inquiry
+  /** @type {Entry | undefined} whose verdicts the program has got, until it lists us again */
+  #reported
+
+  /** @param {Pick<Parts, 'core' | 'entries' | 'rosters' | 'prover'>} parts */
+  constructor({ core, entries, rosters, prover }) {
+    this.#core = core
+    this.#entries = entries
+    this.#rosters = rosters
+    this.#prover = prover
+  }
+
+  /** Runs once a tick. */
+  async check() {
+    if (this.#reported && this.#findRoster(this.#reported)?.isJoined) this.#reported = undefined
+    if (!this.#reported) this.#inquiry ??= this.#beginInquiry()
+    const inquiry = this.#inquiry
+    if (!inquiry) return
+    const step = inquiry.ticks % QUESTION_TICKS
+    inquiry.ticks += 1
+    if (step === 1) this.#repeatResponse(inquiry.entry) // in case the line has lost it
+    if (step !== 0) return
+    if (inquiry.unanswered === UNANSWERED_QUESTIONS) this.#inquiry = undefined
+    else await this.#ask(inquiry)
+  }
+
+  /** @type {(entry: Entry, pong: Decoded) => void} */
+  readPong(entry, { message, usr1, usr3 }) {
+    const inquiry = this.#inquiry
+    const isVerdict = message.rejected === true && usr1[0] === CLONED_CODE && usr3.length === 4
+    if (!isVerdict || entry !== inquiry?.entry || usr3.readUInt32BE(0) !== inquiry.cookie) return
+    inquiry.cookie = undefined
+    inquiry.unanswered = 0
+    inquiry.verdicts += 1
+    if (inquiry.verdicts < VERDICTS) return
+    this.#inquiry = undefined
+    this.#reported = entry
+    reportError(this.#core, TAKEN, { code: 'peer_id_taken' })
+  }
+
+  #beginInquiry() {
+    for (const entry of this.#entries) {
+      const roster = entry.verdict.isAdmitted && this.#findRoster(entry)
+      if (!roster || roster.isJoined || this.#doubted.has(roster)) continue
+      this.#doubted.add(roster)
+      return { entry, ticks: 0, verdicts: 0, unanswered: 0 }
+    }
+    return undefined
+  }
+
+  /** @type {(entry: Entry) => Roster | undefined} of our first room */
+  #findRoster(entry) {
+    const [[cluster, rooms] = []] = Object.entries(this.#core.clusters)
+    const [room] = Object.keys(rooms ?? {})
+    if (!room) return undefined
+    const [clusterId, subclusterId] = [cluster, room].map(id => Buffer.from(id, 'base64'))
+    return this.#rosters.find(entry, { clusterId, subclusterId })
+  }
+
+  /** @param {Inquiry} inquiry */
+  async #ask(inquiry) {
+    const { entry } = inquiry
+    inquiry.unanswered += 1
+    inquiry.cookie = 1 + (Buffer.from(randomBytes(4)).readUInt32BE(0) >>> 2)
+    const response = this.#prover.findResponse(entry)
+    if (!response) return
+    const pong = { ...Packet.decode(response), packetId: showTraits(), clock: inquiry.cookie }
+    this.#core.send(await Packet.encode(pong), entry.port, entry.address)
+    this.#core.send(response, entry.port, entry.address)
+  }
+
+  /** @param {Entry} entry */
+  #repeatResponse(entry) {
+    const response = this.#prover.findResponse(entry)
+    if (response) this.#core.send(response, entry.port, entry.address)
+  }
+}
+
+/** @returns {Uint8Array} a packet ID that ends with a label, the traits, no mark, and our time */
+function showTraits() {
+  const time = Buffer.from(Date.now().toString(16).padStart(12, '0'), 'hex')
+  const parts = [randomBytes(20), 'srp1', [QUESTION_TRAITS, 0], time]
+  return Buffer.concat(parts.map(part => Buffer.from(part)))
 }
 
 // --- access/credential.js ---
@@ -5187,6 +6421,11 @@ class Prover {
     }
   }
 
+  /** @type {(entry: Entry) => Uint8Array | undefined} the last one to its ping, without a proof */
+  findResponse(entry) {
+    return this.#lastResponses.get(entry)
+  }
+
   /**
    * Returns the changed datagram, or undefined if it is no such response.
    * @type {(data: Uint8Array, to: Endpoint) => Promise<Uint8Array> | undefined}
@@ -5249,6 +6488,57 @@ async function hmac(key, parts) {
   return hash(pad(0x5c), await hash(pad(0x36), ...parts))
 }
 
+// --- sending/calendar.js ---
+// Tells when the 30 days of a waiting event are over, also if the device's clock was far behind.
+//
+// A device whose battery was empty may begin with a date long ago, until it is online again. We
+// know that a date is wrong if it is 30 days before one that the clock has already shown. The
+// events of such a time count their days from the correction.
+//
+// `srpClock` in localStorage is the JSON of:
+//   latestMs     the latest time that the clock has shown, to a day
+//   wrongMs      the last wrong time, rounded up by a day
+//   correctedMs  when we first saw the clock right again
+
+const KEPT_DAYS = 30
+const DAY_MS = 86_400_000
+const KEPT_MS = KEPT_DAYS * DAY_MS
+const CLOCK_KEY = 'srpClock'
+const EARLIEST_MS = Date.UTC(2026, 0, 1) // this module is younger
+
+class Calendar {
+  /** @type {{latestMs: number, wrongMs?: number, correctedMs?: number}} */
+  #times = { latestMs: EARLIEST_MS, ...parseItem(CLOCK_KEY) }
+
+  /** Call this at least once a day, and whenever a time is stored. */
+  readClock() {
+    const nowMs = Date.now()
+    const { latestMs, wrongMs, correctedMs } = this.#times
+    const isWrong = nowMs < latestMs - KEPT_MS
+    const wasWrong = wrongMs !== undefined && correctedMs === undefined
+    if (isWrong) {
+      if (!wasWrong || nowMs > wrongMs) this.#save({ latestMs, wrongMs: nowMs + DAY_MS })
+    } else if (wasWrong) {
+      this.#save({ latestMs: nowMs, wrongMs, correctedMs: nowMs })
+    } else if (nowMs > latestMs + DAY_MS) {
+      this.#save({ ...this.#times, latestMs: nowMs })
+    }
+  }
+
+  /** @param {{latestMs: number, wrongMs?: number, correctedMs?: number}} times */
+  #save(times) {
+    this.#times = times
+    writeItem(CLOCK_KEY, JSON.stringify(times))
+  }
+
+  /** @param {number} sinceMs as by `Date.now()` */
+  isOver(sinceMs) {
+    this.readClock()
+    const { wrongMs, correctedMs = sinceMs } = this.#times
+    return Date.now() - (sinceMs <= wrongMs ? correctedMs : sinceMs) > KEPT_MS
+  }
+}
+
 // --- sending/confirmations.js ---
 // Asks the servers about each packet of the outbox, until one confirms it.
 //
@@ -5257,10 +6547,12 @@ async function hmac(key, parts) {
 //
 //   confirmed   It leaves the outbox.
 //   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
-//               and never give up. The same holds if no response comes.
-//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, we give up.
+//               and so we do if no response comes.
+//   lacking     uploads.js sends a copy. If the copies of a whole minute are in vain, the event is
+//               stuck, as on a line that drops large datagrams. One of its packets then leaves each
+//               minute, and the others follow once that has arrived.
 //
-// A refusal stops the pauses, so neither a refusal nor an outage makes us give up.
+// A refusal stops the pauses, so neither a refusal nor an outage makes an event stuck.
 // A partner's packet gets no question if the server sends it to us first, and only that minute.
 
 // The ticks after each question. A refusal shows within this minute. A server recognizes a copy
@@ -5274,6 +6566,8 @@ const QUICK_COPIES = 3 // further ones wait for a question
 // An event asks for a probe in two ticks, because a probe that is still running ignores the first.
 const PROBE_WITHIN_MS = 2 * TICK_MS
 const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+const STUCK =
+  'a server does not confirm some events, so they wait. The line may drop large datagrams.'
 
 class Confirmations {
   #core
@@ -5354,9 +6648,8 @@ class Confirmations {
   #planNextQuestion(packet) {
     const { event, misses, questions } = packet
     const pauseTicks = PAUSE_TICKS[misses + questions]
-    const longTicks = event.isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
-    if (!pauseTicks && event.isCarried) this.#outbox.giveUp(event)
-    packet.dueTick = this.#servedTicks + (pauseTicks ?? longTicks)
+    if (!pauseTicks && event.isCarried) this.#outbox.stopCarrying(packet.id)
+    packet.dueTick = this.#servedTicks + (pauseTicks ?? chooseLongPause(event))
     packet.questions += 1
   }
 
@@ -5372,15 +6665,19 @@ class Confirmations {
     // The peer takes only so many packets a minute from a sender, but we have asked for these.
     if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
     let needsUpload = followsUpload
+    const events = new Set()
     for (const [id, state] of states) {
       const packet = this.#outbox.find(id)
       if (!packet) continue
+      events.add(packet.event)
       packet.mayBeKnown = false
+      if (state !== LACKING && isStuck(packet)) askAfresh(packet.event)
       if (state === CONFIRMED) this.#outbox.confirm(packet)
       else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
       else if (state === LACKING) this.#noteLack(packet, followsUpload)
       needsUpload ||= state === LACKING
     }
+    for (const each of events) this.#outbox.noteProgress(each)
     if (needsUpload) this.#uploads.sendTo(server)
     return true
   }
@@ -5402,11 +6699,37 @@ class Confirmations {
       return
     }
     packet.questions = 0
+    if (isStuck(packet)) return this.#retrySlowly(packet)
     packet.dueTick = Math.min(packet.dueTick, this.#servedTicks + PAUSE_TICKS[packet.misses])
     packet.misses += 1
-    if (packet.misses < PAUSE_TICKS.length) packet.owe()
-    else this.#outbox.giveUp(packet.event)
+    packet.owe()
   }
+
+  /** @param {WaitingPacket} packet */
+  #retrySlowly(packet) {
+    const { event } = packet
+    if (event.isCarried) return this.#outbox.stopCarrying(packet.id)
+    warnOnce(STUCK)
+    const [first] = event.packets.values()
+    const pauseTicks = packet === first ? LONG_PAUSE_TICKS : chooseLongPause(event)
+    packet.dueTick = this.#servedTicks + pauseTicks
+    if (packet === first) packet.owe()
+  }
+}
+
+/** @type {(event: WaitingEvent) => number} in ticks */
+function chooseLongPause({ isBulky }) {
+  return isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+}
+
+/** @type {(packet: WaitingPacket) => boolean} */
+function isStuck({ misses }) {
+  return misses >= PAUSE_TICKS.length - 1
+}
+
+/** @param {WaitingEvent} event */
+function askAfresh({ packets }) {
+  for (const each of packets.values()) Object.assign(each, { misses: 0, questions: 0, dueTick: 0 })
 }
 
 /** @type {(packet: WaitingPacket, servers: Entry[]) => number} which of them gets the question */
@@ -5422,102 +6745,6 @@ function takeConfirmations(confirmations) {
   }
 }
 
-// --- sending/database.js ---
-// A table of large values in IndexedDB, which may be missing, forbidden, full or unresponsive.
-
-const DATABASE = 'srpOutbox'
-const TABLE = 'events'
-const DATABASE_TIMEOUT_MS = 20_000
-
-/**
- * Each call resolves, to undefined if it has failed. The calls take effect in their order.
- *
- * Each has a connection of its own. WebKit closes those of a suspended application, as after a
- * visit to the camera, and an open one would keep the program from deleting the database.
- */
-class Database {
-  #core
-
-  /** @param {Core} core for its timers */
-  constructor(core) {
-    this.#core = core
-  }
-
-  /** @returns {Promise<string[] | undefined>} */
-  listKeys() {
-    return this.#run('readonly', table => table.getAllKeys())
-  }
-
-  /** @type {(key: string) => Promise<any>} null without such a key */
-  read(key) {
-    return this.#run('readonly', table => table.get(key))
-  }
-
-  /** @type {(key: string, value: unknown) => Promise<string | undefined>} the key */
-  write(key, value) {
-    return this.#run('readwrite', table => table.put(value, key))
-  }
-
-  /** @param {string} key */
-  remove(key) {
-    return this.#run('readwrite', table => table.delete(key))
-  }
-
-  /**
-   * @param {IDBTransactionMode} mode
-   * @param {(table: IDBObjectStore) => IDBRequest} ask
-   * @returns {Promise<any>}
-   */
-  async #run(mode, ask) {
-    let timer
-    const timeout = new Promise(
-      (_, reject) => (timer = this.#core._setTimeout(reject, DATABASE_TIMEOUT_MS))
-    )
-    try {
-      return await Promise.race([transact(mode, ask), timeout])
-    } catch {
-      return undefined
-    } finally {
-      this.#core._clearTimeout(timer)
-    }
-  }
-}
-
-/**
- * @param {IDBTransactionMode} mode
- * @param {(table: IDBObjectStore) => IDBRequest} ask
- * @returns {Promise<any>}
- */
-async function transact(mode, ask) {
-  const connection = await openDatabase()
-  try {
-    const transaction = connection.transaction(TABLE, mode, { durability: 'strict' })
-    const request = ask(transaction.objectStore(TABLE))
-    await awaitCommit(transaction)
-    return request.result ?? null
-  } finally {
-    connection.close()
-  }
-}
-
-/** @returns {Promise<IDBDatabase>} */
-function openDatabase() {
-  return new Promise((resolve, reject) => {
-    const request = globalThis.indexedDB.open(DATABASE)
-    request.onupgradeneeded = () => request.result.createObjectStore(TABLE)
-    request.onsuccess = () => resolve(request.result)
-    request.onerror = () => reject(request.error)
-  })
-}
-
-/** @type {(transaction: IDBTransaction) => Promise<unknown>} */
-function awaitCommit(transaction) {
-  return new Promise((resolve, reject) => {
-    transaction.oncomplete = resolve
-    transaction.onabort = () => reject(transaction.error)
-  })
-}
-
 // --- sending/deadlines.js ---
 // Makes an event's ttl a deadline that counts from its emit.
 //
@@ -5525,11 +6752,13 @@ function awaitCommit(transaction) {
 // the whole ttl, however long it has held it. We keep the program's ttl, and send the time that is
 // left. A server takes any ttl between 5.5 and 6 hours for none, so we never send such a value.
 
+// In `usr3` of an event, because a server's copy does not show it (inbox/ttls.js).
+const HAS_NO_TTL = 1
+const HAS_TTL = 2
 const GIVEN_TTL = Symbol('ttl') // in the options of an emit(), where the peer does not cut it
 const TTL_AT = 19 // in a datagram
 const SHORT_TTL_MAX_MS = 19_799_999
 const TTL_MAX_MS = 2 ** 32 - 1
-const KEPT_WEEK_MS = 604_800_000
 const UNCOUNTED_MS = 1000 // a server counts whole seconds
 
 const roomsWithTtl = new WeakSet()
@@ -5563,27 +6792,54 @@ function encodeTtl(ms) {
  * @param {Uint8Array} data
  * @param {number} ttlMs
  * @param {number} heldMs for how long we have had the packet
- * @param {Entry[]} entries
  * @returns {Uint8Array | undefined}
  */
-function countDownTtl(data, ttlMs, heldMs, entries) {
+function countDownTtl(data, ttlMs, heldMs) {
   if (ttlMs > SHORT_TTL_MAX_MS && ttlMs <= Packet.ttl) return data
-  let leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
+  const leftMs = heldMs >= UNCOUNTED_MS ? ttlMs - heldMs : ttlMs
   if (leftMs <= 0) return undefined
-  const isLong = leftMs > SHORT_TTL_MAX_MS && leftMs < KEPT_WEEK_MS
-  if (isLong && entries.some(ignoresLongTtl)) {
-    warnOnce('a server is too old for a ttl above 5.5 hours, so the ttl is cut. Update srpnode.')
-    leftMs = SHORT_TTL_MAX_MS
-  }
   if (leftMs === ttlMs) return data
   const copy = Buffer.from(data)
   copy.writeUInt32BE(encodeTtl(leftMs), TTL_AT)
   return copy
 }
 
-/** @type {(entry: Entry) => boolean} a server of 0.19.0 would keep such an event for a week */
-function ignoresLongTtl({ verdict }) {
-  return verdict.features !== undefined && !(verdict.features & TAKES_LISTS)
+// --- sending/editions.js ---
+// Lets the week of a large event count from its confirmation, even after an interrupted upload.
+//
+// A server keeps an event for a week from its first packet, and ignores a copy of a packet that it
+// has. So if the rest of an event is late, the whole event leaves again as a new edition: the same
+// sealed payload under new packet IDs. Readers know an event by that payload, so they get it once,
+// and drop the unfinished edition (reassembly.js).
+
+const LATE_REST_MS = 3_600_000
+
+/**
+ * Each edition may take as long as all earlier ones together. Otherwise a large event might never
+ * leave a program that is open only for moments.
+ * @param {WaitingEvent} event
+ */
+function needsNewEdition({ begunMs, addedMs, ttlMs, parts, head }) {
+  const isLate = Date.now() - begunMs > Math.max(LATE_REST_MS, head?.ts - addedMs)
+  return isLate && ttlMs === Packet.ttl && parts.length === head.indexes + 1
+}
+
+/**
+ * All IDs follow from the head, whose time no signature covers.
+ * @type {(event: WaitingEvent) => Promise<Uint8Array[]>}
+ */
+async function makeNewEdition({ parts }) {
+  const packets = parts.map(each => Packet.decode(each.data))
+  const [head, ...fragments] = packets.sort((one, other) => one.index - other.index)
+  head.message.ts = Date.now()
+  head.packetId = await sha256(head.message, { bytes: true })
+  for (const fragment of fragments) {
+    const before = packets[fragment.index - 1]
+    fragment.previousId = head.packetId
+    fragment.packetId = await deriveFragmentId(before.packetId, fragment.message)
+    before.nextId = fragment.packetId
+  }
+  return Promise.all(packets.map(each => Packet.encode(each)))
 }
 
 // --- sending/emits.js ---
@@ -5601,29 +6857,33 @@ function admitEvents(core, outbox, uploads) {
   return async (publish, sharedKey, fields) => {
     const bytes = fields.message?.length ?? 0
     checkMessageSize(bytes)
-    return outbox.admit(estimatePackets(bytes), async admission => {
+    return outbox.admit(estimatePackets(bytes, fields.meta), async admission => {
+      const ttl = readGivenTtl(fields)
       let event
       let made = []
       const keep = async packets => {
         made = packets
+        for (const each of packets) each.usr3 = Buffer.from([ttl ? HAS_TTL : HAS_NO_TTL])
         event = await outbox.add(packets, admission, () => uploads.isCutOff)
       }
-      const ttl = readGivenTtl(fields)
       const result = await publish(sharedKey, { ...fields, ttl, [KEEP_EVENT]: keep })
       if (event.isHeld)
         for (const each of made) delete core.unpublished[each.packetId.toString('hex')]
       if (event.isHeld) uploads.wake()
       if (core.closing) event.settle('closed')
-      trackSending(result, () => event.outcome)
+      trackSending(result, () => {
+        event.isAwaited = true
+        return event.outcome
+      })
       return result
     })
   }
 }
 
-/** @param {number} bytes */
-function estimatePackets(bytes) {
+/** @type {(bytes: number, meta: unknown) => number} a `meta` needs a head */
+function estimatePackets(bytes, meta) {
   const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
-  return fragments > 1 ? fragments + 1 : 1
+  return fragments > 1 || meta ? fragments + 1 : 1
 }
 
 /**
@@ -5646,9 +6906,9 @@ function skipHeldEvents(outbox) {
 
 /**
  * Each copy of an event passes here. It must be of the current user, and before its deadline.
- * @type {(core: Core, entries: Entry[], outbox: Outbox) => Wrapper}
+ * @type {(core: Core, outbox: Outbox) => Wrapper}
  */
-function releaseEvents(core, entries, outbox) {
+function releaseEvents(core, outbox) {
   return (send, data, ...rest) => {
     const packet = data[TYPE_AT] === PUBLISH && Packet.decode(data)
     if (!packet) return send(data, ...rest)
@@ -5656,20 +6916,20 @@ function releaseEvents(core, entries, outbox) {
     if (event && !outbox.mayLeave(event)) return
     const cached = core.cache.get(packet.packetId.toString('hex'))
     const heldMs = event?.ageMs ?? (cached ? measureAgeMs(cached, cached.timestamp) : 0)
-    const released = countDownTtl(data, packet.ttl, heldMs, entries)
+    const released = countDownTtl(data, packet.ttl, heldMs)
     if (released) send(released, ...rest)
   }
 }
 
 /**
  * An event with one hop comes from its sender, unless a comparison of caches has brought it.
- * @type {(outbox: Outbox, core: Core, gossip: Gossip) => Wrapper}
+ * @type {(outbox: Outbox, core: Core, gossip: Gossip, eviction: Eviction) => Wrapper}
  */
-function carryFreshEvents(outbox, core, gossip) {
+function carryFreshEvents(outbox, core, gossip, eviction) {
   return (onPublish, packet, port, address, data) => {
     const isFromServer = findAt(core.peers, { address, port })?.indexed
     const isFresh = packet.hops === 0 || (packet.hops === 1 && !gossip.isOld(packet))
-    const isNew = !core.cache.data.has(packet.packetId.toString('hex'))
+    const isNew = !eviction.has(packet)
     const isOfOurRoom = core.encryption.has(packet.subclusterId.toString('base64'))
     if (isFromServer) outbox.stopCarrying(shortenId(packet))
     else if (isFresh && isNew && isOfOurRoom) outbox.carry(data)
@@ -5680,8 +6940,8 @@ function carryFreshEvents(outbox, core, gossip) {
 // --- sending/lists.js ---
 // The questions of an outbox to a server, and their responses.
 //
-// A server takes a list of packet IDs (core/cache/outbox_lists.pxd). One of 0.19.0 takes only a
-// summary that covers one ID, and is silent in place of WITHHELD.
+// srpnode takes a list of packet IDs (core/cache/outbox_lists.pxd). A plain Socket peer that acts
+// as a server takes only a summary that covers one ID.
 
 const LISTED_IDS = 128
 const LACKING = 1
@@ -5724,6 +6984,111 @@ function decodeStates({ message, usr1 }) {
   return new Map([[prefix, buckets.some(Boolean) ? CONFIRMED : LACKING]])
 }
 
+// --- sending/losses.js ---
+// Tells the program of each event that has ended without a confirmation.
+//
+// A report waits until the event's user is logged in, and the program listens to `#error`. Until
+// then it is also in localStorage, as `srpLost CLUSTER REASON USER` with its time, so a later start
+// can give it. Events that end for one reason at one time share a report.
+
+const LOSS_KEY = 'srpLost '
+/** The code and the text for each reason. */
+const LOSS_REASONS = {
+  expired: ['expired', 'the ttl of a stored event has passed, and the event may not have arrived.'],
+  aged: ['unconfirmed', `an event has waited for ${KEPT_DAYS} days, and is given up.`],
+  damaged: ['unconfirmed', 'a stored event is damaged or unreadable, and is given up.'],
+  unstored: ['unconfirmed', 'an event is lost, because the program closed before it was stored.']
+}
+
+class Losses {
+  #core
+  #credential
+  #cluster
+  #calendar
+  /** @type {Set<string>} the keys of the reports for `#error` */
+  #untold = new Set()
+  /** @type {Set<string>} the same for `sent(peer)` */
+  #unasked = new Set()
+
+  /**
+   * @param {Core} core
+   * @param {{credential: TokenSupply, cluster: string, calendar: Calendar}} parts
+   */
+  constructor(core, { credential, cluster, calendar }) {
+    this.#core = core
+    this.#credential = credential
+    this.#cluster = cluster
+    this.#calendar = calendar
+  }
+
+  /** @type {(reason: LossReason, event: {cluster?: string, user?: string}) => void} */
+  note(reason, { cluster = this.#cluster, user = '' }) {
+    const key = nameLoss(cluster, reason, user)
+    warnOnce(LOSS_REASONS[reason][1])
+    writeItem(key, String(Date.now()))
+    this.#add(key)
+  }
+
+  /** @param {string} key */
+  #add(key) {
+    this.#untold.add(key)
+    this.#unasked.add(key)
+  }
+
+  /** Takes the reports that an earlier start or another window could not give. */
+  load() {
+    for (const key of listKeys(LOSS_KEY)) {
+      if (this.#calendar.isOver(Number(readItem(key)) || 0)) removeItem(key)
+      else this.#add(key)
+    }
+  }
+
+  /** @returns {{key: string, code: string, text: string}[]} those that the current user may get */
+  #listPossible() {
+    const users = [...new Set(['', this.#credential.user ?? ''])]
+    return Object.entries(LOSS_REASONS).flatMap(([reason, [code, text]]) =>
+      users.map(user => ({ key: nameLoss(this.#cluster, reason, user), code, text }))
+    )
+  }
+
+  /** @returns {boolean} whether an event has been lost since the last call; a ttl is no loss */
+  takeForSent() {
+    const isDue = ({ key, code }) => code === 'unconfirmed' && this.#unasked.has(key)
+    const due = this.#listPossible().filter(isDue)
+    for (const { key } of due) {
+      this.#unasked.delete(key)
+      removeItem(key)
+    }
+    return due.length > 0
+  }
+
+  /** Runs once a tick. */
+  check() {
+    if (this.#untold.size === 0) return
+    for (const report of this.#listPossible()) if (this.#untold.has(report.key)) this.#tell(report)
+  }
+
+  /**
+   * It is asynchronous, so that a listener that throws does not disturb the caller.
+   * @param {{key: string, code: string, text: string}} report
+   */
+  async #tell({ key, code, text }) {
+    let hasListener = true
+    warnOnce(text)
+    try {
+      hasListener = this.#core.onError(Object.assign(new Error(text), { code }))
+    } finally {
+      if (hasListener) this.#untold.delete(key)
+      if (hasListener) removeItem(key)
+    }
+  }
+}
+
+/** @type {(cluster: string, reason: string, user: string) => string} */
+function nameLoss(cluster, reason, user) {
+  return `${LOSS_KEY}${cluster} ${reason} ${user}`
+}
+
 // --- sending/outbox.js ---
 // Keeps each of the program's events until a server has confirmed it, even if the program closes.
 //
@@ -5731,6 +7096,8 @@ function decodeStates({ message, usr1 }) {
 // each event waits here. confirmations.js asks the servers about it, and uploads.js brings them
 // what they lack. These rules hold:
 //
+// * An event stays until a server has confirmed it, its ttl has passed, or its 30 days are over
+//   (calendar.js). Any end without a confirmation is reported (losses.js).
 // * An event that waits here is also on the device's storage (storage.js), and in the saved state
 //   as `config.srpOutbox`. If IndexedDB has it, the state has only its ID, in `config.srpStored`.
 //   Any window may send it, and the first confirmation removes it.
@@ -5739,7 +7106,6 @@ function decodeStates({ message, usr1 }) {
 //   login, logout or start, as in an outage, its events belong to the last user of the device.
 // * An event is held back from the peer if it is bulky, if no server is in reach, or if it would
 //   overtake an earlier one. A bulky event delays no other.
-// * An event with a ttl of its own waits no longer than that.
 // * A full outbox refuses new events. Bulky ones have a limit of their own.
 // * We also carry what a partner has just emitted, because it may quit before a server responds.
 //   Such packets have a limit of their own, stay out of the storage, and nobody waits for them.
@@ -5748,16 +7114,16 @@ const WAITING_PACKETS = 10_000 // at most 14 MB
 const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
 const CARRIED_PACKETS = 2000
 const ADOPTION_TICKS = 30 // between two looks for the events of a window that has closed
+const REREAD_TICKS = 5 // if IndexedDB has failed
 const SAME_TIME_MS = 0.001 // keeps the stored events of one millisecond in order
-const REPORTED_TTL_MS = 60_000
-const LATE_EVENT = 'the ttl of a stored event has passed, and the event may not have arrived.'
-const LOST_EVENT = 'an event is lost, because the program closed before it was stored or sent.'
+const UNSTORED =
+  'neither localStorage nor IndexedDB takes an event. Keep the program open until it is sent.'
 
 class Outbox {
   restoredCopies = new RestoredCopies()
   /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
-  /** @type {Map<string, WaitingPacket>} those of `#own`, by short ID */
+  /** @type {Map<string, WaitingPacket>} those of `#own` by short ID, also the confirmed ones */
   #packets = new Map()
   /** @type {Map<string, WaitingPacket>} */
   #carried = new Map()
@@ -5770,9 +7136,12 @@ class Outbox {
   #core
   #credential
   #eviction
+  #calendar = new Calendar()
+  #losses
   #storage
-  #hasUntoldLoss = false
-  #hasUntoldExpiry = false
+  #adoptions = 0 // that are under way
+  #hasToldUnstored = false // since the storage last had all events
+  #hasToldBrief = false // the expiry of a short ttl, since the last confirmation
   #lastAddedMs = 0
   #emits = 0
   #highestSerial = 0 // in `#own`
@@ -5787,7 +7156,10 @@ class Outbox {
     this.#core = core
     this.#credential = credential
     this.#eviction = eviction
-    this.#storage = new OutboxStorage(core)
+    const cluster = Buffer.from(core.clusterId ?? '').toString('hex')
+    const calendar = this.#calendar
+    this.#losses = new Losses(core, { credential, cluster, calendar })
+    this.#storage = new OutboxStorage(core, { cluster, calendar, losses: this.#losses })
     if (credential.user === undefined) this.#adopt()
     else this.#noteUser()
     credential.onUser = () => this.#noteUser()
@@ -5810,7 +7182,8 @@ class Outbox {
 
   /** @type {(id: string) => WaitingPacket | undefined} */
   find(id) {
-    return this.#packets.get(id) ?? this.#carried.get(id)
+    const own = this.#packets.get(id)
+    return own?.isWaiting ? own : this.#carried.get(id)
   }
 
   /** @param {WaitingEvent} event */
@@ -5839,7 +7212,7 @@ class Outbox {
     let free = (isBulky ? WAITING_BULKY_PACKETS : WAITING_PACKETS) - packets
     for (const each of this.#admitted) if (each.isBulky === isBulky) free -= each.packets
     if (this.#packets.size <= free) return true // a loop of emits must not take quadratic time
-    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.packets.size
+    for (const each of this.#listOwn()) if (each.isBulky === isBulky) free -= each.parts.length
     return free >= 0
   }
 
@@ -5927,30 +7300,73 @@ class Outbox {
 
   // --- their ends ---
 
-  /** @param {string} id of a packet that a server has sent to us */
+  /** @param {string} id of a partner's packet */
   stopCarrying(id) {
+    const packet = this.#carried.get(id)
+    packet?.event.remove(packet)
     this.#carried.delete(id)
   }
 
   /** @param {WaitingPacket} packet */
   confirm(packet) {
-    this.#remove(packet)
-    if (packet.event.packets.size === 0) this.#end(packet.event, 'confirmed')
+    const { event } = packet
+    if (event.isCarried) return this.stopCarrying(packet.id)
+    event.remove(packet)
+    this.#hasToldBrief = false
+    if (event.packets.size === 0) this.#end(event, 'confirmed')
+  }
+
+  /** @param {WaitingEvent} event a server has told us about some of its packets */
+  noteProgress(event) {
+    const begunMs = event.isPartlyThere ? (event.begunMs ?? Date.now()) : undefined
+    if (begunMs === event.begunMs) return
+    event.begunMs = begunMs
+    this.#storage.writeBegun(event)
   }
 
   /** @param {WaitingEvent} event */
-  giveUp(event) {
+  #checkAge(event) {
+    if (isTooLate(event)) this.#expire(event)
+    else if (this.#calendar.isOver(event.addedMs)) this.#giveUp(event)
+    else if (needsNewEdition(event)) this.#track(this.#renew(event))
+  }
+
+  /** @param {WaitingEvent} event the positions of one outage share a report */
+  #expire(event) {
+    const isBrief = event.ttlMs < REPORTED_TTL_MS
+    this.#withdraw(event)
+    this.#end(event, 'expired')
+    if (!event.reportsExpiry || (isBrief && this.#hasToldBrief)) return
+    this.#hasToldBrief ||= isBrief
+    this.#losses.note('expired', event)
+  }
+
+  /** @param {WaitingEvent} event */
+  #giveUp(event) {
+    this.#withdraw(event)
     this.#end(event, 'unconfirmed')
-    if (event.isCarried) return
-    this.#hasUntoldLoss = true
-    warnOnce('a server does not confirm some events, so they may be lost.')
+    this.#losses.note('aged', event)
+  }
+
+  /** @param {WaitingEvent} event it stays in the storage until its successor is there */
+  async #renew(event) {
+    const { addedMs, user } = event
+    this.#withdraw(event)
+    event.begunMs = undefined
+    const datagrams = await makeNewEdition(event)
+    const [edition] = this.#restore(datagrams.map(data => ({ data, addedMs, user })))
+    event.settle(edition.outcome)
+    await this.#storage.put(edition)
+    this.#end(event, 'confirmed')
+    if (edition.isUnstored) await this.#storage.put(edition)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
-  #expire(event) {
-    for (const { data } of event.packets.values()) this.#uncache(Packet.decode(data))
-    this.#hasUntoldExpiry ||= event.reportsExpiry
-    this.#end(event, 'expired')
+  #withdraw(event) {
+    for (const each of event.packets.values()) {
+      this.#uncache(Packet.decode(each.data))
+      event.remove(each)
+    }
   }
 
   /** @param {Decoded} packet */
@@ -5963,19 +7379,11 @@ class Outbox {
 
   /** @type {(event: WaitingEvent, outcome: Outcome) => void} */
   #end(event, outcome) {
-    for (const each of event.packets.values()) this.#remove(each)
-    if (event.isCarried) return
+    for (const { id } of event.parts) this.#packets.delete(id)
     this.#own.delete(event.id)
     this.#unheld.delete(event)
-    this.#storage.removeEvent(event.id)
+    this.#storage.remove(event)
     event.settle(outcome)
-  }
-
-  /** @param {WaitingPacket} packet */
-  #remove(packet) {
-    packet.event.remove(packet)
-    this.#carried.delete(packet.id)
-    if (this.#packets.delete(packet.id)) this.#storage.removePacket(packet.id)
   }
 
   /** @type {Wrapper} */
@@ -5987,36 +7395,54 @@ class Outbox {
   /** Runs once a tick. */
   check() {
     // A server that has got such a packet from its sender may have forgotten it by now.
-    for (const { event } of this.#carried.values()) {
-      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.#end(event, 'expired')
+    for (const { id, event } of this.#carried.values()) {
+      if (event.ageMs > Math.min(event.ttlMs, Packet.ttl)) this.stopCarrying(id)
     }
-    for (const each of this.#own.values()) if (isTooLate(each)) this.#expire(each)
+    for (const each of this.#own.values()) this.#checkAge(each)
     if (this.#listUnheld().some(each => each.seemsLost)) this.#oweUnheard()
-    if (this.#hasUntoldExpiry) this.#tell(LATE_EVENT, 'expired')
-    this.#hasUntoldExpiry = false
+    this.#checkUnstored()
+    this.#losses.check()
     this.restoredCopies.expire()
     this.#ticks += 1
-    if (this.#ticks % ADOPTION_TICKS === 0) this.#adopt()
+    const mustReread = this.#storage.hasUnread && this.#adoptions === 0
+    if (this.#ticks % (mustReread ? REREAD_TICKS : ADOPTION_TICKS) === 0) this.#adopt()
+  }
+
+  /** On a sound line, a small event needs no storage. */
+  #checkUnstored() {
+    const isAtRisk = each => each.isUnstored && (each.isHeld || each.ageMs > OVERDUE_MS)
+    const hasRisk = [...this.#own.values()].some(isAtRisk)
+    if (hasRisk && !this.#hasToldUnstored) reportError(this.#core, UNSTORED, { code: 'unstored' })
+    this.#hasToldUnstored = hasRisk
   }
 
   // --- what the program can ask ---
 
-  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was given up before this call */
+  /** @returns {Promise<Outcome>} `unconfirmed` also if an event was lost before this call */
   async awaitConfirmations() {
-    const core = this.#core
-    await waitOneTick(core) // for an emit() that the program has not awaited
-    await Promise.allSettled(this.#additions)
-    const earlier = [...this.#own.values()]
-    // The events of another user would wait for ever, so we must know who is logged in.
-    const isInDoubt = each => each.user && this.#credential.user === undefined && each.packets.size
-    while (earlier.some(isInDoubt) && !core.closing) await waitOneTick(core)
-    const awaited = earlier.filter(each => !this.#isOfOtherUser(each))
-    if (core.closing && awaited.length > 0) return 'closed'
+    const events = await this.#awaitEvents()
+    const awaited = events.filter(each => !this.#isOfOtherUser(each))
+    if (this.#core.closing && (awaited.length > 0 || this.#storage.hasUnread)) return 'closed'
     const outcomes = await Promise.all(awaited.map(each => each.outcome))
-    if (this.#hasUntoldLoss) outcomes.push('unconfirmed')
-    this.#hasUntoldLoss = false
+    if (this.#losses.takeForSent()) outcomes.push('unconfirmed')
     const failure = outcomes.find(outcome => outcome !== 'confirmed')
     return failure === 'expired' ? 'unconfirmed' : (failure ?? 'confirmed')
+  }
+
+  /** @returns {Promise<WaitingEvent[]>} once we know the stored ones, and who is logged in */
+  async #awaitEvents() {
+    const credential = this.#credential
+    const stored = credential.user === undefined ? await this.#storage.listEvents() : []
+    const events = new Set()
+    const isOfAnyUser = each => Boolean(each.user)
+    const needsUser = () => credential.isAwaited || [...stored, ...events].some(isOfAnyUser)
+    const isReading = () => this.#adoptions > 0 || this.#storage.hasUnread
+    do {
+      await waitOneTick(this.#core) // also for an emit() that the program has not awaited
+      await Promise.allSettled(this.#additions)
+      for (const each of this.#own.values()) events.add(each)
+    } while (!this.#core.closing && (isReading() || (credential.user === undefined && needsUser())))
+    return [...events]
   }
 
   /** @param {{user?: string}} event */
@@ -6062,19 +7488,10 @@ class Outbox {
     const isNew = each => isOurs(each) && !this.#own.has(each.id)
     const packets = this.#storage.listPackets(id => !this.#packets.has(id))
     this.#restore(packets.filter(isOurs))
+    this.#losses.load()
+    this.#adoptions += 1
     const adoption = this.#storage.adopt(isNew, loaded => this.#restore(loaded))
-    this.#track(adoption.then(hasLost => hasLost && this.#tellLoss()))
-  }
-
-  #tellLoss() {
-    this.#hasUntoldLoss = true
-    return this.#tell(LOST_EVENT, 'unconfirmed')
-  }
-
-  /** @type {(text: string, code: string) => Promise<void>} */
-  async #tell(text, code) {
-    await waitOneTick(this.#core) // the program adds its listener after connect()
-    reportError(this.#core, text, { code })
+    this.#track(adoption.finally(() => (this.#adoptions -= 1)))
   }
 
   /** Only IndexedDB knows the user of these events, so the cache of a state must not offer them. */
@@ -6086,7 +7503,7 @@ class Outbox {
 
   /**
    * A program often saves its state just before the confirmation. Hours later, a server might take
-   * such a packet for new. If it had no confirmation after all, the storage has it.
+   * such a packet for new. A device that has a storage knows better from that.
    */
   #restoreState() {
     const { config, cache, unpublished } = this.#core
@@ -6098,10 +7515,7 @@ class Outbox {
       const isUnsent = unsentIds.has(shortenId(Packet.decode(data)))
       const isDue = saved.isOverdue || isUnsent || Date.now() < saved.addedMs + Packet.ttl
       if (saved.isCarried) this.carry(data, saved.addedMs)
-      else if (isDue) restored.push({ ...saved, data })
-      else if (!this.#storage.exists) {
-        warnOnce('the state was saved before a server confirmed an event, which has now expired.')
-      }
+      else if (isDue || !this.#storage.exists) restored.push({ ...saved, data })
     }
     this.#restore(restored)
     this.#track(this.#restoreUnsent(listUnsent()))
@@ -6115,7 +7529,7 @@ class Outbox {
       const data = await Packet.encode({ ...packet, hops: 1 }).catch(() => null)
       const addedMs = packet.ttl === Packet.ttl ? Date.now() : packet.timestamp
       if (data) restored.push({ data, addedMs })
-      else this.#hasUntoldLoss = true
+      else this.#losses.note('damaged', {})
     }
     for (const event of this.#restore(restored)) this.#storage.put(event)
   }
@@ -6133,13 +7547,13 @@ class Outbox {
       waiting.mayBeKnown = true
       waiting.owe()
       event.isHeld = true
-      // A program that keeps emitting always closes before its last position has been confirmed.
-      event.reportsExpiry = isOverdue || event.ttlMs >= REPORTED_TTL_MS
+      event.wasOverdue = isOverdue
       this.#packets.set(waiting.id, waiting)
       this.#own.set(id, event)
       events.add(event)
     }
-    for (const each of events) if (isTooLate(each)) this.#expire(each)
+    for (const each of events) each.begunMs ??= this.#storage.readBegunMs(each.id)
+    for (const each of events) this.#checkAge(each)
     for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
     const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
     if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
@@ -6148,7 +7562,9 @@ class Outbox {
 
   /** @returns {SavedPacket[]} */
   #describeAll() {
-    const own = [...this.#packets.values()].filter(each => !this.#storage.isInDatabase(each.event))
+    const own = [...this.#packets.values()].filter(
+      each => each.isWaiting && !this.#storage.isInDatabase(each.event)
+    )
     return [...own, ...this.#carried.values()].map(each => this.#storage.describe(each))
   }
 }
@@ -6218,8 +7634,8 @@ function noteOwnPackets(gossip, confirmations, catchUp) {
 // --- sending/restored.js ---
 // Keeps the datagrams of restored bulky events, so that their sender need not download them.
 //
-// A start without a saved state hands the program its own earlier events too. A walk takes each
-// packet from here when a server lists it (catchup.js), which is often after its confirmation.
+// A replay, or another window, hands the program such an event of its own too. A walk takes each
+// packet from here when a server lists it (walk.js), which is often after its confirmation.
 // These are the outbox's own datagrams, so they cost memory only from the confirmation on.
 
 const RESTORED_KEPT_MS = 600_000 // after an event's end; an open room has had a walk by then
@@ -6365,7 +7781,8 @@ class Sharing {
 // The outbox's copy on the device, which all windows and users of an application share.
 //
 // An event is stored whole or not at all, and never in place of another. A small one goes to
-// localStorage and a bulky one to IndexedDB, and each takes what the other cannot.
+// localStorage and a bulky one to IndexedDB, and each takes what the other cannot. Whatever we
+// delete here without a confirmation goes to losses.js.
 //
 // In localStorage:
 //   srpOutbox CLUSTER ID   a packet, as JSON with these fields:
@@ -6374,9 +7791,12 @@ class Sharing {
 //                            user       as in TokenSupply
 //                            isCarried  whether a partner has emitted it
 //                            isOverdue  whether it is known to have missed its confirmation
-//   srpClaim CLUSTER ID    {user, window, seenMs} for an event that is not in localStorage. While
-//                          its window renews the claim, no other one uploads the event. A claim
-//                          that is left without its event shows a loss.
+//   srpClaim CLUSTER ID    {user, window, seenMs, isPending} for an event that is not in
+//                          localStorage. While its window renews the claim, no other one uploads
+//                          the event. A claim that is left without its event shows a loss.
+//                          `isPending` says that IndexedDB has not confirmed the event.
+//   srpSpare               padding, which gives way to a claim if localStorage is full
+//   srpBegun CLUSTER ID    `begunMs` of an event of which a server has only a part
 //   srpUser CLUSTER        the user of the last token, until a logout
 //
 // In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
@@ -6384,37 +7804,56 @@ class Sharing {
 
 const PACKET_KEY = 'srpOutbox '
 const CLAIM_KEY = 'srpClaim '
-const KEPT_DAYS = 30
-const DAY_MS = 86_400_000
+const BEGUN_KEY = 'srpBegun '
+const SPARE_KEY = 'srpSpare'
+const CLAIM_CHARACTERS = 512 // with its key
 const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
 const SPARE_CHARACTERS = 250_000 // of these, which only events of one packet take
 const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a minute
 const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
-const UNSTORED =
-  'neither localStorage nor IndexedDB takes an event, which is lost if the program closes too soon.'
+const READS_MAX = 3 // of a record that IndexedDB lists, but cannot read
+const UNREAD = 'IndexedDB does not respond, so stored events wait until it does.'
+
+const USER_KEY = 'srpUser '
+
+/** @type {(core: Core) => string | undefined} the user of the device's last token */
+function readLastUser({ clusterId }) {
+  return readItem(USER_KEY + Buffer.from(clusterId ?? '').toString('hex'))
+}
 
 class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
+  /** Whether IndexedDB may have a wanted event that the last `adopt()` could not load. */
+  hasUnread = false
   #cluster
+  #calendar
+  #losses
   #database
   #characters = 0
   /** @type {Map<string, string>} the key in IndexedDB, by event ID */
   #keys = new Map()
   /** @type {Set<string>} the IDs of the events that IndexedDB is known to have */
   #committed = new Set()
-  /** @type {Map<string, string | undefined>} the user of each of our claims, by event ID */
+  /** @type {Map<string, Pick<Claim, 'user' | 'isPending'>>} our claims, by event ID */
   #claims = new Map()
+  /** @type {Map<string, number>} by the key in IndexedDB */
+  #failedReads = new Map()
 
-  /** @param {Core} core */
-  constructor(core) {
-    this.#cluster = Buffer.from(core.clusterId ?? '').toString('hex')
-    this.#database = new Database(core)
+  /**
+   * @param {Core} core
+   * @param {{cluster: string, calendar: Calendar, losses: Losses}} parts
+   */
+  constructor(core, { cluster, calendar, losses }) {
+    this.#cluster = cluster
+    this.#calendar = calendar
+    this.#losses = losses
+    this.#database = new Database(core, 'srpOutbox', 'events')
     /** @type {string | undefined} */
-    this.lastUser = readItem(this.#userKey)
+    this.lastUser = readLastUser(core)
   }
 
   get #userKey() {
-    return `srpUser ${this.#cluster}`
+    return USER_KEY + this.#cluster
   }
 
   /** @type {(kind: string, id?: string) => string} */
@@ -6453,25 +7892,32 @@ class OutboxStorage {
    * @param {WaitingEvent} event a new one, or one with a new user
    */
   async put(event) {
-    if (!this.exists) return
-    if (!event.isBulky && this.#writePackets(event)) this.removeEvent(event.id)
+    const hasEnded = event.packets.size === 0
+    if (!this.exists || hasEnded) return
+    this.#calendar.readClock()
+    event.isUnstored = false
+    if (!event.isBulky && this.#writePackets(event)) this.#removeElsewhere(event.id)
     else await this.#putElsewhere(event)
   }
 
-  /** @param {WaitingEvent} event */
+  /** @param {WaitingEvent} event it may end while IndexedDB is writing */
   async #putElsewhere(event) {
-    this.#claim(event.id, event.user ?? this.lastUser)
-    if (await this.#writeRecord(event)) this.#removePackets(event)
-    else if (this.#writePackets(event)) this.#unclaim(event.id)
-    else warnOnce(UNSTORED)
+    const { id, user = this.lastUser } = event
+    this.#claim(id, { user, isPending: true })
+    const isWritten = await this.#writeRecord(event)
+    if (!this.#keys.has(id)) return
+    if (isWritten) this.#removePackets(event)
+    if (isWritten) this.#claim(id, { user })
+    else if (this.#writePackets(event)) this.#unclaim(id)
+    else event.isUnstored = true
   }
 
   /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
   #writePackets(event) {
-    const { packets } = event
-    const limit = STORED_CHARACTERS - (packets.size > 1 ? SPARE_CHARACTERS : 0)
-    for (const each of packets.values()) {
-      this.removePacket(each.id)
+    const { parts } = event
+    const limit = STORED_CHARACTERS - (parts.length > 1 ? SPARE_CHARACTERS : 0)
+    for (const each of parts) {
+      this.#removePacket(each.id)
       const text = JSON.stringify(this.describe(each))
       const fits = this.#characters + text.length <= limit
       if (!fits || !writeItem(this.#nameItem(PACKET_KEY, each.id), text)) {
@@ -6484,9 +7930,9 @@ class OutboxStorage {
   }
 
   /** @type {(event: WaitingEvent) => Promise<boolean>} whether IndexedDB has taken the event */
-  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, packets }) {
+  async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, parts }) {
     const key = JSON.stringify({ cluster: this.#cluster, id, addedMs, ttlMs, user })
-    const datagrams = [...packets.values()].map(each => each.data)
+    const datagrams = parts.map(each => each.data)
     const value = { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
     this.#removeRecord(id)
     this.#keys.set(id, key)
@@ -6495,19 +7941,36 @@ class OutboxStorage {
     return isWritten
   }
 
-  /** @type {(id: string, user: string | undefined) => void} */
-  #claim(id, user) {
-    this.#claims.set(id, user)
-    const claim = { user, window: globalThis.__args?.index, seenMs: Date.now() }
-    writeItem(this.#nameItem(CLAIM_KEY, id), JSON.stringify(claim))
+  /** @type {(id: string, fields: Pick<Claim, 'user' | 'isPending'>) => void} */
+  #claim(id, fields) {
+    this.#claims.set(id, fields)
+    const key = this.#nameItem(CLAIM_KEY, id)
+    const text = JSON.stringify({ ...fields, window: globalThis.__args?.index, seenMs: Date.now() })
+    if (!writeItem(key, text)) {
+      removeItem(SPARE_KEY)
+      writeItem(key, text)
+    }
     const [oldestId] = this.#claims.keys()
     if (this.#claims.size > CLAIMS_MAX) this.#unclaim(oldestId)
   }
 
+  /** @param {WaitingEvent} event */
+  writeBegun({ id, begunMs }) {
+    if (begunMs === undefined) removeItem(this.#nameItem(BEGUN_KEY, id))
+    else writeItem(this.#nameItem(BEGUN_KEY, id), String(begunMs))
+  }
+
   // --- removing ---
 
+  /** @param {WaitingEvent} event */
+  remove(event) {
+    this.#removePackets(event)
+    this.#removeElsewhere(event.id)
+    removeItem(this.#nameItem(BEGUN_KEY, event.id))
+  }
+
   /** @param {string} id */
-  removePacket(id) {
+  #removePacket(id) {
     const key = this.#nameItem(PACKET_KEY, id)
     const text = readItem(key)
     if (text === undefined) return
@@ -6516,20 +7979,21 @@ class OutboxStorage {
   }
 
   /** @param {WaitingEvent} event */
-  #removePackets({ packets }) {
-    for (const id of packets.keys()) this.removePacket(id)
+  #removePackets({ parts }) {
+    for (const { id } of parts) this.#removePacket(id)
   }
 
   /** @param {string} id of an event whose claim and record in IndexedDB must go */
-  removeEvent(id) {
+  #removeElsewhere(id) {
     this.#unclaim(id)
     this.#removeRecord(id)
   }
 
-  /** @param {string} id */
+  /** @param {string} id a full localStorage may have had space for its claim alone */
   #unclaim(id) {
-    this.#claims.delete(id)
     removeItem(this.#nameItem(CLAIM_KEY, id))
+    const newest = this.#claims.delete(id) && [...this.#claims].at(-1)
+    if (newest) this.#claim(...newest)
   }
 
   /** @param {string} id */
@@ -6541,7 +8005,7 @@ class OutboxStorage {
 
   // --- reading, which also deletes what is aged or damaged ---
 
-  /** @type {(isWanted: (id: string) => boolean) => StoredPacket[]} those in localStorage */
+  /** @type {(isWanted: (id: string) => boolean) => (StoredPacket & StoredEvent)[]} */
   listPackets(isWanted) {
     const prefix = this.#nameItem(PACKET_KEY)
     const wanted = []
@@ -6550,7 +8014,7 @@ class OutboxStorage {
       const text = readItem(key)
       if (text === undefined) continue // another window has just had its confirmation
       const stored = parsePacket(key, text)
-      if (!checkStored(stored, 'localStorage')) {
+      if (!this.#admit(stored)) {
         removeItem(key)
         continue
       }
@@ -6560,6 +8024,22 @@ class OutboxStorage {
     return wanted.sort((one, other) => one.index - other.index)
   }
 
+  /** @type {(stored: StoredEvent | undefined) => boolean} whether it stays; notes a loss if not */
+  #admit(stored) {
+    const isSound = Number.isFinite(stored?.addedMs)
+    if (isSound && !this.#calendar.isOver(stored.addedMs)) return true
+    if (!isSound) this.#losses.note('damaged', {})
+    else if (!isTooLate(stored)) this.#losses.note('aged', stored)
+    else if (reportsStoredExpiry(stored.ttlMs, stored.isOverdue))
+      this.#losses.note('expired', stored)
+    return false
+  }
+
+  /** @type {(id: string) => number | undefined} */
+  readBegunMs(id) {
+    return parseItem(this.#nameItem(BEGUN_KEY, id))
+  }
+
   /** @returns {Promise<Map<string, StoredEvent> | undefined>} those in IndexedDB, by key */
   async #listRecords() {
     const keys = await this.#database.listKeys()
@@ -6567,65 +8047,100 @@ class OutboxStorage {
     const records = new Map()
     for (const key of keys) {
       const stored = parseJson(key)
-      if (!checkStored(stored, 'IndexedDB')) this.#database.remove(key)
+      if (!this.#admit(stored)) this.#discard(key, stored)
       else if (stored.cluster === this.#cluster) records.set(key, stored)
     }
     return records
   }
 
+  /** @type {(key: string, event: StoredEvent | undefined) => void} once its loss is noted */
+  #discard(key, event) {
+    this.#database.remove(key)
+    if (event) removeItem(`${CLAIM_KEY}${event.cluster} ${event.id}`)
+  }
+
   /** @returns {Promise<StoredEvent[]>} of all users; an event may be listed several times */
   async listEvents() {
-    const records = (await this.#listRecords())?.values() ?? []
-    return [...records, ...this.listPackets(() => true)]
+    const records = (await this.#listRecords())?.values()
+    const claimed = this.#listClaims().filter(each => each.cluster === this.#cluster)
+    return [...(records ?? claimed), ...this.listPackets(() => true)]
   }
 
   /**
    * Renews our claims, and loads each wanted event from IndexedDB that no open window claims.
    * @param {(event: {id: string, user?: string}) => boolean} isWanted
    * @param {(packets: StoredPacket[]) => void} take
-   * @returns {Promise<boolean>} whether a wanted event has been lost
    */
   async adopt(isWanted, take) {
-    if (!this.exists) return false
-    for (const [id, user] of this.#claims) this.#claim(id, user)
+    if (!this.exists) return
+    this.#tidy()
     const records = await this.#listRecords()
+    const isFree = ({ id }) => !isOfOpenWindow(parseItem(this.#nameItem(CLAIM_KEY, id)))
+    const failedReads = new Map()
     for (const [key, event] of records ?? []) {
-      if (!isWanted(event) || isOfOpenWindow(this.#readClaim(event.id))) continue
+      if (!isWanted(event) || !isFree(event)) continue
       const value = await this.#database.read(key)
-      if (!value || !isWanted(event)) continue
-      const packets = splitRecord(event, value)
-      if (!checkStored(packets && event, 'IndexedDB')) {
-        this.#database.remove(key)
-        records.delete(key)
-        continue
-      }
-      this.#keys.set(event.id, key)
-      this.#committed.add(event.id)
-      this.#claim(event.id, event.user)
-      take(packets)
+      if (value === null || !isWanted(event)) continue // it has had its confirmation meanwhile
+      const reads = (this.#failedReads.get(key) ?? 0) + 1
+      if (value === undefined && reads < READS_MAX) failedReads.set(key, reads)
+      else this.#load(key, event, value, take)
     }
+    this.#failedReads = failedReads
+    const hasUnlisted = this.#judgeClaims(isWanted, records)
+    this.hasUnread = hasUnlisted || failedReads.size > 0
+    if (hasUnlisted) warnOnce(UNREAD)
+  }
+
+  #tidy() {
+    this.#calendar.readClock()
+    for (const [id, fields] of this.#claims) this.#claim(id, fields)
+    if (!readItem(SPARE_KEY)) writeItem(SPARE_KEY, ' '.repeat(CLAIM_CHARACTERS))
+    for (const key of listKeys(BEGUN_KEY)) {
+      if (this.#calendar.isOver(parseItem(key) || 0)) removeItem(key)
+    }
+  }
+
+  /** @type {(key: string, event: StoredEvent, value: unknown, take: Function) => void} */
+  #load(key, event, value, take) {
+    const packets = splitRecord(event, value)
+    if (!packets) {
+      this.#discard(key, event)
+      this.#losses.note('damaged', event)
+      return
+    }
+    this.#keys.set(event.id, key)
+    this.#committed.add(event.id)
+    this.#claim(event.id, { user: event.user })
+    take(packets)
+  }
+
+  /** @returns {(Claim & StoredEvent & {key: string})[]} of all clusters; a claim has no ttl */
+  #listClaims() {
+    return listKeys(CLAIM_KEY).map(key => {
+      const [, cluster, id] = key.split(' ')
+      const claim = { seenMs: 0, ...parseItem(key) }
+      return { ...claim, key, cluster, id, addedMs: claim.seenMs, ttlMs: Packet.ttl }
+    })
+  }
+
+  /**
+   * Notes a loss for each claim that is left without its event.
+   * @param {(event: {id: string, user?: string}) => boolean} isWanted
+   * @param {Map<string, StoredEvent> | undefined} records
+   * @returns {boolean} whether a claim must wait until IndexedDB lists its records
+   */
+  #judgeClaims(isWanted, records) {
     const storedIds = new Set([...(records?.values() ?? [])].map(each => each.id))
-    return this.#takeLosses(event => isWanted(event) && !storedIds.has(event.id))
-  }
-
-  /** @type {(id: string) => Claim | undefined} */
-  #readClaim(id) {
-    return parseJson(readItem(this.#nameItem(CLAIM_KEY, id)))
-  }
-
-  /** @type {(isWanted: (event: {id: string, user?: string}) => boolean) => boolean} */
-  #takeLosses(isWanted) {
-    const prefix = this.#nameItem(CLAIM_KEY)
-    let hasLost = false
-    for (const key of listKeys(CLAIM_KEY)) {
-      const claim = parseJson(readItem(key))
-      const id = key.slice(prefix.length)
-      const isLeft = key.startsWith(prefix) && claim && !isOfOpenWindow(claim)
-      const isLost = isLeft && isWanted({ id, user: claim.user })
-      if (isLost || !(Date.now() - claim?.seenMs < KEPT_DAYS * DAY_MS)) removeItem(key)
-      if (isLost) hasLost = true
+    let hasUnlisted = false
+    for (const claim of this.#listClaims()) {
+      const isLeft = claim.cluster === this.#cluster && isWanted(claim) && !isOfOpenWindow(claim)
+      const isLost = isLeft && (records ? !storedIds.has(claim.id) : claim.isPending)
+      if (isLost || this.#calendar.isOver(claim.seenMs)) {
+        removeItem(claim.key)
+        this.#losses.note(isLost ? 'unstored' : 'aged', claim)
+      } else if (isLeft && !records) hasUnlisted = true
     }
-    return hasLost
+    return hasUnlisted
   }
 }
 
@@ -6633,26 +8148,6 @@ class OutboxStorage {
 function isOfOpenWindow(claim) {
   if (!claim || claim.window === globalThis.__args?.index) return false
   return Math.abs(Date.now() - claim.seenMs) < CLAIM_MS
-}
-
-/** @type {(stored: {addedMs: number} | undefined, where: string) => boolean} warns if not */
-function checkStored(stored, where) {
-  if (!Number.isFinite(stored?.addedMs)) {
-    warnOnce(`an event in ${where} is damaged, and is given up.`)
-    return false
-  }
-  const isAged = Date.now() - stored.addedMs > KEPT_DAYS * DAY_MS
-  if (isAged) warnOnce(`an event has waited for ${KEPT_DAYS} days, and is given up.`)
-  return !isAged
-}
-
-/** @type {(text: string | undefined) => any} undefined if it is damaged */
-function parseJson(text) {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }
 
 /**
@@ -6666,15 +8161,17 @@ function parsePacket(key, text) {
     const packet = Packet.decode(data)
     if (!key.endsWith(` ${shortenId(packet)}`)) return undefined
     const { index, ttl: ttlMs } = packet
-    return { id: findEventId(packet), index, ttlMs, data, addedMs, user, isOverdue }
+    const [, cluster] = key.split(' ')
+    return { id: findEventId(packet), cluster, index, ttlMs, data, addedMs, user, isOverdue }
   } catch {
     return undefined
   }
 }
 
 /** @type {(event: StoredEvent, value: any) => StoredPacket[] | undefined} none if it is damaged */
-function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
+function splitRecord({ id, addedMs, user }, value) {
   try {
+    const { bytes, sizes } = value
     const packets = []
     let at = 0
     for (const size of sizes) {
@@ -6698,55 +8195,34 @@ function splitRecord({ id, addedMs, user }, { bytes, sizes }) {
 //             which have come. A full queue often drops the last list, so a late response gets one
 //             more. The upload ends when nothing is owed, or a response is overdue.
 //
-// A window limits the packets without a response. It grows with each response, and shrinks at a
-// loss or when the line's queue grows, so that the program's other messages do not wait.
+// Each batch is a turn in the budget. A congestion window limits the packets without a response.
 // A server that takes no lists gets a ping after each batch, and a small, fixed window.
 
-const BATCH_PACKETS_MIN = 4 // also the smallest window
-const BATCHES_PER_WINDOW = 4
+const BATCH_PACKETS_MIN = 4
+const SLOW_BATCH_PACKETS_MIN = 2 // a short queue would drop the list behind each larger batch
+const BATCH_PACKETS_MAX = 32
+const BATCHES_PER_WINDOW = 2
 const UPLOAD_WINDOW_MAX = 128
 const UPLOAD_WINDOW_FIXED = 8
-const UPLOAD_WINDOW_CUT = 0.7
-const QUEUE_DELAY_MS = 200 // a round trip this much above the shortest counts as a loss
 const BATCH_TIMEOUT_MIN_MS = 1000
 const BATCH_TIMEOUT_MAX_MS = 16_000
 const ROUND_TRIPS_PER_TIMEOUT = 3
 const ROUND_TRIPS_PER_PROBE = 2
 const TAIL_PROBE_MIN_MS = 100
 
-/** The congestion window of one upload, in packets. */
-class UploadWindow {
-  size = BATCH_PACKETS_MIN
-  #shortestMs = Infinity
-  #cutMs = -Infinity
-
-  /** @type {(batch: Batch, hasLoss: boolean) => void} */
-  noteResponse({ packets, sentMs }, hasLoss) {
-    const roundTripMs = steadyMs() - sentMs
-    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs)
-    const isCongested = hasLoss || roundTripMs > this.#shortestMs + QUEUE_DELAY_MS
-    if (sentMs < this.#cutMs) return // the last cut has had no effect on this batch
-    if (isCongested) {
-      this.size = Math.max(this.size * UPLOAD_WINDOW_CUT, BATCH_PACKETS_MIN)
-      this.#cutMs = steadyMs()
-    } else {
-      const isSlowStart = this.#cutMs === -Infinity
-      const growth = isSlowStart ? packets.length : packets.length / this.size
-      this.size = Math.min(this.size + growth, UPLOAD_WINDOW_MAX)
-    }
-  }
-}
-
 class Uploads {
   #core
   #entries
   #outbox
   #sharing
+  #budget
   /** @type {Entry | undefined} none while we are idle */
   #server
-  #window = new UploadWindow()
+  /** @type {CongestionWindow} */
+  #window
   /** @type {Batch[]} those without a response, oldest first */
   #batches = []
+  #transmission = Promise.resolve() // of the newest batch
   #timer
   #timeoutMs = BATCH_TIMEOUT_MIN_MS
   #roundTripMs = Infinity
@@ -6757,13 +8233,14 @@ class Uploads {
   /**
    * @param {Core} core
    * @param {Entry[]} entries
-   * @param {{outbox: Outbox, sharing: Sharing}} parts
+   * @param {{outbox: Outbox, sharing: Sharing, budget: Budget}} parts
    */
-  constructor(core, entries, { outbox, sharing }) {
+  constructor(core, entries, { outbox, sharing, budget }) {
     this.#core = core
     this.#entries = entries
     this.#outbox = outbox
     this.#sharing = sharing
+    this.#budget = budget
   }
 
   /** Whether an event that left now would probably reach no server. */
@@ -6773,6 +8250,7 @@ class Uploads {
 
   /** Runs once a tick. The heartbeats find a server that has been silent. */
   check() {
+    this.#endIfDone() // an event may expire while it waits for its turn
     if (!isOnline() || !this.#hasOwed) return
     const hasAskedMembers = this.#server ? false : this.#sharing.wake()
     if (hasAskedMembers || !this.isCutOff) this.#resume()
@@ -6822,22 +8300,58 @@ class Uploads {
     this.#sharing.noteServer()
     this.#pings = 0
     this.#pingedMs = -Infinity
-    if (!this.#server) this.#window = new UploadWindow()
+    if (!this.#server) this.#window = new CongestionWindow(this.#budget, UPLOAD_WINDOW_MAX)
     this.#server ??= server
     this.#fillWindow()
   }
 
   #fillWindow() {
-    const hasLists = takesLists(this.#server) && Boolean(this.#core.natType)
-    const window = hasLists ? this.#window.size : UPLOAD_WINDOW_FIXED
-    const size = Math.max(Math.floor(window / BATCHES_PER_WINDOW), BATCH_PACKETS_MIN)
-    let free = window - this.#batches.reduce((sum, each) => sum + each.packets.length, 0)
-    for (; free >= size; free -= size) {
-      const packets = this.#takeOwed(size)
-      if (packets.length === 0) break
-      this.#sendBatch(packets, hasLists)
-    }
-    if (this.#batches.length === 0) this.#server = undefined
+    const isSmall = this.#countOwed() * FULL_PACKET_BYTES <= SMALL_BACKLOG_BYTES
+    if (isSmall && this.#batches.length === 0 && this.countTurnBytes() > 0) this.takeTurn()
+    this.#budget.wake(this)
+    this.#endIfDone()
+  }
+
+  #endIfDone() {
+    if (this.#batches.length === 0 && !this.#hasOwed) this.#server = undefined
+  }
+
+  #countOwed() {
+    return this.#outbox.list().reduce((sum, each) => sum + each.owed.size, 0)
+  }
+
+  get #hasLists() {
+    return takesLists(this.#server) && Boolean(this.#core.natType)
+  }
+
+  // --- as a flow of the budget ---
+
+  countFlyingBytes() {
+    return this.#batches.reduce((sum, each) => sum + each.packets.length * FULL_PACKET_BYTES, 0)
+  }
+
+  countTurnBytes() {
+    if (!this.#server) return 0
+    const bytes = this.#batchPackets * FULL_PACKET_BYTES
+    const hasRoom = this.countFlyingBytes() + bytes <= this.#windowBytes
+    return hasRoom && this.#hasOwed ? bytes : 0
+  }
+
+  takeTurn() {
+    this.#sendBatch(this.#takeOwed(this.#batchPackets), this.#hasLists)
+  }
+
+  // --- batches ---
+
+  get #windowBytes() {
+    return this.#hasLists ? this.#window.bytes : UPLOAD_WINDOW_FIXED * FULL_PACKET_BYTES
+  }
+
+  get #batchPackets() {
+    const fittingBytes = Math.min(this.#windowBytes / BATCHES_PER_WINDOW, this.#budget.turnBytes)
+    const fitting = Math.min(Math.floor(fittingBytes / FULL_PACKET_BYTES), BATCH_PACKETS_MAX)
+    const isSlow = this.#budget.capacity.isLimited || this.#window.isTroubled
+    return Math.max(fitting, isSlow ? SLOW_BATCH_PACKETS_MIN : BATCH_PACKETS_MIN)
   }
 
   /** @type {(count: number) => WaitingPacket[]} */
@@ -6852,23 +8366,29 @@ class Uploads {
     return packets
   }
 
-  /** @type {(packets: WaitingPacket[], hasLists: boolean) => Promise<void>} */
+  /** @type {(packets: WaitingPacket[], hasLists: boolean) => void} */
   #sendBatch(packets, hasLists) {
-    const server = this.#server
     const echo = hasLists ? listIds(packets.map(each => each.id)) : makeChallenge()
-    const batch = { packets, echo, hasLists, sentMs: steadyMs() }
+    const bytes = packets.reduce((sum, each) => sum + each.data.length, 0)
+    const departure = this.#budget.charge(bytes)
+    const batch = { server: this.#server, packets, echo, hasLists, departure }
     this.#batches.push(batch)
     if (this.#batches.length === 1) this.#restartTimer()
-    for (const each of packets) {
-      each.isInFlight = true
-      this.#core.send(each.data, server.port, server.address)
-    }
+    for (const each of packets) each.isInFlight = true
+    // A list takes time to encode. Behind the next batch, it would measure a longer round trip.
+    const transmit = () => this.#transmit(batch)
+    this.#transmission = this.#transmission.then(transmit, transmit)
+  }
+
+  /** @param {Batch} batch */
+  #transmit(batch) {
+    const { port, address } = batch.server
+    for (const each of batch.packets) this.#core.send(each.data, port, address)
     return this.#askAbout(batch)
   }
 
   /** @param {Batch} batch */
-  async #askAbout({ packets, echo, hasLists }) {
-    const server = this.#server
+  async #askAbout({ server, packets, echo, hasLists }) {
     if (hasLists) this.#core.send(await encodeList(packets), server.port, server.address)
     else await this.#ping(server, echo)
   }
@@ -6878,23 +8398,31 @@ class Uploads {
    * @type {(server: Entry, states: Map<string, number>) => boolean}
    */
   endBatch(server, states) {
-    const echo = listIds([...states.keys()])
-    const batch = server === this.#server && this.#batches.find(each => each.echo === echo)
-    if (batch) this.#end(batch, [...states.values()].includes(LACKING))
+    const ids = [...states.keys()]
+    const batches = server === this.#server ? this.#batches : []
+    const original = batches.find(each => each.echo === listIds(ids))
+    // An earlier upload may have repeated the list of the same packets.
+    const repeated = batches.filter(each => each.repeatedMs !== undefined)
+    const batch = original ?? repeated.find(each => each.echo === listIds([...ids].reverse()))
+    if (batch) this.#end(batch, [...states.values()].includes(LACKING), !original)
     return Boolean(batch)
   }
 
-  /** @type {(batch: Batch, hasLoss: boolean) => void} */
-  #end(batch, hasLoss) {
+  /** @type {(batch: Batch, hasLoss: boolean, isRepeat?: boolean) => void} */
+  #end(batch, hasLoss, isRepeat = false) {
+    const flyingBytes = this.countFlyingBytes()
     const skipped = this.#batches.splice(0, this.#batches.indexOf(batch))
     this.#batches.shift()
-    this.#takeBack(skipped)
-    for (const each of batch.packets) {
+    for (const each of [...skipped, batch].flatMap(({ packets }) => packets)) {
       each.isInFlight = false
       each.copies += 1
     }
-    this.#window.noteResponse(batch, hasLoss || skipped.length > 0)
-    this.#roundTripMs = steadyMs() - batch.sentMs
+    for (const each of skipped) this.#askAbout(each) // often only its list is lost
+    const departure = isRepeat ? { ...batch.departure, sentMs: batch.repeatedMs } : batch.departure
+    this.#budget.noteResponse(departure, !isRepeat)
+    if (hasLoss || skipped.length > 0) this.#window.noteLoss(batch.departure)
+    this.#window.noteArrival(departure, flyingBytes)
+    this.#roundTripMs = steadyMs() - departure.sentMs
     this.#setTimeout(ROUND_TRIPS_PER_TIMEOUT * this.#roundTripMs)
     this.#restartTimer()
   }
@@ -6923,7 +8451,11 @@ class Uploads {
   /** @param {number} waitedMs */
   #probeTail(waitedMs) {
     this.#timer = this.#core._setTimeout(() => this.#abort(), this.#timeoutMs - waitedMs)
-    if (!this.#core.closing) this.#askAbout(this.#batches.at(-1))
+    const batch = this.#batches.at(-1)
+    batch.repeatedMs = steadyMs()
+    // The reverse order tells the two responses apart.
+    const packets = [...batch.packets].reverse()
+    if (!this.#core.closing) this.#askAbout({ ...batch, packets })
   }
 
   #abort() {
@@ -6947,8 +8479,13 @@ const BULKY_FRAGMENTS = 64
 const OVERDUE_MS = 5000 // a confirmation normally takes less
 const SEEMS_LOST_MS = 3000
 const FRESH_MS = 500
+const REPORTED_TTL_MS = 60_000
 
 class WaitingEvent {
+  /** @type {WaitingPacket[]} all its packets, because a new edition needs them (editions.js) */
+  parts = []
+  /** @type {{ts: number, indexes: number} | undefined} the content of a large event's head */
+  head
   /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
   packets = new Map()
   /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
@@ -6963,9 +8500,15 @@ class WaitingEvent {
   isCarried = false
   /** Whether it leaves only through uploads.js and sharing.js, and not through the peer. */
   isHeld = false
-  /** Whether `#error` tells if it expires, because no `emit()` has a result for it. */
-  reportsExpiry = false
-  /** @type {(outcome: Outcome) => void} */
+  /** Whether it is only in memory, although the device has a storage. */
+  isUnstored = false
+  /** Whether `sent()` waits for it, and so tells of its end. */
+  isAwaited = false
+  /** @type {boolean | undefined} as in SavedPacket, for an event of another start or window */
+  wasOverdue
+  /** @type {number | undefined} since when a server has only a part of it, as by `Date.now()` */
+  begunMs
+  /** @type {(outcome: Outcome | Promise<Outcome>) => void} */
   settle
   /** @type {Promise<Outcome>} */
   outcome = new Promise(resolve => (this.settle = resolve))
@@ -6997,16 +8540,31 @@ class WaitingEvent {
     return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
   }
 
+  /** Whether a server is known to have some of its packets, but not all. */
+  get isPartlyThere() {
+    const hasBegun = this.begunMs !== undefined || this.packets.size < this.parts.length
+    return (hasBegun || this.#has(each => each.hasArrived)) && this.#has(each => !each.hasArrived)
+  }
+
+  /** Whether its expiry is worth an `#error`. A server may drop a position before we have asked. */
+  get reportsExpiry() {
+    if (this.wasOverdue !== undefined) return reportsStoredExpiry(this.ttlMs, this.wasOverdue)
+    return !this.isAwaited && (this.isHeld || this.ttlMs >= OVERDUE_MS)
+  }
+
   /** @param {(packet: WaitingPacket) => boolean} test */
   #has(test) {
-    return [...this.packets.values()].some(test)
+    for (const each of this.packets.values()) if (test(each)) return true
+    return false
   }
 
   /** @type {(packet: Decoded, data: Uint8Array) => WaitingPacket} */
   add(packet, data) {
     const waiting = new WaitingPacket(shortenId(packet), data, this)
+    this.parts.push(waiting)
     this.packets.set(waiting.id, waiting)
     this.unshared.add(waiting)
+    if (packet.index === 0) this.head = packet.message
     this.ttlMs = packet.ttl
     this.isBulky ||= packet.index > BULKY_FRAGMENTS
     return waiting
@@ -7058,16 +8616,22 @@ class WaitingPacket {
     return this.event.owed.has(this)
   }
 
+  get isWaiting() {
+    return this.event.packets.has(this.id)
+  }
+
   /** Asks for a copy, unless the packet has left the outbox. */
   owe() {
-    if (this.event.packets.has(this.id)) this.event.owed.add(this)
+    if (this.isWaiting) this.event.owed.add(this)
   }
 }
 
-/** @type {(packet: Decoded) => string} the short ID of the event's first packet */
-function findEventId(packet) {
-  const id = packet.index > 0 ? packet.previousId : packet.packetId
-  return id.toString('hex').slice(0, SHORT_ID_DIGITS)
+/**
+ * A program that keeps emitting always closes before its last position has been confirmed.
+ * @type {(ttlMs: number, isOverdue?: boolean) => boolean}
+ */
+function reportsStoredExpiry(ttlMs, isOverdue = true) {
+  return isOverdue || ttlMs >= REPORTED_TTL_MS
 }
 
 /**
@@ -7079,706 +8643,637 @@ function isTooLate(event) {
   return ttlMs !== Packet.ttl && measureAgeMs(event, addedMs) > Math.max(ttlMs, OVERDUE_MS)
 }
 
-// --- catchup/catchup.js ---
-// Fetches the events that the program lacks.
+// --- memory/journal.js ---
+// A bounded table that is stored as a log, so that each change costs constant time.
 //
-// An event that a server holds reaches the program, however long that was away. Only the device
-// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
-// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
-// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
-// event begins walks too. This file has what the walks of all rooms share.
+// The log is a row of segments. A start writes only to segments of its own, so it never changes
+// what another user may yet claim (shelf.js). These rules hold:
+//
+// * The newest entry of an ID counts. The mark 0 deletes the ID.
+// * A segment with `isFresh` voids all segments before it.
+// * Beyond a limit, the oldest segment goes.
 
-const NOTICE_PAUSE_MS = 600_000 // all rooms and servers show the same absence
-const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+const SEGMENT_ENTRIES = 256
+const SEGMENTS_MAX = 4096 // each start with a change begins one
 
-class CatchUp {
-  window = new RequestWindow()
+class Journal {
+  /** @type {Set<Segment>} those that the storage lacks in their present form */
+  unsaved = new Set()
+  /** @type {Segment[]} those that the storage must delete */
+  dropped = []
+  /** @type {Segment[]} oldest first */
+  #segments = []
+  /** @type {Map<string, Segment>} where each ID has its newest entry */
+  #index = new Map()
+  #entries = 0
+  #limit
+  #onForget
+
+  /**
+   * @param {number} limit of entries
+   * @param {(entries: [string, Mark][], atMs: number) => void} [onForget] gets those that the limit
+   *   has pushed out, and a time by which they had been written
+   */
+  constructor(limit, onForget) {
+    this.#limit = limit
+    this.#onForget = onForget
+  }
+
+  /** @type {(id: string) => Mark | undefined} */
+  get(id) {
+    return this.#index.get(id)?.marks.get(id) || undefined
+  }
+
+  /** @param {string} id */
+  isFromEarlierStart(id) {
+    return this.#index.has(id) && !this.#index.get(id).isOurs
+  }
+
+  /** @type {(id: string, mark: Mark) => void} */
+  set(id, mark) {
+    const holder = this.#index.get(id)
+    const segment = holder?.isOurs ? holder : this.#findOpenSegment()
+    if (segment !== holder) this.#entries += 1
+    segment.marks.set(id, mark)
+    segment.atMs = Date.now()
+    this.#index.set(id, segment)
+    this.unsaved.add(segment)
+    this.#trim()
+  }
+
+  /** @param {Segment} segment unless it has gone meanwhile */
+  markUnsaved(segment) {
+    if (!segment.isGone) this.unsaved.add(segment)
+  }
+
+  #findOpenSegment() {
+    const last = this.#segments.at(-1)
+    if (last?.isOurs && last.marks.size < SEGMENT_ENTRIES) return last
+    this.#segments.push({ marks: new Map(), atMs: Date.now(), isOurs: true })
+    return this.#segments.at(-1)
+  }
+
+  #trim() {
+    while (this.#entries > this.#limit || this.#segments.length > SEGMENTS_MAX) {
+      const oldest = this.#segments.shift()
+      const forgotten = this.#listCurrent(oldest)
+      for (const id of oldest.marks.keys()) {
+        if (this.#index.get(id) === oldest) this.#index.delete(id)
+      }
+      this.#entries -= oldest.marks.size
+      oldest.isGone = true
+      this.unsaved.delete(oldest)
+      if (oldest.key) this.dropped.push(oldest)
+      if (forgotten.length > 0) this.#onForget?.(forgotten, oldest.atMs)
+    }
+  }
+
+  /** @type {(segment: Segment) => [string, Mark][]} */
+  #listCurrent(segment) {
+    return [...segment.marks].filter(([id, mark]) => mark && this.#index.get(id) === segment)
+  }
+
+  /** @returns {StoredSegment[]} the entries that count, oldest first */
+  list() {
+    const all = this.#segments.map(each => ({ atMs: each.atMs, entries: this.#listCurrent(each) }))
+    return all.filter(each => each.entries.length > 0)
+  }
+
+  /** @returns {Segment[]} those of this start */
+  listOurs() {
+    return this.#segments.filter(each => each.isOurs)
+  }
+
+  /** @param {Segment[]} segments they replace those of the earlier starts */
+  setEarlier(segments) {
+    this.#segments = [...segments, ...this.listOurs()]
+    this.#entries = this.#segments.reduce((sum, each) => sum + each.marks.size, 0)
+    this.#reindex()
+    this.#trim()
+  }
+
+  /** Voids the entries of the earlier starts, also if they are loaded later. */
+  voidEarlier() {
+    const first = this.listOurs()[0] ?? this.#findOpenSegment()
+    first.isFresh = true
+    this.unsaved.add(first)
+    this.#reindex()
+  }
+
+  #reindex() {
+    this.#index.clear()
+    for (const segment of this.#segments) {
+      if (segment.isFresh) this.#index.clear()
+      for (const id of segment.marks.keys()) this.#index.set(id, segment)
+    }
+  }
+}
+
+/** @type {(stored: StoredSegment) => Segment} a damaged one is empty, so its events come again */
+function readSegment(stored) {
+  const entries = Array.isArray(stored?.entries) ? stored.entries.filter(Array.isArray) : []
+  const marks = new Map(/** @type {[string, Mark][]} */ (entries))
+  return { marks, atMs: Number(stored?.atMs) || 0, isFresh: stored?.isFresh }
+}
+
+// --- memory/ledger.js ---
+// Knows which events the handlers have had, and which ones we still owe them.
+//
+// An event's key is the start of the hash of its sealed payload, which nobody without the room's
+// key can change. So a copy under another packet ID or name has the same key. For a small event,
+// the key is also the short ID of its true packet. Each event is in one of three states:
+//
+//   unknown     A walk fetches it.
+//   owed        It has been here, but no handler has finished with it. Its mark has its name, and a
+//               time from which a walk finds it again. Nobody fetches it until it has a handler.
+//   delivered   Its mark is the rank of the best copy that a handler has got.
+//
+// Four journals keep the marks, so that no kind of traffic pushes out the marks of another:
+//
+//   events      The events without a ttl, all owed ones, and the key for the ID of each head.
+//   commands    The delivered events with a ttl.
+//   brief       The same for a ttl under a second.
+//   packets     The key for each further packet ID that we have reason to believe.
+
+// The ranks of a copy. It never suppresses one with a higher rank.
+const UNVERIFIED = 1
+const CLEARLY_SIGNED = 2 // Socket's own signature does not cover the name
+const VERIFIED = 3
+
+const EVENT_MARKS = 131_072
+const COMMAND_MARKS = 32_768
+const BRIEF_MARKS = 4096
+const PACKET_MARKS = 65_536
+const SUMMED_TOPICS = 1024
+
+class Ledger {
+  /** @type {Record<string, Journal>} */
+  journals
+  /** @type {Map<string, Set<string>>} the keys of the owed events, by topic */
+  #owed = new Map()
+  /** @type {Map<string, number>} the ranks of delivered events whose marks still say `owed` */
+  #recent = new Map()
+
+  /** @param {(atMs: number) => void} onForget we no longer know all packets from before then */
+  constructor(onForget) {
+    const forgetEvents = (entries, atMs) => {
+      onForget(atMs)
+      this.#sumUp(entries)
+    }
+    this.journals = {
+      events: new Journal(EVENT_MARKS, forgetEvents),
+      commands: new Journal(COMMAND_MARKS, (_, atMs) => onForget(atMs)),
+      brief: new Journal(BRIEF_MARKS),
+      packets: new Journal(PACKET_MARKS, (_, atMs) => onForget(atMs))
+    }
+  }
+
+  // --- events ---
+
+  /** @type {(key: string) => number} that of the best delivered copy, or 0 */
+  findRank(key) {
+    const { events, commands, brief } = this.journals
+    const marks = [this.#recent.get(key), events.get(key), commands.get(key)?.rank, brief.get(key)]
+    return Math.max(0, ...marks.filter(Number.isInteger))
+  }
+
+  /** @type {(key: string) => Owed | undefined} */
+  findOwed(key) {
+    const mark = this.journals.events.get(key)
+    return mark?.topic && mark.rank > this.findRank(key) ? mark : undefined
+  }
+
+  /** @type {(topic: string) => string[]} their keys */
+  listOwed(topic) {
+    return [...(this.#owed.get(topic) ?? [])].filter(key => this.findOwed(key))
+  }
+
+  /** Whether any mark says `owed`. */
+  get hasDebts() {
+    return this.#owed.size > 0
+  }
+
+  /** @type {(key: string, mark: Owed | number) => void} 0 makes the event unknown */
+  mark(key, mark) {
+    this.#unlist(key, this.journals.events.get(key))
+    this.#list(key, mark)
+    this.journals.events.set(key, mark)
+  }
+
+  /** @type {(key: string, rank: number) => void} the device's storage does not learn it yet */
+  noteDelivered(key, rank) {
+    this.#recent.set(key, Math.max(rank, this.#recent.get(key) ?? 0))
+  }
+
+  /** @param {string} key of a delivered event, which the program has had the time to store */
+  settle(key) {
+    const rank = this.#recent.get(key)
+    if (rank && !this.findOwed(key)) this.mark(key, rank)
+    this.#recent.delete(key)
+  }
+
+  /** @type {(key: string, rank: number, endMs: number) => void} `endMs` is 0 for a guessed ttl */
+  markCommand(key, rank, endMs) {
+    if (this.findOwed(key)) this.mark(key, 0)
+    this.journals.commands.set(key, { rank, endMs })
+  }
+
+  /** @type {(key: string, mark: Mark) => void} */
+  #list(key, mark) {
+    if (!mark?.topic) return
+    if (!this.#owed.has(mark.topic)) this.#owed.set(mark.topic, new Set())
+    this.#owed.get(mark.topic).add(key)
+  }
+
+  /** @type {(key: string, mark: Mark) => void} */
+  #unlist(key, mark) {
+    const keys = this.#owed.get(mark?.topic)
+    keys?.delete(key)
+    if (keys?.size === 0) this.#owed.delete(mark.topic)
+  }
+
+  /**
+   * One mark stands for all forgotten owed events of a topic. Its key is the topic.
+   * @param {[string, Mark][]} forgotten
+   */
+  #sumUp(forgotten) {
+    const debts = forgotten.filter(([, mark]) => mark.topic)
+    for (const [key, mark] of debts) this.#unlist(key, mark)
+    for (const [key, { topic, sinceS, isQuiet }] of debts) {
+      if (this.#recent.has(key)) continue
+      if (this.#owed.size >= SUMMED_TOPICS && !this.#owed.has(topic)) {
+        warnOnce('events of too many names wait for a handler, so the oldest ones are forgotten.')
+        continue
+      }
+      const sum = this.findOwed(topic) ?? { sinceS, isQuiet }
+      const both = { sinceS: Math.min(sum.sinceS, sinceS), isQuiet: sum.isQuiet && isQuiet }
+      this.mark(topic, { topic, rank: UNVERIFIED, firstId: topic, ...both })
+    }
+  }
+
+  // --- packets ---
+
+  /** @type {(id: string) => string | undefined} the key that we have noted for a short ID */
+  findKey(id) {
+    const ofHead = this.journals.events.get(id)
+    return typeof ofHead === 'string' ? ofHead : this.journals.packets.get(id)
+  }
+
+  /** @type {(key: string, ids: string[]) => void} the short IDs of all its packets */
+  notePackets(key, ids) {
+    const { events, packets } = this.journals
+    for (const [index, id] of ids.entries()) {
+      const journal = index === 0 && ids.length > 1 ? events : packets
+      if (!this.findKey(id) && !journal.get(id)) journal.set(id, key)
+    }
+  }
+
+  /** @type {(id: string) => boolean} whether a packet with this short ID can be no news */
+  isCertain(id) {
+    return this.#findBestRank(this.findKey(id) ?? id) === VERIFIED
+  }
+
+  /** @type {(id: string) => boolean} the same, unless a server has two packets with this ID */
+  knows(id) {
+    const key = this.findKey(id)
+    return key ? this.#findBestRank(key) > 0 : this.#findBestRank(id) === VERIFIED
+  }
+
+  /** @param {string} key */
+  #findBestRank(key) {
+    return this.findOwed(key)?.rank ?? this.findRank(key)
+  }
+
+  // --- earlier starts ---
+
+  /** Call this after a journal has got other segments. */
+  reindex() {
+    this.#owed.clear()
+    for (const { entries } of this.journals.events.list()) {
+      for (const [key, mark] of entries) this.#list(key, mark)
+    }
+  }
+
+  /** @type {(name: string) => StoredSegment[]} for a saved state, which needs no time to store */
+  export(name) {
+    /** @type {(entry: [string, Mark]) => [string, Mark]} */
+    const update = ([key, mark]) => [
+      key,
+      mark.topic && !this.findOwed(key) ? this.findRank(key) : mark
+    ]
+    return this.journals[name].list().map(each => ({ ...each, entries: each.entries.map(update) }))
+  }
+
+  /**
+   * Makes the events of the earlier starts unknown.
+   * @param {boolean} withCommands those whose ttl has not passed
+   */
+  reopenAll(withCommands) {
+    this.journals.events.voidEarlier()
+    this.reindex()
+    for (const { entries } of this.journals.commands.list()) {
+      for (const [key, { endMs }] of entries) if (withCommands || !endMs) this.#reopenCommand(key)
+    }
+  }
+
+  /** @param {string} id a short one, whose event becomes unknown if an earlier start has had it */
+  reopen(id) {
+    const { events } = this.journals
+    const key = this.findKey(id) ?? id
+    if (events.isFromEarlierStart(key) && Number.isInteger(events.get(key))) this.mark(key, 0)
+    this.#reopenCommand(key)
+  }
+
+  /** @param {string} key after the ttl, only a stranger can have sent the event again */
+  #reopenCommand(key) {
+    const { commands } = this.journals
+    const mark = commands.isFromEarlierStart(key) && commands.get(key)
+    if (mark && (!mark.endMs || mark.endMs > Date.now())) commands.set(key, 0)
+  }
+}
+
+// --- memory/memory.js ---
+// Remembers between starts what each user of each window has read.
+//
+// The promise: an event that a handler has had does not come again, and one that no handler has had
+// is not passed over. The ledger has the events, and the visits tell where each walk begins.
+// These rules hold:
+//
+// * The visits are stored only after the marks of all events that they have passed.
+// * An event's mark says `delivered` only after the program has had the time to store the event.
+//   A command's mark is committed before its handler runs instead.
+// * With a saved state, the state has the visits and all marks but those of events with a ttl.
+// * If the storage fails or stalls, nothing waits for long, and events come again.
+// * What this start has delivered counts for each of its users, because they share the handlers.
+//   Until a token function has responded, we take the user for the device's last one.
+
+const STATE_JOURNALS = ['events', 'packets']
+const COMMIT_DELAY_MS = 100 // one transaction for a burst
+const STORAGE_WAIT_MS = 2000 // for a live event
+const LOAD_WAIT_MS = 5000 // for a walk, which would bring hours of events again
+// A handler that returns no promise may still be storing its event, after all earlier ones.
+const STORING_MS = 1000
+const STORING_PER_EVENT_MS = 8
+const BACKLOG_MAX_MS = 60_000
+
+class Memory {
+  ledger = new Ledger(atMs => this.visits.closePast(atMs))
+  visits
+  /** It changes whenever the walks must begin anew. */
+  epoch = 0
+  /** @type {number} for how long ago the program wants delivered events again */
+  replayMs
+  onLoad = () => {}
   #core
-  #eviction
-  #visits
-  #largeEvents
+  #credential
   #outbox
-  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
-  #sources = new WeakMap()
-  /** @type {Map<string, Walk>} by room */
-  #walks = new Map()
-  /** @type {Set<Waiter>} */
-  #waiters = new Set()
-  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
-  #pageless = new WeakSet()
-  #noticedMs = -Infinity
+  #signingKey
+  #shelf
+  /** @type {Writer | undefined} */
+  #writer
+  #isUserGuessed = false
+  #isRetained = false
+  /** @type {{done: Promise<void>, beganMs: number} | undefined} */
+  #load
+  /** @type {Promise<unknown>} */
+  #lastCommit = Promise.resolve()
+  /** @type {Promise<void> | undefined} one that has not begun */
+  #nextCommit
+  #isCommitPlanned = false
+  #isStalled = false
+  /** @type {Set<{key: string, dueMs: number}>} the events that the program may be storing */
+  #storing = new Set()
+  #backlogEndMs = 0
 
   /**
    * @param {Core} core
-   * @param {Eviction} eviction
-   * @param {Visits} visits
-   * @param {LargeEvents} largeEvents
-   * @param {Outbox} outbox
+   * @param {{credential: TokenSupply, outbox: Outbox}} parts
+   * @param {Given} given
    */
-  constructor(core, eviction, visits, largeEvents, outbox) {
+  constructor(core, { credential, outbox }, { signing, hasState, replayMs }) {
     this.#core = core
-    this.#eviction = eviction
-    this.#visits = visits
-    this.#largeEvents = largeEvents
+    this.#credential = credential
     this.#outbox = outbox
+    this.#signingKey = signing.key
+    this.#shelf = new Shelf(core)
+    this.replayMs = replayMs
+    this.visits = new Visits(core, hasState)
+    if (hasState) this.#restoreState()
+    const exportOne = name => [name, this.ledger.export(name)]
+    addToSavedState(core, 'srpDelivered', () => Object.fromEntries(STATE_JOURNALS.map(exportOne)))
+    this.followUser()
   }
 
-  /** @param {RoomIds} join our own */
-  begin({ clusterId, subclusterId }) {
-    this.#followUser()
-    const key = nameRoom({ clusterId, subclusterId })
-    if (!this.#walks.has(key)) {
-      const room = { clusterId, subclusterId }
-      this.#eviction.dropUnread(room)
-      this.#walks.set(key, new Walk(this.#core, this, room, new Progress(this.#visits, key)))
+  // --- loading ---
+
+  #restoreState() {
+    const { config, cache } = this.#core
+    const saved = config.srpDelivered ?? { events: convertOldState(config, cache) }
+    for (const name of STATE_JOURNALS) {
+      const segments = Array.isArray(saved[name]) ? saved[name].map(readSegment) : []
+      const oldestMs = Math.min(segments.at(-1)?.atMs, Date.now()) - 1000 * KEPT_S
+      this.ledger.journals[name].setEarlier(segments.filter(each => each.atMs >= oldestMs))
     }
-    this.#walks.get(key).begin()
+    this.ledger.reindex()
+    delete config.srpEvicted
   }
 
-  /** Each user has times of their own, so a new one begins all walks anew. */
-  #followUser() {
-    if (!this.#visits.followUser()) return
-    const rooms = [...this.#walks.values()].map(each => each.room)
-    this.#walks.clear()
-    for (const room of rooms) this.begin(room)
+  /** @returns {[string, Journal][]} those that the device's storage keeps */
+  #listJournals() {
+    const all = Object.entries(this.ledger.journals)
+    return all.filter(([name]) => !this.visits.hasState || !STATE_JOURNALS.includes(name))
+  }
+
+  /** Turns to the memory of the current user. */
+  followUser() {
+    const core = this.#core
+    const known = this.#credential.user
+    const user = known ?? this.#writer?.user ?? readLastUser(core) ?? ''
+    const wasGuessed = this.#isUserGuessed
+    this.#isUserGuessed = known === undefined && (wasGuessed || !this.#writer)
+    if (user === this.#writer?.user) return
+    if (this.#writer && !wasGuessed) this.#shelf.save(this.#writer, this.#listJournals())
+    for (const [, journal] of this.#listJournals()) {
+      journal.setEarlier([])
+      for (const segment of journal.listOurs()) {
+        if (wasGuessed) this.#shelf.discard(segment)
+        segment.key = undefined
+        journal.markUnsaved(segment)
+      }
+    }
+    this.ledger.reindex()
+    this.#writer = nameWriter(core, this.#signingKey, user)
+    this.visits.load(nameReader(core.peerId, this.#signingKey, user))
+    this.#isRetained = false
+    this.epoch += 1
+    if (this.replayMs === Infinity) this.#reopenAll()
+    this.#load = { done: this.#loadJournals(this.#writer), beganMs: steadyMs() }
+  }
+
+  /** @param {Writer} writer */
+  async #loadJournals(writer) {
+    const ownMarks = writer.user && this.#loadUnsent(writer)
+    const found = (await this.#shelf.load(writer)) ?? []
+    const adopted = (await ownMarks) || []
+    if (writer !== this.#writer) return
+    for (const [name, journal] of this.#listJournals()) {
+      const ourKeys = new Set(journal.listOurs().map(each => each.key))
+      const own = found.filter(
+        each => each.label.journal === name && !ourKeys.has(each.segment.key)
+      )
+      const claimed = own.filter(({ label, segment }) => this.#shelf.claim(label, segment, writer))
+      journal.setEarlier(own.map(each => each.segment))
+      for (const { segment } of claimed) journal.markUnsaved(segment)
+      for (const [of, id, mark] of adopted)
+        if (of === name && !journal.get(id)) journal.set(id, mark)
+    }
+    const isOfOther = ({ label }) =>
+      label.peerId !== writer.peerId || label.signer !== writer.signer
+    if (found.some(isOfOther)) this.visits.noteInherited()
+    this.ledger.reindex()
+    if (this.replayMs === Infinity || this.#isRetained) this.#reopenMarks()
+    this.#load = undefined
+    this.planCommit()
+    this.onLoad()
   }
 
   /**
-   * Waits for the end of a walk whose last page we request from now on.
-   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
+   * The outbox gives the unsent events of a start without a token to the next user. Their marks
+   * follow them.
+   * @type {(writer: Writer) => Promise<[string, string, Mark][]>} the journal, the ID and the mark
    */
-  async awaitEnd(subclusterId) {
-    if (this.#core.closing) return 'closed'
-    const outcome = await new Promise(settle => {
-      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
-      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+  async #loadUnsent(writer) {
+    const ids = new Set(this.#outbox.list().flatMap(event => [...event.packets.keys()]))
+    const found = (await this.#shelf.load({ ...writer, user: '' })) ?? []
+    const entries = found.flatMap(({ label, segment }) =>
+      [...segment.marks].map(([id, mark]) => [label.journal, id, mark])
+    )
+    const isUnsent = id => ids.has(id) || this.#outbox.find(id)
+    const keys = new Set(entries.filter(([, id]) => isUnsent(id)).flatMap(each => each.slice(1)))
+    const isOurs = ([, id, mark]) => keys.has(id) || (typeof mark === 'string' && keys.has(mark))
+    return /** @type {[string, string, Mark][]} */ (entries.filter(isOurs))
+  }
+
+  /** Whether a walk would not know what to fetch. */
+  get isPending() {
+    const awaitsUser = this.#isUserGuessed && this.#credential.isAwaited && !this.visits.hasState
+    return awaitsUser || steadyMs() < this.#load?.beganMs + LOAD_WAIT_MS
+  }
+
+  /** A short ttl does not shorten this wait, because a stranger can put one on any old event. */
+  async awaitLoad() {
+    this.followUser()
+    const leftMs = this.#load?.beganMs + STORAGE_WAIT_MS - steadyMs()
+    if (leftMs > 0) await waitAtMost(this.#core, this.#load.done, leftMs)
+  }
+
+  // --- events that come again on purpose ---
+
+  /** With a `cache_retention`, each start without a saved state gets all retained events. */
+  noteRetention() {
+    if (this.#isRetained) return
+    this.#isRetained = true
+    this.epoch += 1
+    this.#reopenAll()
+  }
+
+  get isRetained() {
+    return this.#isRetained
+  }
+
+  #reopenAll() {
+    this.visits.rewindAll()
+    this.#reopenMarks()
+  }
+
+  #reopenMarks() {
+    this.ledger.reopenAll(this.replayMs === Infinity)
+  }
+
+  // --- storing ---
+
+  /** @type {(key: string, rank: number, mayBeStoring: boolean) => void} */
+  noteDelivered(key, rank, mayBeStoring) {
+    this.ledger.noteDelivered(key, rank)
+    if (!mayBeStoring || this.visits.hasState) return this.#settle(key)
+    const nowMs = steadyMs()
+    const endMs = Math.max(this.#backlogEndMs, nowMs - STORING_PER_EVENT_MS) + STORING_PER_EVENT_MS
+    this.#backlogEndMs = Math.min(endMs, nowMs + BACKLOG_MAX_MS)
+    this.#storing.add({ key, dueMs: this.#backlogEndMs + STORING_MS })
+    if (this.#storing.size === 1) this.#settleDue()
+  }
+
+  #settleDue() {
+    for (const each of this.#storing) {
+      const leftMs = each.dueMs - steadyMs()
+      if (leftMs > 0) return void this.#core._setTimeout(() => this.#settleDue(), leftMs)
+      this.#storing.delete(each)
+      this.#settle(each.key)
+    }
+  }
+
+  /** @param {string} key */
+  #settle(key) {
+    this.ledger.settle(key)
+    this.planCommit()
+  }
+
+  planCommit() {
+    if (this.#isCommitPlanned) return
+    this.#isCommitPlanned = true
+    this.#core._setTimeout(() => {
+      this.#isCommitPlanned = false
+      this.#commit()
+    }, COMMIT_DELAY_MS)
+  }
+
+  /** @param {number} patienceMs resolves when all marks are stored, or after this time */
+  async awaitCommit(patienceMs) {
+    const commit = this.#commit()
+    if (this.#isStalled) return
+    const waitMs = Math.min(patienceMs, STORAGE_WAIT_MS)
+    const hasEnded = await waitAtMost(this.#core, commit, waitMs)
+    this.#isStalled = !hasEnded && waitMs === STORAGE_WAIT_MS
+  }
+
+  #commit() {
+    this.#nextCommit ??= this.#lastCommit.then(() => {
+      this.#nextCommit = undefined
+      return this.#save()
     })
-    if (outcome !== 'complete') return outcome
-    await this.#largeEvents.awaitDeliveries()
-    // The peer opens each event in a promise of its own.
-    if (!this.#core.closing) await new Promise(resolve => this.#core._setTimeout(resolve, 0))
-    return outcome
+    this.#lastCommit = this.#nextCommit
+    return this.#nextCommit
   }
 
-  /** @type {(room: RoomIds) => Waiter[]} */
-  #listWaiters({ subclusterId }) {
-    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
-  }
-
-  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
-  noteEnd(room, askedMs) {
-    // The room's events carry the peer's cluster, also if the program has joined it in another one.
-    if (!Buffer.from(room.clusterId).equals(Buffer.from(this.#core.clusterId ?? ''))) return
-    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
-    this.#release(served, 'complete')
-  }
-
-  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
-  #release(waiters, outcome) {
-    for (const waiter of waiters) {
-      this.#waiters.delete(waiter)
-      waiter.settle(outcome)
-    }
-  }
-
-  /** @type {Wrapper} */
-  endWaits = close => {
-    this.#release([...this.#waiters], 'closed')
-    return close()
-  }
-
-  /** Runs once a tick. */
-  check() {
-    const isGrowing = ({ grownMs }) =>
-      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
-    const isAwaited = room => this.#listWaiters(room).length > 0
-    this.#resumeWalks(({ room }) => isAwaited(room) || this.listUnfinished(room).some(isGrowing))
-
-    const servers = this.#core.peers.filter(each => each.indexed)
-    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
-    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
-  }
-
-  /** @param {(walk: Walk) => boolean} isDue */
-  #resumeWalks(isDue) {
-    if (!this.#core.natType) return // the peer would drop the responses
-    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
-  }
-
-  /** @type {(pong: Decoded, from: Endpoint) => void} */
-  readPong(pong, from) {
-    /** @type {Partner} */
-    const server = findAt(this.#core.peers, from)
-    // A relay sends connection pongs in the names of our partners.
-    if (!server?.indexed || pong.message.isConnection) return
-    if (!servesPages(pong)) {
-      this.#sources.delete(server)
-      this.#pageless.add(server)
-      return
-    }
-    this.#pageless.delete(server)
-    if (!this.#sources.has(server)) this.#sources.set(server, { server })
-    const news = { cookie: pong.clock, skewS: readSkewS(pong), canOmitBulk: canOmitBulk(pong) }
-    Object.assign(this.#sources.get(server), news)
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} */
-  readListing(listing, from) {
-    if (this.#visits.awaitsUser) return
-    this.#followUser()
-    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
-    if (!walk) return
-    liftRateLimit(this.#core, from) // we have asked for these packets
-    this.#receiveOwnCopies(listing, from)
-    walk.readListing(listing)
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} as if that server had sent them */
-  #receiveOwnCopies({ ids }, { port, address }) {
-    for (const data of this.#outbox.restoredCopies.take(ids)) {
-      const packet = Object.assign(Packet.decode(data), { hops: this.#core.maxHops })
-      this.#core._onPublish(packet, port, address, data)
-    }
-  }
-
-  /** @returns {Source[]} those that respond, and admit us */
-  listSources() {
-    const live = this.#core.peers.filter(each => this.#sources.has(each))
-    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
-  }
-
-  countWalks() {
-    return [...this.#walks.values()].filter(each => each.isUnderWay).length
-  }
-
-  /** @type {(ids: string[]) => Listed[]} the packets of a page that we have never had */
-  listUnknown(ids) {
-    const isElsewhere = id => this.#eviction.hasDropped(id) || this.#largeEvents.has(id)
-    const unknown = new Set(ids.filter(id => !isElsewhere(id)))
-    for (const id of this.#core.cache.data.keys()) {
-      if (unknown.size === 0) break
-      unknown.delete(id.slice(0, SHORT_ID_DIGITS))
-    }
-    return [...unknown].map(id => ({ id, index: ids.indexOf(id) }))
-  }
-
-  /** @param {RoomIds} room */
-  listUnfinished(room) {
-    return this.#largeEvents.listUnfinished(room)
-  }
-
-  reportGap() {
-    if (steadyMs() < this.#noticedMs + NOTICE_PAUSE_MS) return
-    this.#noticedMs = steadyMs()
-    const text = 'the server does not reach back far enough, so events may be missing.'
-    reportError(this.#core, text, { code: 'events_missed' })
-  }
-}
-
-/** @type {(room: RoomIds) => string} */
-function nameRoom({ clusterId, subclusterId }) {
-  const shorten = id => Buffer.from(id).toString('hex').slice(-SHORT_ID_DIGITS)
-  return `${shorten(clusterId)} ${shorten(subclusterId)}`
-}
-
-/** @type {(catchUp: CatchUp) => Wrapper} */
-function takeListings(catchUp) {
-  return async (onSync, packet, port, address) => {
-    if (!isListing(packet)) return onSync(packet, port, address)
-    const listing = decodeListing(packet)
-    if (listing) catchUp.readListing(listing, { address, port })
-  }
-}
-
-// --- catchup/comparisons.js ---
-// Limits a comparison of caches with a member to the rooms that the two have in common.
-//
-// rc.8 compares its whole cache with each new partner, which spreads the events of all rooms.
-
-const RETAINED_TTL_MS = 60_000 // a server gives it to each copy of an expired packet
-
-/**
- * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
- * command whose ttl has passed.
- * @type {(core: Core) => Wrapper}
- */
-function withholdRetained(core) {
-  const isRetained = packet => packet.ttl === RETAINED_TTL_MS && packet.hops >= core.maxHops
-  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
-  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
-  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
-  return (isCurrent, packet) => restrict(isCurrent)(packet)
-}
-
-/** @type {(core: Core, entries: Entry[], gossip: Gossip) => Wrapper} */
-function offerCommonRooms(core, entries, gossip) {
-  return async (sync, to, sinceMs) => {
-    const other = typeof to === 'string' ? core.getPeer(to) : to
-    gossip.noteComparison(other)
-    const isRequested = sinceMs === undefined // by the program, or by us
-    if (isRequested || !isLimitedFor(other, gossip)) return sync(to, sinceMs)
-    // For a relayed partner, the peer would compare its cache with the server, again and again.
-    if (gossip.isStranger(other) || findAt(entries, other.proxy ?? other)) return
-    return Object.getPrototypeOf(core).sync.call(restrictTo(other, core, gossip), to, sinceMs)
-  }
-}
-
-/** @type {(core: Core, gossip: Gossip) => Wrapper} */
-function compareCommonRooms(core, gossip) {
-  return async (onSync, packet, port, address) => {
-    const other = findAt(core.peers, { address, port })
-    gossip.noteComparison({ address, port })
-    if (!isLimitedFor(other, gossip)) return onSync(packet, port, address)
-    if (gossip.isStranger(other)) return
-    const restricted = restrictTo(other, core, gossip)
-    return Object.getPrototypeOf(core)._onSync.call(restricted, packet, port, address)
-  }
-}
-
-/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
-function isLimitedFor(other, gossip) {
-  return Boolean(other) && !other.indexed && gossip.isLimited
-}
-
-/**
- * Returns the core with another `cachePredicate`, which chooses the packets of a comparison.
- * Several comparisons may run at once, so the core keeps its own.
- * @type {(other: Partner, core: Core, gossip: Gossip) => Core}
- */
-function restrictTo(other, core, gossip) {
-  // The partner gets our large events from a server, at its own pace.
-  const isShared = packet => gossip.isMember(other, packet) && packet.index <= GOSSIPED_FRAGMENTS
-  const restrict = isCurrent => packet => isCurrent(packet) && isShared(packet)
-  const predicate = core.dgram
-    ? ms => restrict(core.cachePredicate(ms))
-    : restrict(core.cachePredicate)
-  return new Proxy(core, { get: (_, key) => (key === 'cachePredicate' ? predicate : core[key]) })
-}
-
-// --- catchup/eviction.js ---
-// Keeps a full cache quiet.
-//
-// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
-// same, for ever. We drop the oldest packets instead, and send nothing.
-//
-// A server or a member may send a dropped packet again, so we remember its ID. The saved state has
-// these IDs as `config.srpEvicted`, oldest first, each cut to SHORT_ID_DIGITS. Once we forget
-// IDs, we no longer ask the servers for packets of that time (visits.js).
-//
-// The peer also caches the events of rooms that the program has not opened, above all in an outage.
-// No handler has got these, so they have the mark `srpUnread`, and never count as known.
-
-const EVICTED_SHARE = 1 / 8
-const REMEMBERED_IDS = 32_768 // 0.5 MB in a saved state
-
-class Eviction {
-  #core
-  #cache
-  #ids
-  #visits
-
-  /**
-   * @param {Core} core
-   * @param {Visits} visits
-   * @param {boolean} hasState
-   */
-  constructor(core, visits, hasState) {
-    this.#visits = visits
-    this.#core = core
-    this.#cache = core.cache
-    // A program that has kept only the `config` of its state expects all events again.
-    this.#ids = new Set(hasState ? core.config.srpEvicted : [])
-    addToSavedState(core, 'srpEvicted', () => [...this.#ids])
-  }
-
-  /** @param {string} id a short one */
-  hasDropped(id) {
-    return this.#ids.has(id)
-  }
-
-  /** Leaves room for one more packet. */
-  makeRoom() {
-    const { data, maxSize } = this.#cache
-    const excess = data.size - maxSize
-    if (excess < 0) return
-    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
-      data.delete(id)
-      this.remember(packet)
-    }
-  }
-
-  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
-  keep(packet) {
-    this.makeRoom()
-    this.#cache.data.set(packet.packetId.toString('hex'), packet)
-    this.noteCached(packet)
-  }
-
-  /** @param {Decoded} packet one that has just entered the cache */
-  noteCached(packet) {
-    startAge(packet)
-    if (!findRoomKey(this.#core, packet)) packet.srpUnread = true
-  }
-
-  /** @param {RoomIds} room one that the program has just opened; a walk then fetches its events */
-  dropUnread({ subclusterId }) {
-    for (const packet of this.#cache.data.values()) {
-      const isDue = packet.srpUnread && !Buffer.compare(packet.subclusterId, subclusterId)
-      if (isDue) this.#forget(packet)
-    }
-  }
-
-  /** @param {Decoded} packet one that the peer must take for new if it comes again */
-  #forget({ packetId }) {
-    this.#cache.data.delete(packetId.toString('hex'))
-    this.#core.gate.delete(packetId.toString('hex'))
-  }
-
-  /** @param {Decoded} packet one that leaves the cache, or never enters it */
-  remember(packet) {
-    if (packet.srpUnread) return this.#forget(packet)
-    this.#ids.add(shortenId(packet))
-    if (this.#ids.size <= REMEMBERED_IDS) return
-    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
-    this.#visits.closePast()
-  }
-}
-
-/** @type {(eviction: Eviction) => Wrapper} */
-function evictFirst(eviction) {
-  return (insert, id, packet) => {
-    eviction.makeRoom()
-    const isNew = insert(id, packet)
-    if (isNew) eviction.noteCached(packet)
-    return isNew
-  }
-}
-
-/** @type {(eviction: Eviction) => Wrapper} */
-function skipEvicted(eviction) {
-  return async (onPublish, packet, ...rest) => {
-    if (!eviction.hasDropped(shortenId(packet))) await onPublish(packet, ...rest)
+  async #save() {
+    const visits = !this.#isUserGuessed && !this.#load && this.visits.takeChanges()
+    const { hasDebts } = this.ledger
+    const isSaved = await this.#shelf.save(this.#writer, this.#listJournals())
+    if (isSaved) this.#isStalled = false
+    if (visits && (isSaved || !hasDebts)) visits.store()
   }
 }
 
 /**
- * After a NAT discovery, rc.8 deletes the packets whose ttl has passed, or that it has had for six
- * to twelve hours. It sends each one a last time, with the whole ttl.
- * @type {Wrapper}
+ * Up to 0.20.0, a state had the packets of its events, or their IDs. It lists the fragments of
+ * unfinished events too, and only their count tells them from the others.
+ * @type {(config: Core['config'], cache: Core['cache']) => StoredSegment[]}
  */
-async function skipExpired(mcast, packet, ...rest) {
-  const endMs = packet.timestamp + Math.min(packet.ttl, Packet.ttl)
-  const hasExpired = packet.type === PUBLISH && endMs <= Date.now()
-  return hasExpired ? undefined : mcast(packet, ...rest)
+function convertOldState({ srpEvicted = [] }, { data }) {
+  const read = [...data.values()].filter(each => !each.srpUnread)
+  const counts = new Map()
+  for (const each of read.filter(each => each.index >= 0))
+    counts.set(nameHead(each), (counts.get(nameHead(each)) ?? 0) + 1)
+  const dropped = new Set(srpEvicted)
+  const isWhole = each =>
+    !(each.index >= 0) ||
+    counts.get(nameHead(each)) > data.get(nameHead(each))?.message.indexes ||
+    dropped.has(nameHead(each).slice(0, SHORT_ID_DIGITS))
+  const ids = [...dropped, ...read.filter(isWhole).map(shortenId)]
+  return [{ atMs: Date.now(), entries: ids.map(id => [id, VERIFIED]) }]
 }
 
-/** @type {(eviction: Eviction) => Wrapper} */
-function rememberExpired(eviction) {
-  return (onDelete, packet) => {
-    eviction.remember(packet)
-    onDelete?.(packet) // from the program's options
-  }
-}
-
-// --- catchup/pages.js ---
-// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
-
-const FIRST_CURSOR = '00'.repeat(8)
-const TOKEN_BYTES = 8
-const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
-const SERVES_PAGES = 0x80 // among the traits in a pong
-const REQUEST_LABEL = 8 // in `usr1`
-const LISTING_LABEL = 2
-const HAS_STATE = 1 // the flags of a request
-const FIRST_VISIT = 2
-const OMITS_BULK = 4
-const OMITS_IDS = 8
-const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
-const LISTING =
-  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
-
-/** @type {(pong: Decoded) => boolean} */
-function servesPages(pong) {
-  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
-}
-
-/** @type {(pong: Decoded) => boolean} a server of 0.19.0 knows neither lists nor OMITS_BULK */
-function canOmitBulk(pong) {
-  return Boolean(readFeatures(pong) & TAKES_LISTS)
-}
-
-/** @type {(pong: Decoded) => number} how far its server's clock is ahead of ours */
-function readSkewS({ packetId }) {
-  return Math.round((parseInt(packetId.toString('hex', CLOCK_AT), 16) - Date.now()) / 1000)
-}
-
-/** @type {(packet: Decoded) => boolean} of a sync packet */
-function isListing({ usr1 }) {
-  return usr1.length === 1 && usr1[0] === LISTING_LABEL
-}
-
-/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
-function encodeRequest(room, request, omitsIds) {
-  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
-  const flags =
-    (hasState ? HAS_STATE : 0) |
-    (isFirstVisit ? FIRST_VISIT : 0) |
-    (omitsBulk ? OMITS_BULK : 0) |
-    (omitsIds ? OMITS_IDS : 0)
-  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
-  const text = token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(sinceS, 4)
-  const message = Buffer.from(text + toHex(flags, 1), 'hex')
-  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
-}
-
-/** @type {(value: number | bigint, bytes: number) => string} */
-function toHex(value, bytes) {
-  return value.toString(16).padStart(2 * bytes, '0')
-}
-
-/** @type {(packet: Decoded) => Listing | undefined} */
-function decodeListing({ message }) {
-  const fields = LISTING.exec(message?.toString('hex'))?.groups
-  if (!fields) return undefined
-  const { token, cursor, more, sent, listed, times } = fields
-  const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
-  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
-  const hasMore = more !== '00'
-  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
-}
-
-// --- catchup/preview.js ---
-// Lets small events pass the large ones of a long walk.
-//
-// A page follows the order of arrival, so a line would wait for all photos before it. While a walk
-// fetches a large event, it therefore leaves its place once a second, and reads on to the end of
-// the room in pages that omit the bulk of such events. These pages move neither the place nor the
-// times of the visit: the walk lists their packets again when it gets there.
-
-const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
-const PREVIEWED_PACKETS = 2048
-
-class Preview {
-  /** @type {Set<string>} those ahead of the walk; the cache may forget them before it gets there */
-  #ids = new Set()
-  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} during a large event */
-  #place
-  #isRunning = false
-
-  /** @param {Source} source */
-  isRunningAt(source) {
-    return this.#isRunning && source === this.#place.source
-  }
-
-  /** @type {(source: Source) => Partial<PageRequest>} what changes in the next request */
-  redirect(source) {
-    return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
-  }
-
-  /** @param {string} id a short one */
-  has(id) {
-    return this.#ids.has(id)
-  }
-
-  /** @param {Listing} listing of the preview, whose packets have all come */
-  finishPage({ cursor, hasMore, ids }) {
-    for (const id of ids) this.#ids.add(id)
-    Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
-    this.#isRunning = hasMore && this.#ids.size < PREVIEWED_PACKETS
-  }
-
-  /**
-   * The walk has finished a page of its own. A preview begins if it is due.
-   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => void}
-   */
-  followWalk(source, { cursor, hasMore, ids }, unfinished) {
-    for (const id of ids) this.#ids.delete(id)
-    if (!hasMore) this.#ids.clear()
-    const isAmidBulk = hasMore && unfinished.some(({ parts }) => parts.size > GOSSIPED_FRAGMENTS)
-    if (!isAmidBulk || !source.canOmitBulk) this.#place = undefined
-    else if (source !== this.#place?.source) {
-      this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
-    }
-    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#ids.size < PREVIEWED_PACKETS
-    if (this.#isRunning) this.#place.cursor ??= cursor
-  }
-}
-
-// --- catchup/progress.js ---
-// Knows how far we have read one room, and so where each walk resumes.
-//
-// Within a start we have a place at each source: a cursor, before which we have had every packet,
-// and a time for a server that does not know the cursor. Between starts we keep only the room's
-// times (visits.js), because beginning at a time costs no more than some listings.
-//
-// A finished page moves the place and the times on, with four exceptions:
-//
-// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
-//   the cursor, and the next walk reads it all again.
-// * A server may say that each start reads everything, because the application has just got a
-//   `cache_retention`. If we have begun later, we begin again.
-// * Once a packet has failed to arrive, the times stay, so that the next start asks for it again.
-// * A start without a saved state has lost the fragments of an unfinished event. So the next start
-//   begins no later than it would have when we first saw that event.
-
-const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
-const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
-const ABSENCE_MS = 180_000 // without a listing
-const IDLE_EVENT_MS = 60_000 // an event without a new fragment
-const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
-
-class Progress {
-  #visits
-  #times
-  /** @type {Partial<Times>} where a new place begins */
-  #start
-  #skewS = 0 // of the source that we are reading
-  /** @type {Map<Source, Place>} */
-  #places = new Map()
-  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
-  #timesBefore = new WeakMap()
-  /** @type {WeakSet<Unfinished>} */
-  #judged = new WeakSet()
-  /** @type {WeakMap<Source, number>} how far we had read, if the source still reached that far */
-  #readS = new WeakMap()
-  #hasSkipped = false
-  #listedMs = -Infinity
-
-  /**
-   * @param {Visits} visits
-   * @param {string} key of the room
-   */
-  constructor(visits, key) {
-    this.#visits = visits
-    this.#times = visits.open(key)
-    this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
-  }
-
-  /** @param {Source} source */
-  hasBegun(source) {
-    return this.#places.has(source)
-  }
-
-  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} for the next request */
-  resumeAt(source) {
-    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
-    const place = this.#places.get(source) ?? first
-    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
-    this.#places.set(source, place)
-    this.#skewS = source.skewS
-    const floorS = readTimeS(this.#times, 'floorS', this.#skewS) - ROUNDING_S
-    return {
-      cursor: place.cursor,
-      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
-      hasState: this.#visits.hasState,
-      isFirstVisit: this.#times.completeS === 0
-    }
-  }
-
-  /**
-   * Returns whether the server has lost packets that we lack.
-   * @type {(listing: Listing, unfinished: Unfinished[]) => boolean}
-   */
-  noticeGap({ completeS, reachS, hasMore }, unfinished) {
-    for (const event of unfinished) {
-      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
-    }
-    if (completeS === 0) return false
-    const wasAway = steadyMs() - this.#listedMs > ABSENCE_MS || this.#wasHeldBack(completeS)
-    this.#listedMs = steadyMs()
-    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
-    return broken.length > 0 || (wasAway && this.#isOutOfReach(this.#times, reachS))
-  }
-
-  /**
-   * While a server's link is cut, our time stands still, and the other side's events pass us by.
-   * @type {(completeS: number) => boolean}
-   */
-  #wasHeldBack(completeS) {
-    const { completeS: lastS, skewS = this.#skewS } = this.#times
-    return lastS !== 0 && completeS - this.#skewS - (lastS - skewS) > ABSENCE_MS / 1000
-  }
-
-  /**
-   * Returns true once for an event whose fragments the server may have evicted.
-   * @type {(event: Unfinished, reachS: number) => boolean}
-   */
-  #judgeLost(event, reachS) {
-    if (this.#judged.has(event) || Date.now() - event.grownMs < IDLE_EVENT_MS) return false
-    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
-    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
-    if (isLost || !hasHead(event)) this.#judged.add(event)
-    return isLost
-  }
-
-  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
-  #isOutOfReach(times, reachS) {
-    if (times.completeS === 0) return reachS === INCOMPLETE_S
-    return readTimeS(times, 'completeS', this.#skewS) < reachS
-  }
-
-  /**
-   * A server of 0.19.0 numbers its packets from zero at each start. After a lost cache, our cursor
-   * may match an uploaded one by chance, and would hide those before it. Such a server no longer
-   * reaches our last page.
-   * @type {(source: Source, listing: Listing) => void}
-   */
-  #dropStaleCursor(source, { completeS, reachS }) {
-    if (this.#readS.get(source) < reachS) this.#places.get(source).cursor = FIRST_CURSOR
-    this.#readS.set(source, completeS >= reachS ? completeS : Infinity)
-  }
-
-  noteSkipped() {
-    this.#hasSkipped = true
-  }
-
-  /**
-   * Returns whether the page was the last one, and the source can have no older packet for us.
-   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
-   */
-  finishPage(source, listing, unfinished) {
-    const place = this.#places.get(source)
-    const { cursor, hasMore, completeS, sinceS } = listing
-    Object.assign(place, { cursor, movedMs: steadyMs() })
-    this.#dropStaleCursor(source, listing)
-    place.isProvisional ||= completeS === 0
-    if (place.isProvisional) {
-      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
-      return false
-    }
-    if (sinceS === 0 && place.sinceS !== 0) {
-      this.#start = { sinceS }
-      Object.assign(place, { cursor: FIRST_CURSOR, sinceS })
-      return false
-    }
-    if (this.#hasSkipped) return !hasMore
-    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
-    const heldS = unfinished
-      .filter(each => !isTail(each))
-      .map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
-    const nextS = heldS.reduce((one, other) => Math.min(one, other), sinceS)
-    this.#visits.advance(this.#times, { ...listing, sinceS: nextS }, this.#skewS)
-    return !hasMore
-  }
-}
-
-/** @type {(event: Unfinished) => boolean} */
-function hasHead({ parts }) {
-  return parts.has(0)
-}
-
-/**
- * Whether we have only the end of an event, because this start has begun amid one that an earlier
- * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
- * @type {(event: Unfinished) => boolean}
- */
-function isTail({ parts }) {
-  const packets = [...parts.values()]
-  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
-  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
-}
-
-// --- catchup/readers.js ---
+// --- memory/readers.js ---
 // Keeps the visits of a program without a saved state in localStorage.
 //
 // All windows and users share that storage, but each must get the whole week. So each reader has a
@@ -7789,11 +9284,13 @@ function isTail({ parts }) {
 //   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
 //   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
 //
-// The value is {rooms, lastS, owner, signer}: the times of visits.js, the newest of them, the
-// second of these keys, and the public signing key.
+// The value is {rooms, lastS, owner, signer, isInherited}: the times of visits.js, the newest of
+// them, the second of these keys, the public signing key, and whether the times continue those of a
+// start with another ID or key.
 //
 // Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
-// ID or key comes back, the program stores it, and the copy must not serve another user.
+// ID or key comes back, the program stores it. The copy must then serve no other user, and
+// inherited times were those of another user, so the reader begins with a first visit.
 
 const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READER_KEY = 'srpVisits '
@@ -7823,21 +9320,38 @@ function nameSigner(publicKey) {
   return Buffer.from(publicKey).toString('hex')
 }
 
+/** @type {(peerId: string) => number | undefined} its index, if the peer ID tells nothing */
+function findWindow(peerId) {
+  const index = globalThis.__args?.index
+  return drawnIds.has(peerId) && index >= 0 ? index : undefined
+}
+
+/** @type {(core: Core, signingKey: Uint8Array, user: string) => Writer} for shelf.js */
+function nameWriter({ clusterId, peerId }, signingKey, user) {
+  const cluster = Buffer.from(clusterId ?? '').toString('hex')
+  const signer = nameSigner(signingKey)
+  const isSignerDrawn = drawnIds.has(signer)
+  return { cluster, user, window: findWindow(peerId), peerId, signer, isSignerDrawn }
+}
+
 /**
  * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
- * place of the last one in the start that drew the signing keys.
- * @type {(peerId: string, signingKey: Uint8Array, user: string | undefined) => Reader}
+ * place of the last one in the start that drew the signing keys, and that start has also written
+ * `laterKey`, in case another user draws keys before these come back.
+ * @type {(peerId: string, signingKey: Uint8Array, user: string) => Reader}
  */
-function nameReader(peerId, signingKey, user = '') {
-  const index = globalThis.__args?.index
+function nameReader(peerId, signingKey, user) {
+  const index = findWindow(peerId)
   const signer = nameSigner(signingKey)
   const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
   const owner = makeKey(peerId)
-  const needsCopy = drawnIds.has(peerId) && index >= 0
+  const needsCopy = index !== undefined
   const lasting = needsCopy ? `window ${index}` : peerId
   const keys = needsCopy ? [owner] : []
-  if (drawnIds.has(signer)) return { signer, owner, keys: [...keys, makeKey(lasting)] }
   const ofSigner = makeKey(`${lasting} ${signer}`)
+  if (drawnIds.has(signer)) {
+    return { signer, owner, keys: [...keys, makeKey(lasting)], laterKey: ofSigner }
+  }
   return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
 }
 
@@ -7855,7 +9369,11 @@ function loadReader(reader) {
     const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
     if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
   }
-  return keys.map(key => readers.find(each => each.key === key)).find(Boolean)?.rooms
+  const found = keys.map(key => readers.find(each => each.key === key)).find(Boolean)
+  const isOfOther =
+    found?.owner !== reader.owner || (found.signer ?? reader.signer) !== reader.signer
+  reader.isInherited = Boolean(found?.rooms) && isOfOther
+  return found?.rooms
 }
 
 /**
@@ -7864,37 +9382,156 @@ function loadReader(reader) {
  */
 function claimFirstVisits({ keys, signer, firstKey }) {
   const text = firstKey && readItem(firstKey)
-  if (!text || (parseReader(firstKey).signer ?? signer) !== signer) return
+  const first = text && parseReader(firstKey)
+  if (!first || (first.signer ?? signer) !== signer) return
   removeItem(firstKey)
-  if (!readItem(keys.at(-1))) writeItem(keys.at(-1), text)
+  if (!first.isInherited && !readItem(keys.at(-1))) writeItem(keys.at(-1), text)
 }
 
 /** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
 function parseReader(key) {
   try {
-    const { lastS, owner, signer, rooms } = JSON.parse(readItem(key))
-    return { key, lastS: Number(lastS) || 0, owner, signer, rooms }
+    const { lastS, owner, signer, isInherited, rooms } = JSON.parse(readItem(key))
+    return { key, lastS: Number(lastS) || 0, owner, signer, isInherited, rooms }
   } catch {
     return { key, lastS: 0 } // a damaged value makes a first visit
   }
 }
 
 /** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-function storeReader({ keys, owner, signer }, visits) {
-  const text = JSON.stringify({ ...visits, owner, signer })
+function storeReader({ keys, laterKey, owner, signer, isInherited }, visits) {
+  const text = JSON.stringify({ ...visits, owner, signer, isInherited })
+  const written = isInherited ? keys.slice(-1) : [...keys, laterKey].filter(Boolean)
   // If the storage is full, the next start gets more events again.
-  for (const key of keys) writeItem(key, text)
+  for (const key of written) writeItem(key, text)
 }
 
-// --- catchup/visits.js ---
+// --- memory/shelf.js ---
+// Keeps the segments of the journals in IndexedDB, which all windows and users share.
+//
+// A segment's key names the start that has written it. A later start is the same reader if it has
+// the same cluster and user, and
+//
+// * the same peer ID, or has drawn its ID in the same window, as that start did;
+// * the same signing key, or has drawn its key, as that start did.
+//
+// If a drawn ID or key comes back, the program stores it. Its start then claims the segments that
+// have it, so that they no longer serve the next user who draws one.
+
+class Shelf {
+  #database
+  #order = 0 // of the newest segment; it follows the clock, in case the keys cannot be read
+  /** @type {string[]} */
+  #obsolete = []
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#database = new Database(core, 'srpDelivered', 'segments')
+  }
+
+  /**
+   * Returns the segments of a reader, oldest first, or nothing if the storage fails.
+   * @type {(reader: Writer) => Promise<{label: Label, segment: Segment}[] | undefined>}
+   */
+  async load(reader) {
+    const keys = await this.#database.listKeys()
+    if (!keys) return undefined
+    const all = keys.map(key => ({ key, label: readLabel(key) }))
+    all.sort((one, other) => one.label.order - other.label.order)
+    this.#order = Math.max(this.#order, all.at(-1)?.label.order ?? 0)
+    const stale = findStale(all.map(each => each.label))
+    this.#obsolete.push(...all.filter(each => stale.has(each.label)).map(each => each.key))
+
+    const own = all.filter(({ label }) => !stale.has(label) && isSameReader(label, reader))
+    const values = own.length > 0 ? await this.#database.readAll(own.map(each => each.key)) : []
+    return values?.map((value, at) => {
+      const { key, label } = own[at]
+      return { label, segment: { ...readSegment(value), key } }
+    })
+  }
+
+  /** @type {(label: Label, segment: Segment, reader: Writer) => boolean} whether its key changes */
+  claim(label, segment, { window, isSignerDrawn }) {
+    if (label.window === window && label.isSignerDrawn === isSignerDrawn) return false
+    this.discard(segment)
+    segment.key = JSON.stringify({ ...label, window, isSignerDrawn })
+    return true
+  }
+
+  /** @param {Segment} segment the next `save()` deletes its stored copy */
+  discard({ key }) {
+    if (key) this.#obsolete.push(key)
+  }
+
+  /**
+   * Stores all changes in one transaction. Returns whether that has worked.
+   * @type {(writer: Writer, journals: [string, Journal][]) => Promise<boolean>}
+   */
+  async save(writer, journals) {
+    const changes = journals.flatMap(([name, journal]) => {
+      for (const each of journal.dropped.splice(0)) this.discard(each)
+      return [...journal.unsaved].map(segment => ({ name, journal, segment }))
+    })
+    const removals = this.#obsolete.splice(0)
+    if (changes.length + removals.length === 0) return true
+    const writes = changes.map(({ name, journal, segment }) => {
+      journal.unsaved.delete(segment)
+      segment.key ??= this.#makeKey(writer, name)
+      const { key, atMs, isFresh, marks } = segment
+      return { key, value: { atMs, isFresh, entries: [...marks] } }
+    })
+    if (await this.#database.change(writes, removals)) return true
+    this.#obsolete.push(...removals)
+    for (const { journal, segment } of changes) journal.markUnsaved(segment)
+    return false
+  }
+
+  /** @type {(writer: Writer, journal: string) => string} */
+  #makeKey(writer, journal) {
+    this.#order = Math.max(this.#order + 1, Date.now())
+    return JSON.stringify({ ...writer, journal, order: this.#order })
+  }
+}
+
+/** @type {(key: string) => Label} a damaged one is the oldest */
+function readLabel(key) {
+  try {
+    const label = JSON.parse(key)
+    return { ...label, order: Number(label.order) || 0 }
+  } catch {
+    return /** @type {Label} */ ({ order: 0 })
+  }
+}
+
+/** @type {(label: Label, reader: Writer) => boolean} */
+function isSameReader(label, { cluster, user, window, peerId, signer, isSignerDrawn }) {
+  const hasId = window === undefined ? label.peerId === peerId : label.window === window
+  const hasKey = isSignerDrawn ? label.isSignerDrawn : label.signer === signer
+  return label.cluster === cluster && label.user === user && hasId && hasKey
+}
+
+/** @type {(labels: Label[]) => Set<Label>} those that are too old, or of too many readers */
+function findStale(labels) {
+  /** @param {Label} label */
+  const name = ({ cluster, user, window, peerId, signer, isSignerDrawn }) =>
+    [cluster, user, window ?? peerId, isSignerDrawn || signer].join()
+  const readers = [...new Set(labels.map(name).reverse())]
+  const kept = new Set(readers.slice(0, READERS_MAX))
+  const oldestMs = Math.min(labels.at(-1)?.order, Date.now()) - 1000 * KEPT_S
+  return new Set(labels.filter(each => each.order < oldestMs || !kept.has(name(each))))
+}
+
+// --- memory/visits.js ---
 // Remembers how far the program has read each room, so that its next start continues there.
 //
-// All times are seconds of the servers' wall clock. Each room has three:
+// All times are seconds of the servers' wall clock. Each room has these:
 //
 //   completeS  We have had all packets that arrived before it.
-//   sinceS     The next start begins there: at the first unread packet, but at least six hours
-//              back. 0 gets all that the server has.
-//   floorS     We may have forgotten the IDs of earlier packets, so we never ask for these again.
+//   sinceS     The next start lists the packets from there on. The server puts it some hours before
+//              the first unread one, for what other servers had sooner. 0 lists all.
+//   floorS     The ledger may have forgotten earlier packets, so no walk lists them again.
+//   heldS      Walks use this earlier floor instead, because we were fetching a large event.
+//   againS     During a replay, we have read the room again up to this time.
 //
 // A server's clock may have been ahead, or another server's may be behind. The next request would
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
@@ -7904,57 +9541,44 @@ function storeReader({ keys, owner, signer }, visits) {
 
 const ROOMS_MAX = 256
 const TIME_MAX = 2 ** 32 - 1
-const SKEW_SLACK_S = 60 // a smaller change may be a delay, and the six hours cover it
+const SKEW_SLACK_S = 60 // a smaller change may be a delay, and `sinceS` covers it
 
 class Visits {
-  #core
-  #credential
-  #hasState
-  #signingKey
+  hasState
+  #cluster
   /** @type {Reader | undefined} */
   #reader
   /** @type {Record<string, Times>} */
   #rooms = {}
-  #isStoreDue = false
+  #hasChanged = false
 
   /**
    * @param {Core} core
-   * @param {TokenSupply} credential
    * @param {boolean} hasState
-   * @param {Uint8Array} signingKey our public one
    */
-  constructor(core, credential, hasState, signingKey) {
-    this.#signingKey = signingKey
-    this.#core = core
-    this.#credential = credential
-    this.#hasState = hasState
+  constructor(core, hasState) {
+    this.hasState = hasState
+    this.#cluster = shortenRoom({ subclusterId: Buffer.from(core.clusterId ?? '') })
     if (hasState) this.#rooms = selectRecent(core.config.srpVisits)
     addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
   }
 
-  get hasState() {
-    return this.#hasState
-  }
-
-  /** Until a token function has responded, we do not know whose times apply. */
-  get awaitsUser() {
-    return !this.#hasState && this.#credential.user === undefined && this.#credential.isAwaited
-  }
-
-  /** Loads the times of the current user. Returns whether that is another one than before. */
-  followUser() {
-    const reader = nameReader(this.#core.peerId, this.#signingKey, this.#credential.token?.user)
-    if (this.#hasState || reader.keys[0] === this.#reader?.keys[0]) return false
+  /** @param {Reader} reader whose times apply from now on, unless a saved state has brought them */
+  load(reader) {
+    if (this.hasState) return
     this.#reader = reader
     this.#rooms = selectRecent(loadReader(reader))
-    // This start has forgotten no IDs.
-    for (const times of Object.values(this.#rooms)) times.floorS = 0
-    return true
   }
 
-  /** @type {(room: string) => Times} it follows the later changes */
+  /** We have skipped events that a start with another peer ID or signing key has had. */
+  noteInherited() {
+    if (this.#reader) this.#reader.isInherited = true
+  }
+
+  /** @type {(room: {subclusterId: Uint8Array}) => Times} it follows the later changes */
   open(room) {
-    return (this.#rooms[room] ??= { sinceS: 0, completeS: 0, floorS: 0 })
+    const key = `${this.#cluster} ${shortenRoom(room)}`
+    return (this.#rooms[key] ??= { sinceS: 0, completeS: 0, floorS: 0 })
   }
 
   /**
@@ -7962,24 +9586,45 @@ class Visits {
    * @type {(times: Times, listing: Listing, skewS: number) => void} for a finished page
    */
   advance(times, { hasMore, completeS, sinceS }, skewS) {
-    if (hasMore && completeS < readTimeS(times, 'completeS', skewS)) return
+    this.#hasChanged = true
+    if (hasMore && completeS < readTimeS(times, 'completeS', skewS)) {
+      if (completeS > times.againS) Object.assign(times, { againS: completeS, sinceS })
+      return
+    }
+    delete times.againS
     const floorS = Math.min(readTimeS(times, 'floorS', skewS), completeS)
     Object.assign(times, { completeS, sinceS, floorS, skewS })
-    if (this.#hasState || this.#isStoreDue) return
-    this.#isStoreDue = true
-    this.#core._setTimeout(() => this.#store(), TICK_MS) // once for all rooms of a heartbeat
   }
 
-  #store() {
-    this.#isStoreDue = false
-    const rooms = selectRecent(this.#rooms)
+  /** The next walk of each room lists all its packets. */
+  rewindAll() {
+    for (const times of Object.values(this.#rooms)) rewindTimes(times, 0)
+    this.#hasChanged = true
+  }
+
+  /** @param {number} atMs we would take a packet that we have got before then for new */
+  closePast(atMs) {
+    for (const times of Object.values(this.#rooms)) {
+      const untilS = Math.ceil(atMs / 1000) + (times.skewS ?? 0)
+      times.floorS = Math.max(times.floorS, Math.min(times.againS ?? times.completeS, untilS))
+    }
+    this.#hasChanged = true
+  }
+
+  /** @returns {{store(): void} | undefined} it stores the times as they are now */
+  takeChanges() {
+    const reader = this.#reader
+    const rooms = this.#hasChanged && reader ? selectRecent(this.#rooms) : {}
     const [newest] = Object.values(rooms)
-    if (newest) storeReader(this.#reader, { lastS: newest.completeS, rooms })
+    this.#hasChanged = false
+    return newest && { store: () => storeReader(reader, { lastS: newest.completeS, rooms }) }
   }
+}
 
-  /** We have forgotten IDs, so we would take earlier packets for new. */
-  closePast() {
-    for (const times of Object.values(this.#rooms)) times.floorS = times.completeS
+/** @type {(times: Times, sinceS: number) => void} for a replay */
+function rewindTimes(times, sinceS) {
+  for (const name of ['sinceS', 'floorS', 'againS']) {
+    times[name] = Math.min(times[name] ?? times.completeS, sinceS)
   }
 }
 
@@ -7991,6 +9636,13 @@ function readTimeS(times, name, skewS) {
   const setBackS = Math.round((times.skewS ?? skewS) - skewS)
   const isMoved = times[name] !== 0 && setBackS > SKEW_SLACK_S
   return isMoved ? Math.max(times[name] - setBackS, 1) : times[name]
+}
+
+/** @type {(times: Times, skewS: number) => number} no walk lists earlier packets */
+function readFloorS(times, skewS) {
+  const names = /** @type {const} */ (['floorS', 'heldS'])
+  const given = names.filter(name => Number.isInteger(times[name]))
+  return Math.min(...given.map(name => readTimeS(times, name, skewS)))
 }
 
 /**
@@ -8006,52 +9658,1708 @@ function selectRecent(rooms) {
   return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
 }
 
+// --- inbox/handlers.js ---
+// Opens messages and calls their handlers. Socket's own listener tells nobody the result.
+
+/** @type {(peer: Bus, event: string, listener: (...values: any[]) => void) => void} */
+function replaceSocketsListener(peer, event, listener) {
+  peer.removeAllListeners(event)
+  peer._on(event, listener)
+}
+
+/**
+ * Returns nothing for a message that no member has sealed. A signature that signatures.js has left
+ * in the packet is Socket's own.
+ * @type {(peer: Bus, core: Core, packet: Decoded, peerId?: string) => Opened | undefined}
+ */
+function openMessage(peer, core, packet, peerId) {
+  const roomId = packet.subclusterId.toString('base64')
+  const room = peer.subclusters.get(roomId)
+  const value = room && attempt(() => Buffer.from(core.encryption.open(packet.message, roomId)))
+  if (!value) return undefined
+  const { sig, usr1, usr2 } = packet
+  if (sig.length > 1 && attempt(() => Encryption.verify(value, sig, usr2))) packet.verified = true
+  const member = room.peers.get(packet.streamFrom || peerId)
+  return { room, member, name: usr1.toString('hex'), value, packet }
+}
+
+/** @type {<T>(action: () => T) => T | undefined} libsodium throws for a stranger's bytes */
+function attempt(action) {
+  try {
+    return action()
+  } catch {
+    return undefined
+  }
+}
+
+/** @param {Opened} message */
+function hasHandler({ room, member, name }) {
+  return room.listenerCount(name) > 0 || member?.listenerCount(name) > 0
+}
+
+/**
+ * An error of a handler becomes an unhandled rejection, as it does without the module.
+ * @type {(message: Opened) => {promises: Promise<unknown>[], mayBeStoring: boolean}}
+ */
+function callHandlers({ room, member, name, value, packet }) {
+  const promises = []
+  let mayBeStoring = false
+  for (const emitter of member ? [room, member] : [room]) {
+    for (const handler of emitter.rawListeners(name)) {
+      try {
+        const result = handler.call(emitter, value, packet)
+        if (typeof result?.then !== 'function') mayBeStoring = true
+        else promises.push(new Promise(end => Promise.resolve(result).finally(() => end(true))))
+      } catch (error) {
+        Promise.reject(error)
+      }
+    }
+  }
+  return { promises, mayBeStoring }
+}
+
+/**
+ * Tells of each further handler of a room or a member, with the hash of its name.
+ * @type {(emitter: Bus, watched: WeakSet<Bus>, onHandler: (name: string) => void) => void}
+ */
+function watchHandlers(emitter, watched, onHandler) {
+  if (watched.has(emitter)) return
+  watched.add(emitter)
+  wrap(emitter, '_on', (on, name, handler) => {
+    const result = on(name, handler)
+    if (name[0] !== '#') onHandler(name)
+    return result
+  })
+}
+
+// --- inbox/inbox.js ---
+// Hands each event to its handlers once, however late the program adds them.
+//
+// An event is delivered when its handlers have returned or thrown, and their promises have settled.
+// From its arrival until then, the ledger has it as owed. These rules hold:
+//
+// * An event without a handler waits here, if there is space. Otherwise, and in a later start, only
+//   its mark is left, and a walk recalls the event as soon as it has a handler (errands.js).
+// * Events of one name come oldest first, so recalled ones precede those that wait.
+// * No event waits for the promise of an earlier one.
+// * An event with a ttl is marked as delivered before its handlers run. Its copy waits no longer
+//   than its ttl, and only a server can tell whether the event lasts longer than that copy. The
+//   copy of an event older than six hours does not show the ttl, so it waits only a second.
+// * An event with a ttl under a second waits for no handler and for no commit.
+// * A copy is dropped if we have had one of the same rank or a higher one.
+
+const WAITING_BYTES = 32_000_000
+const EVENT_OVERHEAD_BYTES = 2000
+const RUNNING_EVENTS = 131_072 // whose promises have not settled
+const RECALL_WAIT_MS = 5000 // without a recalled event
+const OVERSLEPT_MS = 1000
+const OLD_COPY_WAIT_MS = 1000
+
+class Inbox {
+  queue = new Queue()
+  /** @type {(room: Bus) => void} the room has owed events that a walk should recall */
+  onDue = () => {}
+  #core
+  #memory
+  /** @type {Map<string, Tray>} by room */
+  #trays = new Map()
+  /** @type {Map<string, InboxEvent>} by key, oldest first */
+  #waiting = new Map()
+  #waitingBytes = 0
+  /** @type {Map<string, number>} the ranks, by key */
+  #running = new Map()
+  #watched = new WeakSet()
+
+  /**
+   * @param {Core} core
+   * @param {Memory} memory
+   */
+  constructor(core, memory) {
+    this.#core = core
+    this.#memory = memory
+    memory.onLoad = () => {
+      for (const tray of this.#trays.values()) this.#noteHandlers(tray, tray.room.eventNames())
+    }
+  }
+
+  /** @type {Wrapper} for `subcluster` */
+  watchRoom = async (subcluster, options) => {
+    const room = await subcluster(options)
+    const tray = this.#findTray(room)
+    watchHandlers(room, this.#watched, name => this.#noteHandlers(tray, [name]))
+    return room
+  }
+
+  /** @type {(room: Bus) => Tray} */
+  #findTray(room) {
+    const id = shortenRoom(room)
+    if (!this.#trays.has(id)) {
+      const names = { dueNames: new Set(), waitingNames: new Set() }
+      this.#trays.set(id, { id, room, ...names, holdsUntilMs: 0 })
+    }
+    return this.#trays.get(id)
+  }
+
+  // --- new events ---
+
+  /** @type {(key: string, rank: number) => boolean} whether a handler has got such a copy */
+  #hasHad(key, rank) {
+    return Math.max(this.#memory.ledger.findRank(key), this.#running.get(key) ?? 0) >= rank
+  }
+
+  /** @type {(key: string) => boolean} whether no copy of this event is worth opening */
+  isRedundant(key) {
+    return this.#hasHad(key, VERIFIED) || this.#waiting.get(key)?.rank === VERIFIED
+  }
+
+  /** @param {InboxEvent} event only a task of the queue may call this */
+  async offer(event) {
+    const { key, rank, ttl } = event
+    const tray = this.#findTray(event.room)
+    const topic = nameTopic(tray, event.name)
+    const owed = this.#memory.ledger.findOwed(key)
+    if (this.#hasHad(key, rank) || owed?.rank > rank) return
+    const isHeard = hasHandler(event)
+    const isSame = owed?.rank === rank && owed.topic === topic
+    if (owed?.rank === rank && (isSame ? this.#waiting.has(key) : !isHeard)) return
+    if (ttl?.isBrief && (!isHeard || isOverdue(event))) return
+
+    this.#stopWaiting(key)
+    const mustQueue = !ttl && !isSame && tray.holdsUntilMs > 0 && tray.waitingNames.has(event.name)
+    if (isSame && tray.isRecalling) tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    const runsNow = isHeard && !mustQueue && !isOverdue(event)
+    if (!isSame && !(runsNow && ttl)) this.#owe(event, topic)
+    if (runsNow) await this.#deliver(event)
+    else if (!isOverdue(event)) this.#keep(event, tray)
+    else if (isHeard) this.#noteHandlers(tray, [event.name])
+  }
+
+  /** @type {(event: InboxEvent, topic: string) => void} */
+  #owe({ key, rank, ttl, room, firstId, isOwn }, topic) {
+    const { sinceS } = this.#memory.visits.open(room)
+    this.#memory.ledger.mark(key, { topic, rank, sinceS, firstId, isQuiet: Boolean(ttl || isOwn) })
+    this.#memory.planCommit()
+  }
+
+  /** @param {InboxEvent} event */
+  async #deliver(event) {
+    const { key, rank, ttl } = event
+    const memory = this.#memory
+    if (ttl?.isBrief) memory.ledger.journals.brief.set(key, rank)
+    else if (ttl) {
+      memory.ledger.markCommand(key, rank, ttl.latestEndMs)
+      await memory.awaitCommit((ttl.endMs - steadyMs()) / 2)
+      if (ttl.latestEndMs && steadyMs() > ttl.endMs + OVERSLEPT_MS) return
+    }
+    const { promises, mayBeStoring } = callHandlers(event)
+    if (ttl) return
+    if (promises.length === 0) return memory.noteDelivered(key, rank, mayBeStoring)
+    setNewest(this.#running, key, rank, RUNNING_EVENTS)
+    Promise.all(promises).then(() => {
+      if (this.#running.get(key) === rank) this.#running.delete(key)
+      memory.noteDelivered(key, rank, mayBeStoring)
+    })
+  }
+
+  // --- events that wait ---
+
+  /** @type {(event: InboxEvent, tray: Tray) => void} */
+  #keep(event, tray) {
+    if (event.ttl?.mayEndSooner) event.staleMs = steadyMs() + OLD_COPY_WAIT_MS
+    this.#waiting.set(event.key, event)
+    this.#waitingBytes += measureEvent(event)
+    tray.waitingNames.add(event.name)
+    if (event.member) watchHandlers(event.member, this.#watched, () => this.#noteHandlers(tray, []))
+    if (this.#waitingBytes <= WAITING_BYTES) return
+    for (const oldest of this.#waiting.values()) {
+      if (this.#waitingBytes <= (WAITING_BYTES * 7) / 8) break
+      this.#drop(oldest)
+    }
+  }
+
+  /** @param {string} key */
+  #stopWaiting(key) {
+    if (this.#waiting.has(key)) this.#waitingBytes -= measureEvent(this.#waiting.get(key))
+    this.#waiting.delete(key)
+  }
+
+  /** @param {InboxEvent} event its mark stays */
+  #drop(event) {
+    this.#stopWaiting(event.key)
+    if (hasHandler(event)) this.#noteHandlers(this.#findTray(event.room), [event.name])
+  }
+
+  /**
+   * The program may be about to add further handlers, so the events come after a timer.
+   * @type {(tray: Tray, names: string[]) => void}
+   */
+  #noteHandlers(tray, names) {
+    for (const name of names) tray.dueNames.add(name)
+    tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    if (tray.isReviewDue) return
+    tray.isReviewDue = true
+    this.#core._setTimeout(() => this.queue.add(() => this.#review(tray)), 0)
+  }
+
+  /** @param {Tray} tray */
+  async #review(tray) {
+    tray.isReviewDue = false
+    const lacksEvents = this.#listLacking(tray).length > 0
+    if (lacksEvents) this.onDue(tray.room)
+    await this.#release(tray, (lacksEvents || tray.isRecalling) && isOnline())
+  }
+
+  /** @type {(tray: Tray, awaitsOlder: boolean) => Promise<void>} */
+  async #release(tray, awaitsOlder) {
+    if (!awaitsOlder) tray.holdsUntilMs = 0
+    const ours = [...this.#waiting.values()].filter(each => each.room === tray.room)
+    for (const event of ours) {
+      if (isOverdue(event)) this.#drop(event)
+      else if (hasHandler(event) && (event.ttl || !awaitsOlder)) {
+        this.#stopWaiting(event.key)
+        if (!this.#hasHad(event.key, event.rank)) await this.#deliver(event)
+      }
+    }
+    const left = ours.filter(each => this.#waiting.has(each.key))
+    tray.waitingNames = new Set(left.map(each => each.name))
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const event of this.#waiting.values()) if (isOverdue(event)) this.#drop(event)
+    for (const tray of this.#trays.values()) {
+      if (!tray.holdsUntilMs || steadyMs() < tray.holdsUntilMs) continue
+      this.queue.add(() => this.#release(tray, false))
+    }
+  }
+
+  // --- events of which only the mark is left ---
+
+  /** @type {(key: string) => boolean} whether an event is owed, and is not here */
+  lacks(key) {
+    const isHere = this.#waiting.has(key) || this.#running.has(key)
+    return !isHere && Boolean(this.#memory.ledger.findOwed(key))
+  }
+
+  /** @type {(tray: Tray) => string[]} their keys */
+  #listLacking(tray) {
+    const heard = [...tray.dueNames].filter(name => tray.room.listenerCount(name) > 0)
+    const owed = heard.flatMap(name => this.#memory.ledger.listOwed(nameTopic(tray, name)))
+    return owed.filter(key => this.lacks(key))
+  }
+
+  /** @type {(room: RoomIds) => string[]} the keys of the events that a walk must now recall */
+  beginRecall(room) {
+    const tray = this.#trays.get(shortenRoom(room))
+    const keys = tray ? this.#listLacking(tray) : []
+    tray?.dueNames.clear()
+    if (keys.length > 0) tray.isRecalling = true
+    return keys
+  }
+
+  /** @param {RoomIds} room another walk must begin its recall again */
+  abortRecall(room) {
+    const tray = this.#findTray(room)
+    tray.isRecalling = false
+    this.#noteHandlers(tray, tray.room.eventNames())
+  }
+
+  /** @param {RoomIds} room */
+  endRecall(room) {
+    const tray = this.#trays.get(shortenRoom(room))
+    tray.isRecalling = false
+    this.queue.add(() => this.#review(tray))
+  }
+}
+
+/** @type {(tray: {id: string}, name: string) => string} for the hash of an event's name */
+function nameTopic({ id }, name) {
+  return `${id} ${name.slice(0, SHORT_ID_DIGITS)}`
+}
+
+/** @param {InboxEvent} event */
+function isOverdue({ ttl, staleMs }) {
+  return steadyMs() > ttl?.endMs || steadyMs() > staleMs
+}
+
+/** @param {InboxEvent} event it has its payload sealed and open */
+function measureEvent({ value }) {
+  return 2 * value.length + EVENT_OVERHEAD_BYTES
+}
+
+// --- inbox/intake.js ---
+// Turns the packets of the open rooms into events for the inbox, one at a time and in their order.
+//
+// The peer takes a packet's ID on trust, so its cache cannot tell which events are new: a stranger
+// could hide one behind a packet with the same ID. Each packet therefore comes here, whatever the
+// cache has, and the peer's own call of `onPacket` ends here too.
+
+const QUEUED_PACKETS = 16_384 // a walk fetches the further ones
+
+class Intake {
+  /** @type {(arrived: Arrived, data?: Uint8Array) => boolean} whether a walk takes the packet */
+  offerToWalk = () => false
+  /** @type {(room: RoomIds) => void} a walk must list the room's packets again */
+  onSpoilt = () => {}
+  /** @type {(first: Decoded) => void} */
+  onOwnEvent = () => {}
+  #peer
+  #core
+  #memory
+  #inbox
+  #largeEvents
+  #clusterId
+  #admitted = new WeakSet()
+  /** @type {Decoded | undefined} what the peer's wrappers have made of the admitted packet */
+  #decoded
+
+  /**
+   * @param {Bus} peer
+   * @param {{core: Core, memory: Memory, inbox: Inbox, largeEvents: LargeEvents}} parts
+   */
+  constructor(peer, { core, memory, inbox, largeEvents }) {
+    this.#peer = peer
+    this.#core = core
+    this.#memory = memory
+    this.#inbox = inbox
+    this.#largeEvents = largeEvents
+    this.#clusterId = Buffer.from(core.clusterId ?? '')
+  }
+
+  /** @param {RoomIds} room whether handlers can get its events */
+  isOpen({ clusterId, subclusterId }) {
+    const isOurs = this.#clusterId.equals(Buffer.from(clusterId))
+    return isOurs && this.#peer.subclusters.has(Buffer.from(subclusterId).toString('base64'))
+  }
+
+  /** @type {Wrapper} for `_onPublish`; the peer still caches a small event, and passes it on */
+  takePackets = async (onPublish, packet, port, address, data) => {
+    if (!this.isOpen(packet)) return onPublish(packet, port, address, data)
+    const arrived = describeArrival(packet, { address, port })
+    const hasRoom = this.#inbox.queue.length < QUEUED_PACKETS
+    if (!this.offerToWalk(arrived, data) && hasRoom) this.add(arrived)
+    if (packet.index < 0) await onPublish(packet, port, address, data)
+    else liftRateLimit(this.#core, arrived.from)
+  }
+
+  /** @type {Wrapper} for `_message2packets` */
+  takeOwnEvents = async (split, ...message) => {
+    const made = await split(...message)
+    if (made[0]?.type !== PUBLISH || !this.isOpen(made[0])) return made
+    const packets = made.map(each => Packet.from({ ...each }))
+    // compose() changes the head's `meta`.
+    if (packets.length > 1) packets[0].message = JSON.parse(JSON.stringify(packets[0].message))
+    const arrived = { ...describeArrival(packets[0], this.#core), isOwn: true }
+    this.#inbox.queue.add(() => this.#read(arrived, packets))
+    this.onOwnEvent(packets[0])
+    return made
+  }
+
+  /** @type {Wrapper} for `onPacket` */
+  admitOnlyOurs = (decode, packet, ...rest) => this.#admitted.has(packet) && decode(packet, ...rest)
+
+  /** @type {Wrapper} for `onStream`; a stranger can send an event's payload as a direct message */
+  skipCopiesOfEvents = async (deliver, packet, ...rest) => {
+    if (!packet.verified && packet.message instanceof Uint8Array) {
+      const { ledger } = this.#memory
+      await this.#memory.awaitLoad()
+      const key = await makeEventKey(packet)
+      if (ledger.findRank(key) > 0 || ledger.findOwed(key)) return undefined
+    }
+    return deliver(packet, ...rest)
+  }
+
+  /** @param {Decoded} packet the listener of `#packet` */
+  noteDecoded = packet => {
+    this.#decoded = packet
+  }
+
+  /** @param {Arrived} arrived */
+  add(arrived) {
+    this.#inbox.queue.add(() => this.#read(arrived))
+  }
+
+  /** @type {(arrived: Arrived, own?: Decoded[]) => Promise<void>} */
+  async #read(arrived, own) {
+    const { packet, isFetched } = arrived
+    const { ledger } = this.#memory
+    await this.#memory.awaitLoad()
+    if (own || packet.index < 0) return this.#readEvent(own ?? [packet], arrived)
+    const id = shortenId(packet)
+    const isRecalled = isFetched && ledger.findOwed(ledger.findKey(id))
+    const packets = (isRecalled || !ledger.knows(id)) && (await this.#largeEvents.add(arrived))
+    if (packets) await this.#readEvent(packets, arrived)
+  }
+
+  /** @type {(packets: Decoded[], arrived: Arrived) => Promise<void>} */
+  async #readEvent(packets, arrived) {
+    const { ledger } = this.#memory
+    const [head] = packets
+    const isLarge = packets.length > 1
+    if (!isLarge && this.#inbox.isRedundant(shortenId(head))) return
+    const whole = isLarge ? await composeMessage(this.#core, packets) : head.copy()
+    const decoded = whole?.message instanceof Uint8Array && (await this.#decode(whole, arrived))
+    const isVerified = Boolean(decoded?.verified)
+    const message = decoded && openMessage(this.#peer, this.#core, decoded)
+    if (!message) {
+      if (isLarge && this.#largeEvents.noteSpoilt(packets)) this.onSpoilt(head)
+      return
+    }
+    const key = await makeEventKey(whole)
+    const ids = packets.map(shortenId)
+    const isFetchedAsIs = arrived.isFetched && !isVerified && ids[0] === key
+    const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
+    if (isLarge ? areTrue : isFetchedAsIs || (arrived.isOwn && !isVerified))
+      ledger.notePackets(key, ids)
+    const editions = isLarge ? this.#largeEvents.dropEditions(packets) : []
+    for (const each of editions) ledger.notePackets(key, each)
+    const rank = isVerified ? VERIFIED : decoded.verified ? CLEARLY_SIGNED : UNVERIFIED
+    const ttl = readTtl(head, arrived)
+    await this.#inbox.offer({ ...message, key, rank, ttl, firstId: ids[1], isOwn: arrived.isOwn })
+  }
+
+  /** @type {(packet: Decoded, arrived: Arrived) => Promise<Decoded | undefined>} */
+  async #decode(packet, { from, isOwn }) {
+    this.#decoded = undefined
+    this.#admitted.add(packet)
+    try {
+      await this.#core.onPacket(packet, from.port, from.address, isOwn)
+    } catch (error) {
+      Promise.reject(error) // of the program's own listener of `#packet`
+    }
+    return this.#decoded
+  }
+}
+
+/** @type {(whole: Decoded) => Promise<string>} */
+async function makeEventKey({ message }) {
+  return (await sha256(message)).slice(0, SHORT_ID_DIGITS)
+}
+
+/** @type {(packet: Decoded, from: Endpoint) => Arrived} the peer changes hops and timestamp */
+function describeArrival(packet, { address, port }) {
+  return { packet, from: { address, port }, ttl: packet.ttl, hops: packet.hops, atMs: steadyMs() }
+}
+
+// --- inbox/letters.js ---
+// Lets a direct message wait a minute for its handler, in memory.
+//
+// It holds up no message with another name, and never waits beyond its ttl. A message that has gone
+// out only once, past the channel, does not wait at all.
+
+const LETTER_WAIT_MS = 60_000
+const LETTERS_BYTES = 32_000_000
+const LETTER_OVERHEAD_BYTES = 1000
+
+class Letters {
+  #peer
+  #core
+  /** @type {Set<Opened & {endMs: number, bytes: number}>} oldest first */
+  #waiting = new Set()
+  #bytes = 0
+  #watched = new WeakSet()
+  #isReleaseDue = false
+
+  /**
+   * @param {Bus} peer
+   * @param {Core} core
+   */
+  constructor(peer, core) {
+    this.#peer = peer
+    this.#core = core
+  }
+
+  /** @type {(packet: Decoded, partner: Partner) => void} the listener of `#stream` */
+  take = (packet, partner) => {
+    const message = openMessage(this.#peer, this.#core, packet, partner?.peerId)
+    if (!message) return
+    if (this.#isReleaseDue) this.#release()
+    if (hasHandler(message)) callHandlers(message)
+    else if (packet[TTL_END]) this.#keep(message)
+  }
+
+  /** @param {Opened} message */
+  #keep(message) {
+    const endMs = Math.min(message.packet[TTL_END], steadyMs() + LETTER_WAIT_MS)
+    const bytes = 2 * message.value.length + LETTER_OVERHEAD_BYTES // sealed and open
+    this.#waiting.add({ ...message, endMs, bytes })
+    this.#bytes += bytes
+    for (const oldest of this.#waiting) {
+      if (this.#bytes <= LETTERS_BYTES) break
+      warnOnce('too many direct messages wait for a handler, so the oldest ones are lost.')
+      this.#remove(oldest)
+    }
+    for (const emitter of [message.room, message.member].filter(Boolean)) {
+      watchHandlers(emitter, this.#watched, () => this.#planRelease())
+    }
+  }
+
+  /** The program may be about to add further handlers. */
+  #planRelease() {
+    if (!this.#isReleaseDue) this.#core._setTimeout(() => this.#release(), 0)
+    this.#isReleaseDue = true
+  }
+
+  #release() {
+    this.#isReleaseDue = false
+    this.check()
+    for (const each of [...this.#waiting].filter(hasHandler)) {
+      this.#remove(each)
+      callHandlers(each)
+    }
+  }
+
+  /** @param {Opened & {endMs: number, bytes: number}} letter */
+  #remove(letter) {
+    this.#waiting.delete(letter)
+    this.#bytes -= letter.bytes
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const each of this.#waiting) if (steadyMs() > each.endMs) this.#remove(each)
+  }
+}
+
+// --- inbox/notices.js ---
+// Fires `events_missed` for a room. A notice waits until the program listens to `#error`.
+
+class Notices {
+  #peer
+  #core
+  /** @type {Map<Bus, string>} the text for each room */
+  #untold = new Map()
+
+  /**
+   * @param {Bus} peer
+   * @param {Core} core
+   */
+  constructor(peer, core) {
+    this.#peer = peer
+    this.#core = core
+  }
+
+  /** @type {(where: {subclusterId: Uint8Array}, text: string) => void} */
+  report({ subclusterId }, text) {
+    this.#untold.set(this.#peer.subclusters.get(Buffer.from(subclusterId).toString('base64')), text)
+    warnOnce(text)
+    this.check()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    if (this.#peer.listenerCount('#error') === 0) return
+    const untold = [...this.#untold]
+    this.#untold.clear()
+    for (const [room, text] of untold)
+      reportError(this.#core, text, { code: 'events_missed', room })
+  }
+}
+
+// --- inbox/queue.js ---
+// Runs asynchronous tasks one after the other.
+
+class Queue {
+  length = 0
+  /** @type {Promise<unknown>} */
+  #last = Promise.resolve()
+
+  /** @param {() => unknown} task */
+  add(task) {
+    this.length += 1
+    this.#last = this.#last.then(async () => {
+      try {
+        await task()
+      } catch (error) {
+        warnOnce('an event could not be delivered.', error)
+      }
+      this.length -= 1
+    })
+  }
+
+  /** @returns {Promise<unknown>} resolves when the tasks so far have ended */
+  drain() {
+    return this.#last
+  }
+}
+
+// --- inbox/ttls.js ---
+// Tells whether an event has a ttl, and when that ends.
+//
+// A server's copy has the time that is left: of the ttl, or else of the first six hours. After
+// those it has a minute. So only the sender knows, and it says so in `usr3` (sending/deadlines.js).
+// Nothing signs that mark, so it decides only how an event is delivered, and never whether it is
+// new.
+
+const PAGE_HOPS = 16 // of a copy from a server's page
+const RETAINED_TTL_MS = 60_000
+const BRIEF_TTL_MS = 1000
+const GUESSED_TTL_MS = 600_000 // few other events are fetched with so little time left
+const RETAINED_MS = 7 * 86_400_000
+
+/** @type {(packet: Decoded) => boolean} whether a server has had it for over six hours */
+function isRetained({ ttl, hops }) {
+  return ttl === RETAINED_TTL_MS && hops >= PAGE_HOPS
+}
+
+/**
+ * `head` is the event's first packet, and `arrived` has the one that has made it whole.
+ * @type {(head: Decoded, arrived: Arrived) => Ttl | undefined}
+ */
+function readTtl({ usr3 }, { ttl, hops, atMs }) {
+  const mark = usr3.length === 1 && usr3[0]
+  const looksDefault = ttl === 0 || (ttl > SHORT_TTL_MAX_MS && ttl <= Packet.ttl)
+  if (mark === HAS_NO_TTL || (mark !== HAS_TTL && looksDefault)) return undefined
+  const isCopy = hops >= PAGE_HOPS
+  const isGuessed = mark !== HAS_TTL && isCopy && ttl <= Packet.ttl
+  const isOld = isRetained({ ttl, hops })
+  if (isGuessed && (isOld || ttl > GUESSED_TTL_MS)) return undefined
+  return {
+    endMs: atMs + ttl,
+    latestEndMs: isGuessed ? 0 : Date.now() + (isOld ? RETAINED_MS : ttl),
+    isBrief: ttl < BRIEF_TTL_MS && !isCopy,
+    mayEndSooner: isOld
+  }
+}
+
+// --- catchup/catchup.js ---
+// Fetches the events that the program lacks.
+//
+// An event that a server holds reaches the program, however long that was away. Only the device
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
+// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
+// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
+// event begins walks too. This file has what the walks of all rooms share.
+//
+// Only a listing proves that we lack nothing. So a walk also follows an own event, after which the
+// user often closes the program, and a run of live packets, which a small cache may soon evict.
+
+const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
+const LIVE_PACKETS = 16 // each identity of a server sends its own copy
+const LISTED_AFTER_MS = 1500 // a server counts whole seconds
+
+class CatchUp {
+  window = new RequestWindow()
+  #core
+  #parts
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {Map<string, Walk>} by room */
+  #walks = new Map()
+  #epoch = 0 // of the memory, for which the walks were made
+  /** @type {Set<Waiter>} */
+  #waiters = new Set()
+  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
+  #pageless = new WeakSet()
+  /** @type {Map<string, unknown>} the timer of the walk after an own event, by room */
+  #planned = new Map()
+
+  /** @param {WalkParts} parts */
+  constructor(parts) {
+    const { core, inbox, intake } = parts
+    this.#core = core
+    this.#parts = parts
+    inbox.onDue = room => this.#resumeWalks(walk => walk === this.#findWalk(room))
+    intake.offerToWalk = (arrived, data) => this.#offer(arrived, data)
+    intake.onSpoilt = room => this.#findWalk(room)?.rewind()
+    intake.onOwnEvent = packet => this.#followOwnEvent(packet)
+  }
+
+  /** @type {(room: {subclusterId: Uint8Array}) => Walk | undefined} */
+  #findWalk(room) {
+    return this.#walks.get(shortenRoom(room))
+  }
+
+  /** @param {RoomIds} join our own; a room's events carry the peer's cluster, whichever it names */
+  begin({ clusterId, subclusterId }) {
+    const room = { clusterId, subclusterId }
+    this.#followMemory()
+    if (!this.#parts.intake.isOpen(room)) return
+    if (!this.#findWalk(room)) this.#walks.set(shortenRoom(room), new Walk(this.#parts, this, room))
+    this.#findWalk(room).begin()
+  }
+
+  /** Each user has times of their own, so a new one begins all walks anew. */
+  #followMemory() {
+    const { memory } = this.#parts
+    memory.followUser()
+    if (memory.epoch === this.#epoch) return
+    this.#epoch = memory.epoch
+    const walks = [...this.#walks.values()]
+    this.#walks.clear()
+    for (const walk of walks) walk.end()
+    for (const walk of walks) this.begin(walk.room)
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether a walk has requested it */
+  #offer(arrived, data) {
+    const walk = this.#findWalk(arrived.packet)
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, arrived.from)
+    const isOfPage = arrived.hops >= PAGE_HOPS && sender?.indexed
+    if (walk && !isOfPage && !(arrived.ttl < TICK_MS)) walk.livePackets += 1
+    return Boolean(isOfPage && walk?.take(arrived, data))
+  }
+
+  /** @type {Wrapper} for the program's `firewall`; a packet that it refuses is no loss */
+  noteRefusals = (admit, packet, port, address, data) => {
+    const isAdmitted = admit(packet, port, address, data)
+    if (isAdmitted || packet.type !== PUBLISH) return isAdmitted
+    this.#offer({ ...describeArrival(packet, { address, port }), isRefused: true }, data)
+    return isAdmitted
+  }
+
+  /** @param {Decoded} packet the first one of the event */
+  async #followOwnEvent(packet) {
+    const event = this.#parts.outbox.find(shortenId(packet))?.event
+    if (event?.ttlMs < TICK_MS || (await event?.outcome) !== 'confirmed') return
+    const id = shortenRoom(packet)
+    const waitMs = event.ageMs < LISTED_AFTER_MS ? LISTED_AFTER_MS - event.ageMs : LISTED_AFTER_MS
+    if (this.#planned.has(id)) this.#core._clearTimeout(this.#planned.get(id))
+    const walkNow = () => {
+      this.#planned.delete(id)
+      this.#resumeWalks(walk => walk === this.#walks.get(id))
+    }
+    this.#planned.set(id, this.#core._setTimeout(walkNow, waitMs))
+  }
+
+  /**
+   * Waits for the end of a walk whose last page we request from now on.
+   * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
+   */
+  async awaitEnd(subclusterId) {
+    if (this.#core.closing) return 'closed'
+    const outcome = await new Promise(settle => {
+      this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
+      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+    })
+    if (outcome === 'complete') await this.#parts.inbox.queue.drain()
+    return outcome
+  }
+
+  /** @type {(room: RoomIds) => Waiter[]} */
+  #listWaiters({ subclusterId }) {
+    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  }
+
+  /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
+  noteEnd(room, askedMs) {
+    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
+    this.#release(served, 'complete')
+  }
+
+  /** @type {(waiters: Waiter[], outcome: CatchUpOutcome) => void} */
+  #release(waiters, outcome) {
+    for (const waiter of waiters) {
+      this.#waiters.delete(waiter)
+      waiter.settle(outcome)
+    }
+  }
+
+  /** @type {Wrapper} */
+  endWaits = close => {
+    this.#release([...this.#waiters], 'closed')
+    return close()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    const isGrowing = ({ grownMs }) =>
+      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
+    const isAwaited = room => this.#listWaiters(room).length > 0
+    const isUnfinished = room => this.#parts.largeEvents.listUnfinished(room).some(isGrowing)
+    this.#followMemory()
+    this.#resumeWalks(
+      ({ room, livePackets }) =>
+        livePackets >= LIVE_PACKETS || isAwaited(room) || isUnfinished(room)
+    )
+
+    const servers = this.#core.peers.filter(each => each.indexed)
+    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
+    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
+  }
+
+  /** @param {(walk: Walk) => boolean} isDue */
+  #resumeWalks(isDue) {
+    if (!this.#core.natType) return // the peer would drop the responses
+    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
+  }
+
+  /** @type {(pong: Decoded, from: Endpoint) => void} */
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) {
+      this.#sources.delete(server)
+      this.#pageless.add(server)
+      return
+    }
+    this.#pageless.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, makeSource(server))
+    const news = { cookie: pong.clock, aheadMs: readClockMs(pong) - steadyMs() }
+    Object.assign(this.#sources.get(server), news)
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    this.#followMemory()
+    if (this.#parts.memory.isPending) return
+    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
+    if (!walk) return
+    liftRateLimit(this.#core, from) // we have asked for these packets
+    walk.readListing(listing)
+  }
+
+  /** @returns {Source[]} those that respond, and admit us */
+  listSources() {
+    const live = this.#core.peers.filter(each => this.#sources.has(each))
+    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
+  }
+
+  countWalks() {
+    return [...this.#walks.values()].filter(each => each.isUnderWay).length
+  }
+}
+
+/**
+ * If the device's clock is set back, all skews change at once. With a stale one, a server would
+ * look as if its own clock had been set back.
+ * @type {(server: Partner) => Source}
+ */
+function makeSource(server) {
+  return {
+    server,
+    get skewS() {
+      return Math.round((this.aheadMs + steadyMs() - Date.now()) / 1000)
+    }
+  }
+}
+
+/** @type {(catchUp: CatchUp) => Wrapper} */
+function takeListings(catchUp) {
+  return async (onSync, packet, port, address) => {
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    if (listing) catchUp.readListing(listing, { address, port })
+  }
+}
+
+// --- catchup/comparisons.js ---
+// Compares caches with a member only in an outage, or if the program asks for it.
+//
+// rc.8 compares its whole cache with each new partner. That spreads the events of all rooms, and
+// brings them in the order of their IDs, while a server's pages have the order of their arrival.
+
+/**
+ * The peer offers a packet for six hours after it has got it, also one that is a week old, and a
+ * command whose ttl has passed.
+ * @type {(core: Core) => Wrapper}
+ */
+function withholdRetained(core) {
+  const isOffered = packet => !isRetained(packet) && Date.now() < packet.timestamp + packet.ttl
+  const restrict = isCurrent => packet => isCurrent(packet) && isOffered(packet)
+  if (core.dgram) return (makePredicate, ms) => restrict(makePredicate(ms))
+  return (isCurrent, packet) => restrict(isCurrent)(packet)
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} for `sync` */
+function offerInOutage(core, gossip) {
+  return async (sync, to, sinceMs) => {
+    const other = typeof to === 'string' ? core.getPeer(to) : to
+    const isRequested = sinceMs === undefined // by the program, or by us
+    if (!isRequested && isLimitedFor(other, gossip)) return undefined
+    gossip.noteComparison(other)
+    return sync(to, sinceMs)
+  }
+}
+
+/** @type {(core: Core, gossip: Gossip) => Wrapper} for `_onSync` */
+function compareInOutage(core, gossip) {
+  return async (onSync, packet, port, address) => {
+    gossip.noteComparison({ address, port })
+    const other = findAt(core.peers, { address, port })
+    if (!isLimitedFor(other, gossip)) await onSync(packet, port, address)
+  }
+}
+
+/** @type {(other: Partner | undefined, gossip: Gossip) => boolean} */
+function isLimitedFor(other, gossip) {
+  return Boolean(other) && !other.indexed && gossip.isLimited
+}
+
+// --- catchup/errands.js ---
+// The passes over a room's past, which a walk makes before it reads on.
+//
+// An errand lists the room at each source from a time of its own, and moves none of the room's
+// times. A recall fetches the owed events that have got a handler. A replay fetches nothing: it
+// makes the listed events unknown, so that the walk then brings them in their order among the
+// missed ones.
+
+class Errand {
+  /** Whether a server could not tell that it has listed everything. */
+  isInDoubt = false
+  /** Whether a packet has never arrived, so that the next start must try again. */
+  hasSkipped = false
+  /** Whether no server has an event that the program has been owed. */
+  isLoss = false
+  /** @type {Map<Source, string | null>} null after the last page */
+  cursors = new Map()
+
+  /** @param {Source} source */
+  hasRead(source) {
+    return this.cursors.get(source) === null
+  }
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  finishPage(source, { cursor, hasMore, completeS }) {
+    this.cursors.set(source, hasMore ? cursor : null)
+    this.isInDoubt ||= completeS === 0
+  }
+
+  beginAgain() {
+    this.cursors.clear()
+    this.isInDoubt = false
+  }
+}
+
+class Recall extends Errand {
+  #room
+  #parts
+  #keys
+  #topics
+  #sinceS
+  #hasLarge
+  /** Whether we have forgotten the IDs of some packets, and must choose them by their name. */
+  #isBlind
+  #checked = 0 // so many of the keys have come
+
+  /**
+   * @param {RoomIds} room
+   * @param {string[]} keys
+   * @param {Pick<Parts, 'memory' | 'inbox'>} parts
+   */
+  constructor(room, keys, parts) {
+    super()
+    const { ledger } = parts.memory
+    const marks = keys.map(key => ledger.findOwed(key))
+    this.#room = room
+    this.#parts = parts
+    this.#keys = keys
+    this.#topics = new Set(marks.map(each => each.topic))
+    this.#sinceS = marks.reduce((least, each) => Math.min(least, each.sinceS), Infinity)
+    this.#hasLarge = marks.some(each => each.firstId)
+    this.#isBlind = marks.some(each => each.firstId && !ledger.findKey(each.firstId))
+  }
+
+  get isDone() {
+    const keys = this.#keys
+    while (this.#checked < keys.length && !this.#parts.inbox.lacks(keys[this.#checked])) {
+      this.#checked += 1
+    }
+    return this.#checked === keys.length
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} */
+  resumeAt(source) {
+    const cursor = this.cursors.get(source) ?? FIRST_CURSOR
+    return { cursor, sinceS: this.#sinceS, omitsBulk: !this.#hasLarge }
+  }
+
+  /** @param {string} id a short one */
+  wants(id) {
+    const { memory, inbox } = this.#parts
+    const key = memory.ledger.findKey(id) ?? id
+    if (inbox.lacks(key)) return this.#topics.has(memory.ledger.findOwed(key).topic)
+    return this.#isBlind && !memory.ledger.knows(id)
+  }
+
+  /** @param {Decoded} packet */
+  accepts({ usr1 }) {
+    return this.#topics.has(nameTopic({ id: shortenRoom(this.#room) }, usr1.toString('hex')))
+  }
+
+  /** Returns false if it begins again, further back, because a server's clock may have moved. */
+  end() {
+    const { memory, inbox } = this.#parts
+    const left = this.hasSkipped ? [] : this.#keys.filter(key => inbox.lacks(key))
+    const isLoss = left.some(key => !memory.ledger.findOwed(key).isQuiet)
+    if (isLoss && this.#sinceS > 0 && !this.#isBlind) {
+      this.#sinceS = 0
+      this.beginAgain()
+      return false
+    }
+    for (const key of left) memory.ledger.mark(key, 0)
+    memory.planCommit()
+    this.isLoss = isLoss
+    inbox.endRecall(this.#room)
+    return true
+  }
+}
+
+class Replay extends Errand {
+  isDone = false
+  #fromMs
+  #ledger
+  #progress
+
+  /**
+   * @param {Memory} memory
+   * @param {Progress} progress
+   */
+  constructor({ ledger, replayMs }, progress) {
+    super()
+    this.#fromMs = Date.now() - replayMs
+    this.#ledger = ledger
+    this.#progress = progress
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} */
+  resumeAt(source) {
+    const sinceS = Math.max(Math.floor(this.#fromMs / 1000) + source.skewS, 0)
+    return { cursor: this.cursors.get(source) ?? FIRST_CURSOR, sinceS }
+  }
+
+  wants = () => false
+  accepts = () => true
+  end = () => true
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  finishPage(source, listing) {
+    this.#progress.rewind(this.resumeAt(source).sinceS)
+    for (const id of listing.ids) this.#ledger.reopen(id)
+    super.finishPage(source, listing)
+  }
+}
+
+// --- catchup/eviction.js ---
+// Keeps a full cache quiet.
+//
+// A full peer evicts its newest packet and sends it to the members, who take it for new and do the
+// same, for ever. We drop the oldest packets instead, and send nothing.
+//
+// A server or a member may send a dropped packet again, so we remember its ID, and do not pass it
+// on a second time. The cache serves only gossip: the inbox decides what the handlers get.
+
+const EVICTED_SHARE = 1 / 8
+const REMEMBERED_IDS = 32_768
+
+class Eviction {
+  #cache
+  /** @type {Set<string>} short ones, oldest first */
+  #ids = new Set()
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#cache = core.cache
+  }
+
+  /** @param {Decoded} packet */
+  hasDropped(packet) {
+    return this.#ids.has(shortenId(packet))
+  }
+
+  /** @type {(packet: Decoded) => boolean} whether the cache has it, or has had it */
+  has(packet) {
+    return this.#cache.data.has(packet.packetId.toString('hex')) || this.hasDropped(packet)
+  }
+
+  /** Leaves room for one more packet. */
+  makeRoom() {
+    const { data, maxSize } = this.#cache
+    const excess = data.size - maxSize
+    if (excess < 0) return
+    for (const [id, packet] of [...data].slice(0, excess + Math.ceil(EVICTED_SHARE * maxSize))) {
+      data.delete(id)
+      this.remember(packet)
+    }
+  }
+
+  /** @param {Decoded} packet one that keeps the time of its arrival, unlike with `insert()` */
+  keep(packet) {
+    this.makeRoom()
+    this.#cache.data.set(packet.packetId.toString('hex'), packet)
+    startAge(packet)
+  }
+
+  /** @param {Decoded} packet one that leaves the cache, or never enters it */
+  remember(packet) {
+    this.#ids.add(shortenId(packet))
+    if (this.#ids.size <= REMEMBERED_IDS) return
+    this.#ids = new Set([...this.#ids].slice(EVICTED_SHARE * REMEMBERED_IDS))
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function evictFirst(eviction) {
+  return (insert, id, packet) => {
+    eviction.makeRoom()
+    const isNew = insert(id, packet)
+    if (isNew) startAge(packet)
+    return isNew
+  }
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function skipEvicted(eviction) {
+  return async (onPublish, packet, ...rest) => {
+    if (!eviction.hasDropped(packet)) await onPublish(packet, ...rest)
+  }
+}
+
+/**
+ * After a NAT discovery, rc.8 deletes the packets whose ttl has passed, or that it has had for six
+ * to twelve hours. It sends each one a last time, with the whole ttl.
+ * @type {Wrapper}
+ */
+async function skipExpired(mcast, packet, ...rest) {
+  const endMs = packet.timestamp + Math.min(packet.ttl, Packet.ttl)
+  const hasExpired = packet.type === PUBLISH && endMs <= Date.now()
+  return hasExpired ? undefined : mcast(packet, ...rest)
+}
+
+/** @type {(eviction: Eviction) => Wrapper} */
+function rememberExpired(eviction) {
+  return (onDelete, packet) => {
+    eviction.remember(packet)
+    onDelete?.(packet) // from the program's options
+  }
+}
+
+// --- catchup/page.js ---
+// The packets of the page that a walk is reading. They reach the inbox in the order of the page.
+//
+// A packet behind a gap is held until the gap is filled or given up. If the page changes meanwhile,
+// the packet is dropped, and a later page brings it again.
+//
+// A server takes two packets with one ID for different if their content differs. So if a page lists
+// an ID twice, we need both, until one has proved to be the true one.
+//
+// A stranger's packet that a server relays can look like one of a page. So we take only an ID that
+// we have requested, and leave a further packet with that ID to the inbox, like a live one.
+
+const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const FIELDS_AT = 23 // in a datagram, after the hops and the ttl
+
+class Page {
+  /** @type {Map<string, PageSlot>} by short ID */
+  #lacked = new Map()
+  /** @type {string[]} */
+  #ids = []
+  /** @type {Map<string, number>} how often the page lists each ID */
+  #counts = new Map()
+  /** @type {Set<string>} the IDs that we still request */
+  #gaps = new Set()
+  #release
+
+  /** @param {(arrived: Arrived) => void} release */
+  constructor(release) {
+    this.#release = release
+  }
+
+  get isUntouched() {
+    return this.#lacked.size === 0
+  }
+
+  /** @returns {string[]} the IDs of the packets that have come */
+  listFetched() {
+    return [...this.#lacked].filter(([, each]) => each.contents.length > 0).map(([id]) => id)
+  }
+
+  /** @param {string} id */
+  countCopies(id) {
+    return this.#lacked.get(id)?.copies ?? 0
+  }
+
+  /** @param {string[]} ids of packets that we lack */
+  noteRequested(ids) {
+    for (const id of ids) this.#lacked.get(id).isRequested = true
+  }
+
+  /** @param {Listed[]} sent the packets that the server says it has sent */
+  noteSent(sent) {
+    for (const id of new Set(sent.map(each => each.id))) {
+      if (this.#lacked.has(id)) this.#lacked.get(id).copies += 1
+    }
+  }
+
+  /**
+   * Returns the packets that we lack, apart by whether they are worth another request.
+   * @param {string[]} ids
+   * @param {(id: string, isDoubled: boolean) => boolean} isWanted
+   * @returns {{lacking: Listed[], hopeless: Listed[]}}
+   */
+  read(ids, isWanted) {
+    const counts = new Map()
+    for (const id of ids) counts.set(id, (counts.get(id) ?? 0) + 1)
+    for (const id of this.#lacked.keys()) if (!counts.has(id)) this.#lacked.delete(id)
+    this.#ids = ids
+    this.#counts = counts
+    const hasCome = id => this.#lacked.get(id)?.contents.length >= counts.get(id)
+    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, counts.get(id) > 1)
+    const missing = ids.map((id, index) => ({ id, index })).filter(isMissing)
+    for (const { id } of missing) {
+      if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: [], held: [] })
+    }
+    const lacking = missing.filter(({ id }) => this.countCopies(id) < COPIES_MAX)
+    this.#gaps = new Set(lacking.map(each => each.id))
+    this.#releaseInOrder()
+    return { lacking, hopeless: missing.filter(({ id }) => !this.#gaps.has(id)) }
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether the page has lacked it */
+  take(arrived, data) {
+    const id = shortenId(arrived.packet)
+    const slot = this.#lacked.get(id)
+    if (!slot?.isRequested) return false
+    const content = { index: arrived.packet.index, fields: data.subarray(FIELDS_AT) }
+    if (slot.contents.some(each => isSameContent(each, content))) return true
+    if (slot.contents.length >= this.#counts.get(id)) return false
+    slot.contents.push(content)
+    slot.held.push({ ...arrived, isFetched: true })
+    if (this.#counts.get(id) === 1) this.#gaps.delete(id)
+    this.#releaseInOrder()
+    return true
+  }
+
+  #releaseInOrder() {
+    for (const id of this.#ids) {
+      for (const arrived of this.#lacked.get(id)?.held.splice(0) ?? []) this.#release(arrived)
+      if (this.#gaps.has(id)) return
+    }
+  }
+}
+
+/** @type {(one: PacketContent, other: PacketContent) => boolean} */
+function isSameContent(one, other) {
+  return one.index === other.index && Buffer.compare(one.fields, other.fields) === 0
+}
+
+// --- catchup/pages.js ---
+// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+
+const FIRST_CURSOR = '00'.repeat(8)
+const EARLIEST_S = 1 // as `sinceS`; a server may echo it, and 0 would mean a retention
+const TOKEN_BYTES = 8
+const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
+const SERVES_PAGES = 0x80 // among the traits in a pong
+const REQUEST_LABEL = 8 // in `usr1`
+const LISTING_LABEL = 2
+const HAS_STATE = 1 // the flags of a request
+const FIRST_VISIT = 2
+const OMITS_BULK = 4
+const OMITS_IDS = 8
+const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
+const LISTING =
+  /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
+
+/** @type {(pong: Decoded) => boolean} */
+function servesPages(pong) {
+  return Boolean(readTrailer(pong).traits & SERVES_PAGES)
+}
+
+/** @type {(pong: Decoded) => number} the time of its server's wall clock */
+function readClockMs({ packetId }) {
+  return parseInt(packetId.toString('hex', CLOCK_AT), 16)
+}
+
+/** @type {(packet: Decoded) => boolean} of a sync packet */
+function isListing({ usr1 }) {
+  return usr1.length === 1 && usr1[0] === LISTING_LABEL
+}
+
+/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
+function encodeRequest(room, request, omitsIds) {
+  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
+  const flags =
+    (hasState ? HAS_STATE : 0) |
+    (isFirstVisit ? FIRST_VISIT : 0) |
+    (omitsBulk ? OMITS_BULK : 0) |
+    (omitsIds ? OMITS_IDS : 0)
+  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
+  const text =
+    token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(Math.max(sinceS, EARLIEST_S), 4)
+  const message = Buffer.from(text + toHex(flags, 1), 'hex')
+  return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(value: number | bigint, bytes: number) => string} */
+function toHex(value, bytes) {
+  return value.toString(16).padStart(2 * bytes, '0')
+}
+
+/** @type {(packet: Decoded) => Listing | undefined} */
+function decodeListing({ message }) {
+  const fields = LISTING.exec(message?.toString('hex'))?.groups
+  if (!fields) return undefined
+  const { token, cursor, more, sent, listed, times } = fields
+  const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
+  const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
+  const hasMore = more !== '00'
+  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+}
+
+// --- catchup/preview.js ---
+// Lets small events pass the large ones of a long walk.
+//
+// A page follows the order of arrival, so a line would wait for all photos before it. Once a walk
+// has met a large event, it therefore leaves its place once a second, and reads on to the end of
+// the room in pages that omit such events, or all but their first packets. These pages move neither
+// the place nor the times of the visit: the walk lists their packets again when it gets there.
+
+const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
+const AHEAD_PACKETS = 100_000 // the ledger must still know them when the walk gets there
+
+class Preview {
+  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} until the walk's end */
+  #place
+  #isRunning = false
+  #hasMetBulk = false
+  #fetched = 0
+
+  /** @param {Source} source */
+  isRunningAt(source) {
+    return this.#isRunning && source === this.#place.source
+  }
+
+  /** @type {(source: Source) => Partial<PageRequest>} what changes in the next request */
+  redirect(source) {
+    return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
+  }
+
+  noteBulk() {
+    this.#hasMetBulk = true
+  }
+
+  /**
+   * @param {Listing} listing of the preview, whose packets have all come
+   * @param {number} fetched how many of them we have lacked
+   * @param {boolean} isCrowded whether unfinished events take much space
+   */
+  finishPage({ cursor, hasMore }, fetched, isCrowded) {
+    this.#fetched += fetched
+    Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
+    this.#isRunning = hasMore && this.#hasSpace(isCrowded)
+  }
+
+  /**
+   * The walk has finished a page of its own. A preview begins if it is due.
+   * @type {(source: Source, listing: Listing, isCrowded: boolean) => void}
+   */
+  followWalk(source, { cursor, hasMore }, isCrowded) {
+    this.#hasMetBulk &&= hasMore
+    if (!this.#hasMetBulk) {
+      this.#place = undefined
+      this.#fetched = 0
+    } else if (source !== this.#place?.source) {
+      this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
+    }
+    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#hasSpace(isCrowded)
+    if (this.#isRunning) this.#place.cursor ??= cursor
+  }
+
+  /** @param {boolean} isCrowded */
+  #hasSpace(isCrowded) {
+    return !isCrowded && this.#fetched < AHEAD_PACKETS
+  }
+}
+
+// --- catchup/progress.js ---
+// Knows how far we have read one room, and so where each walk resumes.
+//
+// Within a start we have a place at each source: a cursor, before which we have had every packet,
+// and a time for a server that does not know the cursor. Between starts we keep only the room's
+// times (visits.js), because beginning at a time costs no more than some listings.
+//
+// A finished page moves the place and the times on, with three exceptions:
+//
+// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
+//   the cursor, and the next walk reads it all again.
+// * Once a packet has failed to arrive, the next start begins no later than it would have then.
+// * A start without a saved state has lost the fragments of an unfinished event. So the next start
+//   begins no later than it would have when we first saw that event. If a full ledger forbids that,
+//   and the event has stopped growing, the program gets the notice.
+//
+// Each listing also tells how far back the server reaches. If the room has lost a packet that had
+// arrived after our last page, we may lack it, and the program gets the notice.
+//
+// A listing may say that the next start shall list everything. If it also says so to a reader with
+// a saved state, that is no `cache_retention`, but a linked server that has never been read. So we
+// ask again as such a reader before we believe it.
+
+const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
+const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
+const IDLE_EVENT_MS = 60_000 // an event without a new fragment
+const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
+
+class Progress {
+  #memory
+  #times
+  /** @type {Partial<Times>} where a new place begins */
+  #start
+  #skewS = 0 // of the source that we are reading
+  /** @type {Map<Source, Place>} */
+  #places = new Map()
+  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
+  #timesBefore = new WeakMap()
+  /** @type {WeakSet<Unfinished>} */
+  #judged = new WeakSet()
+  /** @type {WeakSet<Unfinished>} those that we have reported, because the floor has passed them */
+  #cutOff = new WeakSet()
+  #skippedS = Infinity // the room's `sinceS` when a packet failed to arrive
+  #asksAsSaver = false // in the next request
+  #isLinkUnread = false
+
+  /**
+   * @param {Memory} memory
+   * @param {RoomIds} room
+   */
+  constructor(memory, room) {
+    this.#memory = memory
+    this.#times = memory.visits.open(room)
+    this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
+  }
+
+  /** @param {number} [sinceS] the next pass begins there, or where this start has begun */
+  rewind(sinceS = Infinity) {
+    this.#start.sinceS = Math.min(this.#start.sinceS, sinceS)
+    this.#times.sinceS = Math.min(this.#times.sinceS, this.#start.sinceS)
+    if (sinceS < Infinity) rewindTimes(this.#times, sinceS)
+    this.#places.clear()
+  }
+
+  /** @param {Source} source */
+  hasBegun(source) {
+    return this.#places.has(source)
+  }
+
+  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} */
+  resumeAt(source) {
+    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
+    const place = this.#places.get(source) ?? first
+    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
+    this.#places.set(source, place)
+    this.#skewS = source.skewS
+    const floorS = readFloorS(this.#times, this.#skewS) - ROUNDING_S
+    return {
+      cursor: place.cursor,
+      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
+      hasState: this.#memory.visits.hasState || this.#asksAsSaver,
+      isFirstVisit: this.#times.completeS === 0
+    }
+  }
+
+  /**
+   * Returns what a listing means. With `question`, the walk must request the page again.
+   * @param {Listing} listing
+   * @param {Unfinished[]} unfinished
+   * @returns {'gap' | 'retention' | 'question' | undefined}
+   */
+  judge(listing, unfinished) {
+    const { completeS, sinceS, reachS, hasMore } = listing
+    this.#noteUnfinished(unfinished)
+    const isAnswer = this.#asksAsSaver
+    this.#asksAsSaver = false
+    if (completeS === 0) return isAnswer ? 'question' : undefined
+    if (isAnswer) {
+      this.#isLinkUnread = sinceS === 0
+      return this.#isLinkUnread ? 'question' : 'retention'
+    }
+
+    this.#isLinkUnread &&= sinceS === 0
+    const isNews = !this.#isLinkUnread && !this.#memory.isRetained && !this.#memory.visits.hasState
+    this.#asksAsSaver = sinceS === 0 && isNews
+    if (this.#asksAsSaver) return 'question'
+    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
+    const cutOff = hasMore ? [] : unfinished.filter(each => this.#judgeCutOff(each))
+    if (broken.length + cutOff.length > 0) return 'gap'
+    if (!this.#isOutOfReach(this.#times, reachS)) return undefined
+    // This notice also tells of the unfinished events that the loss has reached.
+    for (const event of unfinished) this.#judged.add(event)
+    return 'gap'
+  }
+
+  /** @param {Unfinished[]} unfinished */
+  #noteUnfinished(unfinished) {
+    for (const event of unfinished) {
+      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
+    }
+  }
+
+  /**
+   * Returns true once for an event whose fragments the server may have evicted.
+   * @type {(event: Unfinished, reachS: number) => boolean}
+   */
+  #judgeLost(event, reachS) {
+    if (this.#judged.has(event) || !isIdle(event)) return false
+    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
+    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
+    if (isLost || !hasHead(event)) this.#judged.add(event)
+    return isLost
+  }
+
+  /** @param {Unfinished} event returns true once if the next start may not find its head */
+  #judgeCutOff(event) {
+    if (!isIdle(event) || !this.#needsFloor(event) || isTail(event)) return false
+    const before = this.#timesBefore.get(event)
+    const earliestS = readTimeS(before, 'sinceS', this.#skewS)
+    const floorS = readTimeS(this.#times, 'floorS', this.#skewS)
+    const isCutOff = floorS > Math.max(earliestS, readFloorS(before, this.#skewS))
+    if (isCutOff) this.#cutOff.add(event)
+    return isCutOff
+  }
+
+  /** @param {Unfinished} event a saved state has its fragments */
+  #needsFloor(event) {
+    return !isIdle(event) || !(this.#memory.visits.hasState || this.#cutOff.has(event))
+  }
+
+  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
+  #isOutOfReach(times, reachS) {
+    if (times.completeS === 0) return reachS === INCOMPLETE_S
+    return readTimeS(times, 'completeS', this.#skewS) < reachS
+  }
+
+  noteSkipped() {
+    this.#skippedS = Math.min(this.#skippedS, readTimeS(this.#times, 'sinceS', this.#skewS))
+  }
+
+  /**
+   * Returns whether the page was the last one, and the source can have no older packet for us.
+   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
+   */
+  finishPage(source, listing, unfinished) {
+    this.#noteUnfinished(unfinished)
+    const place = this.#places.get(source)
+    if (!place) return false // the pass has been rewound meanwhile
+    const { cursor, hasMore, completeS, sinceS, reachS } = listing
+    Object.assign(place, { cursor, movedMs: steadyMs() })
+    place.isProvisional ||= completeS === 0
+    if (place.isProvisional) {
+      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+      return false
+    }
+    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
+    const awaited = unfinished.filter(each => !isTail(each))
+    this.#holdFloor(awaited, listing)
+    const heldS = awaited.map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
+    const nextS = heldS.reduce(
+      (one, other) => Math.min(one, other),
+      Math.min(sinceS, this.#skippedS)
+    )
+    // The program has been told of the losses so far.
+    const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
+    const next = { ...listing, completeS: toldS, sinceS: nextS }
+    this.#memory.visits.advance(this.#times, next, this.#skewS)
+    this.#memory.planCommit()
+    return !hasMore
+  }
+
+  /**
+   * The floor would cut off the head of an unfinished event. An idle one holds it only until the
+   * notice, or each start would fetch all forgotten packets again. The next start holds it until it
+   * has caught up.
+   * @type {(awaited: Unfinished[], listing: Listing) => void}
+   */
+  #holdFloor(awaited, { hasMore, completeS }) {
+    const times = this.#times
+    const holders = awaited.filter(each => this.#needsFloor(each))
+    const floorsS = holders.map(each => readFloorS(this.#timesBefore.get(each), this.#skewS))
+    const hasCaughtUp = !hasMore || completeS >= readTimeS(times, 'completeS', this.#skewS)
+    if (floorsS.length > 0) times.heldS = floorsS.reduce((one, other) => Math.min(one, other))
+    else if (hasCaughtUp) delete times.heldS
+  }
+}
+
+/** @type {(event: Unfinished) => boolean} */
+function isIdle({ grownMs }) {
+  return Date.now() - grownMs >= IDLE_EVENT_MS
+}
+
+/** @type {(event: Unfinished) => boolean} */
+function hasHead({ parts }) {
+  return parts.has(0)
+}
+
+/**
+ * Whether we have only the end of an event, because this start has begun amid one that an earlier
+ * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
+ * @type {(event: Unfinished) => boolean}
+ */
+function isTail({ parts }) {
+  const packets = [...parts.values()]
+  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
+  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
+}
+
 // --- catchup/walk.js ---
 // Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
 //
 // 1. We request the page, and the server lists the IDs of its packets.
 // 2. We request the same page again, with the packets that we lack, until we have them all.
 //    On a slow line this takes many bursts, so their listings omit the IDs, except for the last.
-// 3. The cursor moves on, and we continue while more follows.
+// 3. The inbox takes them in their order (page.js). Then the cursor moves on, and we continue while
+//    more follows.
 //
 // So we have had each packet before a cursor, and at most one request is under way.
 // Each identity of a server has a cache of its own, and we have a place in each. The first walk
 // reads them all, and later walks take one in turn. progress.js has these places.
-// During a large event, preview.js lets the walk fetch later small ones first.
+// During a large event, preview.js lets the walk fetch later small ones first. Between two pages,
+// the walk runs the errands that are due (errands.js).
+//
+// A walk gives at most one notice, and gives it before it ends.
 
 const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
 const LEAST_TIMEOUT_MS = 400
 const TIMEOUT_GROWTH = 1.5
 const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
 const TIMEOUTS_PER_SOURCE = 2
-const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or its size
+const NOTED_IDS = 4096
+const OUT_OF_REACH = 'the server does not reach back far enough, so events may be missing.'
+const NEVER_ARRIVES = 'some events of a server never arrive. The next start tries again.'
 
 class Walk {
+  /** The packets that have come unasked since the last walk began. */
+  livePackets = 0
   #core
+  #parts
   #catchUp
   #progress
   #preview = new Preview()
   /** @type {Source | undefined} */
   #source
-  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown} | undefined} */
+  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown}} */
   #request
   #timeouts = 0
   /** @type {Listed[]} the packets that we have requested since the last listing */
   #burst = []
-  /** @type {Map<string, number>} how often a server has sent each packet of the page */
-  #copies = new Map()
+  #page = this.#makePage()
+  /** @type {Recall | Replay | undefined} */
+  #errand
+  /** @type {(Recall | Replay)[]} those that a server could not settle wait for the next walk */
+  #deferred = []
+  /** @type {Map<string, true>} the IDs of fetched packets that have brought no event */
+  #useless = new Map()
+  /** @type {Map<string, true>} the IDs of packets that never arrive */
+  #skipped = new Map()
+  #hasTold = false
+  #isEnded = false
 
   /**
-   * @param {Core} core
+   * @param {WalkParts} parts
    * @param {CatchUp} catchUp
    * @param {RoomIds} room
-   * @param {Progress} progress
    */
-  constructor(core, catchUp, room, progress) {
+  constructor(parts, catchUp, room) {
+    const { core, memory } = parts
     this.#core = core
+    this.#parts = parts
     this.#catchUp = catchUp
     this.room = room
-    this.#progress = progress
+    this.#progress = new Progress(memory, room)
+    const isPartial = memory.replayMs > 0 && memory.replayMs < Infinity
+    if (isPartial) this.#errand = new Replay(memory, this.#progress)
   }
 
   get isUnderWay() {
@@ -8061,8 +11369,46 @@ class Walk {
   begin() {
     if (this.isUnderWay && this.#timeouts === 0) return
     if (!this.isUnderWay) this.#turnToNextSource()
+    if (!this.isUnderWay && this.#page.isUntouched) this.#errand ??= this.#deferred.shift()
     this.#timeouts = 0
+    this.livePackets = 0
     this.#requestPage()
+  }
+
+  /** Another walk takes its place. */
+  end() {
+    this.#isEnded = true
+    if (this.#errand instanceof Recall || this.#deferred.length > 0)
+      this.#parts.inbox.abortRecall(this.room)
+    this.#rest()
+  }
+
+  /** Lists the packets of this start again. */
+  rewind() {
+    this.#useless.clear()
+    this.#progress.rewind()
+    this.begin()
+  }
+
+  #makePage() {
+    return new Page(arrived => {
+      const isDue = !arrived.isRefused && (this.#errand?.accepts(arrived.packet) ?? true)
+      if (isDue) this.#parts.intake.add(arrived)
+    })
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether we have requested it */
+  take(arrived, data) {
+    const { index, message } = arrived.packet
+    if (Math.max(index, index === 0 && message?.indexes) > GOSSIPED_FRAGMENTS)
+      this.#preview.noteBulk()
+    return this.#page.take(arrived, data)
+  }
+
+  #beginRecall() {
+    if (this.#errand || !this.#page.isUntouched || this.#parts.memory.isPending) return
+    const keys = this.#parts.inbox.beginRecall(this.room)
+    if (keys.length > 0) this.#errand = new Recall(this.room, keys, this.#parts)
   }
 
   #turnToNextSource() {
@@ -8077,15 +11423,20 @@ class Walk {
   async #requestPage(wanted = [], ids) {
     const source = this.#source
     this.#rest()
-    if (!source || !isOnline() || this.#core.closing) return
+    if (!source || !isOnline() || this.#core.closing || this.#isEnded) return
+    this.#beginRecall()
     const token = randomBytes(TOKEN_BYTES).toString('hex')
     const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
     const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
     this.#request = { token, wanted, ids, sentMs: steadyMs(), timer }
 
     const { server, cookie } = source
-    const place = { ...this.#progress.resumeAt(source), ...this.#preview.redirect(source) }
-    const request = { token, wanted, cookie, ...place }
+    const ownPlace = () => ({
+      ...this.#progress.resumeAt(source),
+      ...this.#preview.redirect(source)
+    })
+    const place = /** @type {PageRequest} */ (this.#errand?.resumeAt(source) ?? ownPlace())
+    const request = { ...place, token, wanted, cookie }
     const data = await encodeRequest(this.room, request, Boolean(ids))
     this.#core.send(data, server.port, server.address)
   }
@@ -8114,23 +11465,56 @@ class Walk {
     this.#request.token = undefined
     this.#timeouts = 0
     noteRoundTrip(this.#source, steadyMs() - sentMs)
-    const unfinished = this.#catchUp.listUnfinished(this.room)
-    const isPreview = this.#preview.isRunningAt(this.#source)
-    if (!isPreview && this.#progress.noticeGap(listing, unfinished)) this.#catchUp.reportGap()
+    const isPreview = !this.#errand && this.#preview.isRunningAt(this.#source)
+    if (!this.#errand && !isPreview && !this.#believe(listing)) return
 
-    const countCopies = id => this.#copies.get(id) ?? 0
-    for (const { id } of wanted.slice(0, listing.sent)) this.#copies.set(id, countCopies(id) + 1)
+    this.#page.noteSent(wanted.slice(0, listing.sent))
     const isBrief = Boolean(this.#request.ids) && listing.ids.length === 0
     const ids = isBrief ? this.#request.ids : listing.ids
-    const unknown = this.#catchUp.listUnknown(ids).filter(({ id }) => !this.#preview.has(id))
-    const lacking = unknown.filter(({ id }) => countCopies(id) < COPIES_MAX)
+    const { lacking, hopeless } = this.#readPage(ids)
     const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
-    this.#adjustWindow(unknown)
+    this.#adjustWindow([...lacking, ...hopeless])
     if (lacking.length === 0 && isBrief) return void this.#requestPage() // it may have changed
-    if (lacking.length === 0 && unknown.length > 0) this.#noteSkipped()
-    if (lacking.length === 0 && isPreview) this.#finishPreviewPage(listing)
-    else if (lacking.length === 0) this.#finishPage(listing, unfinished)
+    if (lacking.length === 0) this.#finishPage(listing, hopeless, isPreview)
     else if (!isServerAtLimit) this.#requestBurst(lacking, ids)
+  }
+
+  /** @type {(listing: Listing) => boolean} whether we can go on with this listing */
+  #believe(listing) {
+    const unfinished = this.#parts.largeEvents.listUnfinished(this.room)
+    const verdict = this.#progress.judge(listing, unfinished)
+    if (verdict === 'gap') this.#tell(OUT_OF_REACH)
+    if (verdict === 'retention') this.#parts.memory.noteRetention()
+    if (verdict !== 'retention' && verdict !== 'question') return true
+    this.#requestPage()
+    return false
+  }
+
+  /** @param {string} text */
+  #tell(text) {
+    if (!this.#hasTold) this.#parts.notices.report(this.room, text)
+    this.#hasTold = true
+  }
+
+  /** @param {string[]} ids the outbox may have some of the packets that we lack */
+  #readPage(ids) {
+    const read = () => this.#page.read(ids, this.#isWanted)
+    const found = read()
+    const copies = this.#parts.outbox.restoredCopies.take(found.lacking.map(each => each.id))
+    for (const data of copies) {
+      const arrived = describeOwnCopy(data, this.#source.server)
+      this.#page.noteRequested([shortenId(arrived.packet)])
+      this.#page.take(arrived, data)
+    }
+    return copies.length > 0 ? read() : found
+  }
+
+  /** @type {(id: string, isDoubled: boolean) => boolean} */
+  #isWanted = (id, isDoubled) => {
+    const { memory, largeEvents } = this.#parts
+    if (this.#errand) return !largeEvents.has(id) && this.#errand.wants(id)
+    if (isDoubled) return !memory.ledger.isCertain(id)
+    return !memory.ledger.knows(id) && !largeEvents.has(id) && !this.#useless.has(id)
   }
 
   /**
@@ -8139,8 +11523,9 @@ class Walk {
    */
   #requestBurst(lacking, ids) {
     this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
+    this.#page.noteRequested(this.#burst.map(each => each.id))
     const isLast = this.#burst.length === lacking.length
-    const isRepeated = this.#burst.some(({ id }) => this.#copies.has(id))
+    const isRepeated = this.#burst.some(({ id }) => this.#page.countCopies(id) > 0)
     this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)
   }
 
@@ -8155,35 +11540,75 @@ class Walk {
     this.#burst = []
   }
 
-  #noteSkipped() {
-    if (this.#core.firewall) return
-    this.#progress.noteSkipped()
-    warnOnce('some events of a server never arrive. The next start tries again.')
-  }
-
-  /** @param {Listing} listing */
-  #finishPreviewPage(listing) {
-    this.#preview.finishPage(listing)
-    this.#copies.clear()
+  /** @type {(listing: Listing, hopeless: Listed[], isPreview: boolean) => Promise<void>} */
+  async #finishPage(listing, hopeless, isPreview) {
+    const { inbox, largeEvents } = this.#parts
+    this.#core._clearTimeout(this.#request.timer)
+    await inbox.queue.drain()
+    if (this.#isEnded) return
+    const fetched = this.#page.listFetched()
+    this.#page = this.#makePage()
+    this.#noteSkipped(hopeless)
+    if (this.#errand) return this.#finishErrandPage(listing)
+    const isRewound = !this.#progress.hasBegun(this.#source)
+    for (const id of isRewound ? [] : fetched.filter(id => this.#isWanted(id, false))) {
+      setNewest(this.#useless, id, true, NOTED_IDS)
+    }
+    if (!isPreview) return this.#finishOwnPage(listing)
+    this.#preview.finishPage(listing, fetched.length, largeEvents.isCrowded)
     this.#requestPage()
   }
 
-  /** @type {(listing: Listing, unfinished: Unfinished[]) => void} */
-  #finishPage(listing, unfinished) {
+  /** @param {Listed[]} hopeless */
+  #noteSkipped(hopeless) {
+    if (hopeless.length === 0) return
+    if (this.#errand) this.#errand.hasSkipped = true
+    else this.#progress.noteSkipped()
+    if (hopeless.some(({ id }) => !this.#skipped.has(id))) this.#tell(NEVER_ARRIVES)
+    for (const { id } of hopeless) setNewest(this.#skipped, id, true, NOTED_IDS)
+  }
+
+  /** @param {Listing} listing */
+  #finishErrandPage(listing) {
+    const errand = this.#errand
+    errand.finishPage(this.#source, listing)
+    const unread = [this.#source, ...this.#catchUp.listSources()].find(
+      each => !errand.hasRead(each)
+    )
+    if (unread && !errand.isDone) this.#source = unread
+    else if (errand.isInDoubt && !errand.isDone) {
+      errand.beginAgain()
+      this.#deferred.push(errand)
+      this.#errand = undefined
+    } else if (errand.end()) this.#errand = undefined
+    if (errand.isLoss) this.#tell(OUT_OF_REACH)
+    this.#requestPage()
+  }
+
+  /** @param {Listing} listing */
+  #finishOwnPage(listing) {
+    const { largeEvents } = this.#parts
     const askedMs = this.#request.sentMs
+    const unfinished = largeEvents.listUnfinished(this.room)
     const isFinal = this.#progress.finishPage(this.#source, listing, unfinished)
-    this.#preview.followWalk(this.#source, listing, unfinished)
-    this.#copies.clear()
-    if (listing.hasMore) return void this.#requestPage()
+    this.#preview.followWalk(this.#source, listing, largeEvents.isCrowded)
+    this.#beginRecall()
+    if (listing.hasMore || this.#errand) return void this.#requestPage()
     const unread = this.#catchUp.listSources().find(each => !this.#progress.hasBegun(each))
     if (unread) {
       this.#source = unread
       this.#requestPage()
-    } else {
-      this.#rest()
-      if (isFinal) this.#catchUp.noteEnd(this.room, askedMs)
+      return
     }
+    this.#rest()
+    if (isFinal) this.#hasTold = false
+    if (isFinal && this.#deferred.length === 0) this.#catchUp.noteEnd(this.room, askedMs)
   }
+}
+
+/** @type {(data: Uint8Array, server: Endpoint) => Arrived} as if that server had sent it */
+function describeOwnCopy(data, server) {
+  return describeArrival(Object.assign(Packet.decode(data), { hops: PAGE_HOPS }), server)
 }
 
 /** @type {(source: Source) => number} */
@@ -8362,7 +11787,7 @@ function listen(core) {
 // _listen, worker, a     start.js        rc.8 hides its core. The start hangs if a port is taken.
 //   socket's bind                        Two overlapping starts of 0.5.4 create two peers.
 // clusterId, cache.data  start.js        Stored buffers lose their type, and `#join` never fires.
-// config                 saved.js        A saved state lacks outbox, visits and evicted IDs.
+// config                 saved.js        A saved state lacks outbox, visits and delivered events.
 // Encryption.createId,   readers.js      Nothing tells whether a peer ID or a signing key outlasts
 //   createKeyPair                        the program.
 // sodium's conversion    keys.js         The peer converts a room's key again for each message.
@@ -8381,7 +11806,10 @@ function listen(core) {
 //                        outgoing.js     Events go to random peers and servers, which may be dead.
 //                        emits.js        A photo floods the line. A new event overtakes old ones.
 // publish                emits.js        Nothing limits an event, or tells what has become of it.
+//                        order.js        A direct message overtakes an earlier event.
 // emit, a room's emit    deadlines.js    The peer cuts a ttl to six hours.
+// each emit, a room's    payloads.js     A Blob, a Map or a promise arrives as `{}`.
+//   stream
 // getPeers, ping         gossip.js       The peer meets the users of all rooms, and carries their
 //                                        joins and events.
 // getPeers, mcast        copies.js       Each member gets each event several times.
@@ -8395,11 +11823,15 @@ function listen(core) {
 //                        fragments.js    Large messages of one size and millisecond share an ID.
 //                        signatures.js   A signature covers only a part of the payload, and
 //                                        confirms guesses of that part.
-//                        meta.js         A large message's `meta` travels in the clear.
+//                        meta.js         A `meta` is clear and unsigned. A small message loses it.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
-//                        members.js      A greeting may come before the member can receive it.
 //                        direct.js       Nothing repeats a lost direct message.
-// onPacket               fragments.js    0.5.4 hands each part of its large event to its handlers.
+// _onPublish, onPacket,  intake.js       A forged packet with an event's ID hides that event.
+//   _message2packets,                    0.5.4 hands each part of its large event to its handlers.
+//   onStream                             A copy of an event can come as a direct message.
+// the listeners of       inbox.js,       A message without a handler is lost, and a copy of an old
+//   #packet and #stream, letters.js      event runs again. Nothing tells when a handler has ended.
+//   a room's _on
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
@@ -8408,19 +11840,20 @@ function listen(core) {
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
 //   _onStream, close                     a slow line.
 // a member's on          arrival.js      The listener is added too late for the first message.
-// _onPublish, _onStream, reassembly.js   A large message takes quadratic time, or never arrives.
-//   getState
+// _onStream, getState    reassembly.js   A large message takes quadratic time, or never arrives.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
-//   _onPublish                           An event that precedes its room reaches no handler.
+//   _onPublish
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
 // close                  outbox.js,      sent() and caughtUp() would wait for ever.
 //                        catchup.js
 //                        outgoing.js     The datagrams that wait in the peer's queue get lost.
 // onDelete               eviction.js     rc.8 takes an expired packet for new if it comes again.
 // cachePredicate         comparisons.js  The peer offers each packet for six hours, however old.
-// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms.
+// sync, _onSync          comparisons.js  rc.8 gives each new partner the events of all rooms, in
+//                                        the order of their IDs.
 // _onSync               confirmations.js The peer never learns whether a server has its event.
-// _onSync, mcast, rates  catchup.js      The peer never asks for the events that it has missed.
+// _onSync, mcast, rates, catchup.js      The peer never asks for the events that it has missed.
+//   firewall
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
 // _onIntro,              ways.js         A pair that has taken the relay never punches again.
 //   _onConnection
@@ -8445,7 +11878,6 @@ function listen(core) {
 // socketPool and its     pool.js         The runtime does not read from these sockets. The peer
 //   sockets                              never closes them, and ignores their errors.
 // gate                   retries.js      The peer does not remember a failed punch.
-//                        members.js      It forgets a greeting before the last copy arrives.
 // unpublished            outbox.js       The peer would send an event whose ttl has passed.
 // peers, a member's      partners.js     A member keeps its path or relay, even a dead one, and the
 //   write and proxy                      peer drops the messages of a member that it has removed.
@@ -8462,51 +11894,65 @@ const catchUps = new WeakMap() // by room
  * @param {Core} core
  * @param {Entry[]} entries
  * @param {TokenSupply} credential
- * @param {{signing: Signing, hasState: boolean}} given what the program's options tell
+ * @param {Given} given
  * @returns {Parts}
  */
-function attachParts(peer, core, entries, credential, { signing, hasState }) {
+function attachParts(peer, core, entries, credential, given) {
+  const { signing } = given
   core.getMetrics ??= async () => core.metrics
   const probe = makeProbe(core, entries)
-  const visits = new Visits(core, credential, hasState, signing.key)
-  const eviction = new Eviction(core, visits, hasState)
+  const eviction = new Eviction(core)
   const outbox = new Outbox(core, credential, eviction)
-  trackSending(peer, () => outbox.awaitConfirmations())
+  trackSending(peer, () => awaitBlobs().then(() => outbox.awaitConfirmations()))
+  const budget = new Budget(core)
   const sharing = new Sharing(core, entries, outbox)
-  const uploads = new Uploads(core, entries, { outbox, sharing })
+  const uploads = new Uploads(core, entries, { outbox, sharing, budget })
   const confirmations = new Confirmations(core, entries, { outbox, uploads }, probe)
-  const largeEvents = new LargeEvents(core, eviction)
-  const catchUp = new CatchUp(core, eviction, visits, largeEvents, outbox)
+  const memory = new Memory(core, { credential, outbox }, given)
+  const notices = new Notices(peer, core)
+  const inbox = new Inbox(core, memory)
+  const largeEvents = new LargeEvents(core, { eviction, notices, ledger: memory.ledger })
+  const intake = new Intake(peer, { core, memory, inbox, largeEvents })
+  const catchUp = new CatchUp({ core, outbox, memory, notices, inbox, largeEvents, intake })
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
   const gossip = new Gossip(core, entries)
   const partners = new Partners(core, entries, relays, probe)
   const moves = new Moves(core, entries, relays, partners)
-  const direct = new DirectMessages({ core, entries, relays, partners })
+  const eventsAhead = new EventsAhead({ core, outbox })
+  const direct = new DirectMessages({ core, entries, budget, relays, partners, eventsAhead })
   /** @type {Parts} */
   const parts = {
     core,
     entries,
     credential,
+    budget,
+    eventsAhead,
     outbox,
     uploads,
     confirmations,
     eviction,
     largeEvents,
-    largeMessages: new LargeMessages(core),
+    largeMessages: new LargeMessages(core, notices),
+    memory,
+    notices,
+    inbox,
+    intake,
+    letters: new Letters(peer, core),
     catchUp,
     relays,
     prover,
     gossip,
     partners,
     direct,
-    members: new Members(peer, { core, entries, partners, direct }, signing.key),
+    members: new Members(peer, { core, entries, relays, partners, direct, signing }),
     rosters: new Rosters(core, entries),
     moves
   }
   parts.beats = new Beats(parts)
   parts.copies = new Copies(parts)
   parts.routine = new Routine(parts)
+  parts.clones = new Clones(parts)
 
   wrapMethods(parts)
   wrapMessages(peer, parts, signing)
@@ -8530,7 +11976,7 @@ function wrapMethods(parts) {
     core,
     'send',
     queuePunchesApart(core),
-    releaseEvents(core, entries, outbox),
+    releaseEvents(core, outbox),
     proveAndRoute(core, prover),
     dropAfterClose(core)
   )
@@ -8543,24 +11989,25 @@ function wrapMethods(parts) {
     skipHeldEvents(outbox),
     copies.holdOwnCopies
   )
-  wrap(core, 'publish', admitEvents(core, outbox, parts.uploads))
+  wrap(core, 'publish', parts.eventsAhead.noteEvents, admitEvents(core, outbox, parts.uploads))
   wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
   wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
   wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
-  const filters = [skipEvicted(eviction), carryFreshEvents(outbox, core, gossip)]
-  wrap(core, '_onPublish', ...filters, parts.largeEvents.takeFragments)
+  const carry = carryFreshEvents(outbox, core, gossip, eviction)
+  wrap(core, '_onPublish', carry, parts.intake.takePackets, skipEvicted(eviction))
+  wrapCallback(core, 'firewall', catchUp.noteRefusals)
   wrap(core, 'onDelete', rememberExpired(eviction))
   wrap(core, 'cachePredicate', withholdRetained(core))
-  wrap(core, 'sync', offerCommonRooms(core, entries, gossip))
+  wrap(core, 'sync', offerInOutage(core, gossip))
   wrap(
     core,
     '_onSync',
     beats.takeBeats,
     rosters.takeRosters,
     ...readers,
-    compareCommonRooms(core, gossip)
+    compareInOutage(core, gossip)
   )
   wrap(core, '_onIntro', parts.direct.punchAgain, pauseFailingPunches(core, entries))
   const acceptors = [listenOnPool(core), creditEntriesByAddress(core, entries)]
@@ -8574,7 +12021,8 @@ function wrapMethods(parts) {
  * The same for the methods between a room's calls and its packets.
  * @type {(peer: Bus, parts: Parts, signing: Signing) => void}
  */
-function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, moves }, signing) {
+function wrapMessages(peer, parts, signing) {
+  const { core, catchUp, direct, inbox, intake, largeMessages, members, moves } = parts
   const encoders = [
     encryptMeta(core, signing),
     makeHeadsUnique,
@@ -8582,14 +12030,16 @@ function wrapMessages(peer, { core, catchUp, direct, largeMessages, members, mov
     signMessages(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
-  wrap(peer, 'emit', keepTtl)
-  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), members.repairRoom)
+  wrap(peer, 'emit', convertPayload, noteTurn, keepTtl)
+  wrap(peer, 'subcluster', keepTtlInRoom, noteRooms(catchUp), inbox.watchRoom, members.repairRoom)
   wrap(core, 'join', members.noteJoin, joinInOwnCluster(core))
-  const observers = [keepOwnEvents, direct.takePackets, moves.noteSent, members.keepGreetings]
-  wrap(core, '_message2packets', ...observers, ...encoders)
-  wrap(core, 'onPacket', composeOwnEvents(core), ...decoders, members.deliverEvent)
+  const observers = [noteEventsPackets, keepOwnEvents, direct.takePackets, moves.noteSent]
+  wrap(core, '_message2packets', intake.takeOwnEvents, ...observers, ...encoders)
+  wrap(core, 'onPacket', intake.admitOnlyOurs, ...decoders, members.deliverEvent)
   wrap(core, '_onStream', direct.takeStamped, members.takeHellos, largeMessages.takeFragments)
-  wrap(core, 'onStream', ...decoders, members.deliverMessage)
+  wrap(core, 'onStream', ...decoders, intake.skipCopiesOfEvents, members.deliverMessage)
+  replaceSocketsListener(peer, '#packet', intake.noteDecoded)
+  replaceSocketsListener(peer, '#stream', parts.letters.take)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))
   wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
@@ -8621,6 +12071,7 @@ function readPacket(peer, parts, packet, from) {
       entry.readPong(packet)
       moves.readPong(entry, packet)
       parts.rosters.readPong(entry, packet)
+      parts.clones.readPong(entry, packet)
     }
     if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
     parts.catchUp.readPong(packet, from)
@@ -8631,6 +12082,7 @@ function readPacket(peer, parts, packet, from) {
   } else if (type === PUBLISH && peer.subclusters.has(packet.subclusterId.toString('base64'))) {
     moves.noteEvent()
     if (entry) parts.copies.read(packet, entry)
+    if (entry) parts.eventsAhead.noteReturned(packet)
   } else if (type === JOIN) {
     partners.expireDeadPath(packet)
   }
@@ -8653,10 +12105,14 @@ function startChecks(parts) {
     () => members.check(),
     () => parts.direct.check(),
     () => moves.check(),
+    () => parts.clones.check(),
     () => parts.beats.check(),
     () => parts.copies.check(),
     () => parts.largeEvents.check(),
     () => parts.largeMessages.check(),
+    () => parts.inbox.check(),
+    () => parts.letters.check(),
+    () => parts.notices.check(),
     () => parts.catchUp.check(),
     rejoinWhenAdmitted(core, entries),
     askAboutQuota(core, entries),
