@@ -9,6 +9,8 @@ web/examples/group.js has the same format, so members can use either.
   other device reads it, and repeats its change.
 * say() holds a line until the server has confirmed that the member has the newest notice, because
   the outbox would send it under the old key. It checks the notices again after the commit.
+* Lines and changes take turns, in the order of their calls. A line never passes an earlier removal,
+  and is not sent if that removal fails.
 * In an old room, a removed member's lines count only up to the position that its removal recorded.
   Those of remaining members always count, so a change loses none of theirs.
 
@@ -67,6 +69,7 @@ class Group:
         self._paging = asyncio.Lock()
         self._changed = asyncio.Event()
         self._removed: list[str] = []  # in the order of the notices
+        self._failed_removals = 0
         self._notices: Subcluster
         self._cursor = ""  # of the last notice that was read
         self._turn = asyncio.Lock()  # to use `_notices`, which _refresh() replaces
@@ -112,7 +115,11 @@ class Group:
 
         There are such members only if their removal overtook the line. That is also logged.
         """
+        failed_before = self._failed_removals
+        await asyncio.sleep(0)  # a task that was just created for remove() takes its turn first
         async with self._turn:
+            if self._failed_removals > failed_before:
+                raise RuntimeError("a removal before this line has failed: repeat both")
             await self._refresh()
             await self._wait_until(lambda: self._is_current() or not self.is_member)
             if not self.is_member:
@@ -134,8 +141,12 @@ class Group:
             await self._change(lambda members: [*members, member])
 
     async def remove(self, member: str) -> None:
-        async with self._turn:
-            await self._change(lambda members: [each for each in members if each != member])
+        try:
+            async with self._turn:
+                await self._change(lambda members: [each for each in members if each != member])
+        except BaseException:  # a timeout arrives as a cancellation
+            self._failed_removals += 1
+            raise
 
     async def _join_notices(self) -> None:
         key = bytes.fromhex(self.address["key"])

@@ -276,6 +276,88 @@ def test_a_further_group_needs_consent_and_a_removal_ends_it_even_unread(interne
     sees(bob, "You were removed")
 
 
+def invite(_, pages, key):
+    """Bob accepts Alice's invitation, so they have only one group. Returns both links."""
+    alice, bob = pages
+    links = [open_messenger(alice, key, "alice"), open_messenger(bob, key, "bob")]
+    alice.request("type", selector="#start input", text=links[1])
+    press(bob, "invites you", "Accept")
+    shows(bob, "#title", "alice")
+    return links
+
+
+def remove(page, name):
+    page.request("click", selector="#details summary")
+    press(page, name, "Remove")
+
+
+def add(page, link):
+    """Returns the question that the page has asked."""
+    page.request("type", selector="#add input", text=link)
+    poll(lambda: read(page, "#dialog", "open"), "the question")
+    question = read(page, "#question")
+    page.request("click", selector="#agree")
+    return question
+
+
+def confirms(page, text):
+    poll(lambda: "not sent" not in sees(page, text).lower(), "the confirmation")
+
+
+@pytest.mark.parametrize("meet", [invite, invite_each_other])
+def test_a_removed_person_cannot_read_a_line_from_after_the_click(internet, pages, key, meet):
+    alice, bob = pages
+    meet(internet, pages, key)
+    bob.request("type", selector="#say input", text="any news?")  # answers go to this line's group
+    shows(alice, "#talk", "any news?")
+
+    with outage(internet):
+        remove(alice, "bob")
+        for text in ("a secret", "another secret"):
+            alice.request("type", selector="#say input", text=text)
+        sees(alice, "not sent yet")
+
+    shows(alice, "#title", "Only you")
+    confirms(alice, "another secret")
+    assert read(alice, "#talk").index("a secret") < read(alice, "#talk").index("another secret")
+    assert "secret" not in sees(bob, "You were removed")
+    assert read(alice, "#notices") == ""
+
+
+def test_a_line_is_not_sent_if_its_tab_ends_before_the_removal(internet, pages, key):
+    alice, bob = pages
+    invite(internet, pages, key)
+
+    with outage(internet):
+        remove(alice, "bob")
+        alice.request("type", selector="#say input", text="a secret")
+        sees(alice, "not sent yet")
+        alice.request("discard")
+
+    open_messenger(alice, key, "alice")
+    shows(alice, "#chats", "bob")
+    alice.request("click", selector="#chats button")
+    shows(alice, "#talk", "Not sent. The page was closed during a removal")
+    alice.request("type", selector="#say input", text="no news")
+    assert "secret" not in sees(bob, "no news")
+
+
+def test_a_removed_person_does_not_learn_who_is_added_next(internet, pages, key):
+    alice, bob = pages
+    invite(internet, pages, key)
+
+    with outage(internet):
+        remove(alice, "bob")
+        alice.request("type", selector="#add input", text=create_link("cleo"))
+        sees(alice, "Adding cleo waits for the server")
+
+    sees(alice, "cleo will be able to read everything")
+    alice.request("click", selector="#agree")
+    shows(alice, "#talk", "You added cleo")
+    sees(bob, "You were removed")
+    assert (read(bob, "#title"), read(bob, "#talk")) == ("alice", "")
+
+
 def test_the_first_page_explains_a_short_secret(pages):
     visit(pages[0], "/examples/first.html#lobby")
 

@@ -55,6 +55,38 @@ async def test_a_line_on_a_dead_link_waits_for_the_new_key(world):
 
 
 @simulated
+async def test_a_line_waits_for_a_removal_whose_task_has_not_started_yet(world):
+    admin, bob, eve = await start(world)
+
+    removal = asyncio.create_task(admin.remove(key_of(eve)))
+    await admin.say("secret")
+
+    await removal
+    await asyncio.sleep(5)
+    assert (bob.lines, eve.lines) == ([b"secret"], [])
+
+
+@simulated
+async def test_a_line_is_not_sent_if_the_removal_before_it_times_out(world):
+    admin, _, eve = await start(world)
+    world.is_down = True
+    world.cut()
+    await asyncio.sleep(5)
+
+    removal = asyncio.wait_for(admin.remove(key_of(eve)), 5)
+    calls = asyncio.gather(removal, admin.say("secret"), return_exceptions=True)
+    await asyncio.sleep(10)
+    world.is_down = False
+    timeout, refusal = await calls
+    await admin.say("hello")
+
+    await asyncio.sleep(60)
+    assert eve.lines == [b"hello"]
+    assert isinstance(timeout, TimeoutError)
+    assert "a removal before this line has failed" in str(refusal)
+
+
+@simulated
 async def test_an_admin_that_names_an_invalid_room_keeps_nobody_waiting(world):
     admin, bob, eve = await start(world)
     add_invalid_room(admin)

@@ -3,6 +3,9 @@
  *
  * The admin's room holds numbered notices. Each has a new room key, sealed to every member. Under
  * that key it lists the members, the earlier room keys, and how far each of those rooms had got.
+ *
+ * Lines and changes take turns, in the order of their calls. A line never passes an earlier
+ * removal, and is not sent if that removal fails.
  */
 
 import { Encryption } from 'srpnode'
@@ -51,6 +54,7 @@ export class Group extends EventTarget {
   rooms = new Map()
   /** @type {string[]} in the order of the notices */
   #removed = []
+  #failedRemovals = 0
   #cursor = '' // of the last notice that was read
   #isLeft = false
   /** @type {Error | undefined} why a room of the newest notice could not be joined */
@@ -111,7 +115,11 @@ export class Group extends EventTarget {
    * are such members only if their removal overtook the line. That also fires 'warning'.
    */
   async say(value) {
+    const failedBefore = this.#failedRemovals
     const { room, removedBefore } = await this.#inTurn(async () => {
+      if (this.#failedRemovals > failedBefore) {
+        throw new Error('a removal before this line has failed: repeat both')
+      }
       await this.#refresh()
       if (!this.isMember) throw new Error('you are not a member of this group: ask its admin')
       const removedBefore = this.#removed.length
@@ -138,7 +146,14 @@ export class Group extends EventTarget {
 
   /** @param {string} member */
   remove(member) {
-    return this.#inTurn(() => this.#change(members => members.filter(each => each !== member)))
+    return this.#inTurn(async () => {
+      try {
+        await this.#change(members => members.filter(each => each !== member))
+      } catch (error) {
+        this.#failedRemovals++
+        throw error
+      }
+    })
   }
 
   leave() {

@@ -207,10 +207,12 @@ async function offerLink() {
 }
 
 /** Twins are two groups, and only the other person can add a member to the second one. */
-async function addMember({ liveTwins, others, title }, { person, name }) {
-  const [{ group }] = liveTwins
+async function addMember(conversation, { person, name }) {
   const newcomer = nameOf(person, name)
   const delay = `Adding ${newcomer} waits for the server: keep this page open.`
+  await explainDelay(delay, () => Promise.all(conversation.removals))
+  const { liveTwins, others, title } = conversation
+  const [{ group }] = liveTwins
   if (group.members.includes(person)) {
     const ours = liveTwins.find(each => each.group.address.admin === me)
     return ours && explainDelay(delay, () => sendInvitation(ours.group, person))

@@ -147,6 +147,21 @@ await admin.until(() => admin.texts.includes('late'))
 await admin.group.remove(bob.key)
 assert.deepEqual(admin.texts.slice(-2), ['secret', 'late'])
 
+// A line waits for the removal before it, and is not sent if that fails.
+await admin.group.invite(eve.key)
+await eve.until(group => group.number === admin.group.number)
+const { notices } = admin.group
+notices.emit = () => Promise.reject(new Error('the room is full'))
+await Promise.all([
+  assert.rejects(admin.group.remove(eve.key), /is full/),
+  assert.rejects(admin.group.say('not for Eve'), /a removal before this line has failed/)
+])
+delete notices.emit
+await Promise.all([admin.group.remove(eve.key), admin.group.say('without Eve')])
+await admin.until(() => admin.texts.includes('without Eve'))
+await eve.until(group => !group.isMember)
+assert.deepEqual([admin.texts.at(-2), eve.texts.at(-1)], ['late', 'late'])
+
 // A device that starts with the latest lines can change the group, and can read all older lines.
 for (const text of 'abc') await admin.group.say(text)
 await admin.until(() => admin.texts.includes('c'))

@@ -4,6 +4,9 @@
  * Two people who invite each other have two groups, called twins, which appear as one conversation.
  * Each person is the admin of only one. So a removal first merges the other twin into the admin's:
  * its lines so far stay in the conversation, and later ones do not count.
+ *
+ * A removal thus takes several steps. From the click on, new lines wait for all of them, and only
+ * then choose their group. If the removal fails or the tab ends, those lines are not sent.
  */
 
 import { Group, positionOf, toHex } from '../group.js'
@@ -16,6 +19,7 @@ const LATEST_LINES = 50
 const DRAW_MS = 50 // lines that arrive together are drawn together
 const NEAR_PX = 100
 const INTERRUPTED = 'The page was closed during the upload: choose the photo again.'
+const HELD = 'The page was closed during a removal: check the members, and write it again.'
 
 /**
  * `ends` has the last position that counts in each twin that was merged `into` our group.
@@ -73,6 +77,8 @@ export class Conversation {
   #outgoing = new Map()
   /** @type {WeakMap<import('srpnode').Message, object>} what each line says, and its `bubble` */
   #entries = new WeakMap()
+  /** @type {Set<Promise<void>>} those that are under way */
+  #removals = new Set()
   #opener = button('', () => Conversation.open(this))
   #timer = null
   #unsent
@@ -212,16 +218,30 @@ export class Conversation {
     return this.liveTwins.find(each => each.group.address.admin === me && !each.#merger)
   }
 
+  /** @returns {Promise<void>[]} those that are under way in any twin */
+  get removals() {
+    return this.twins.flatMap(each => [...each.#removals])
+  }
+
   async #remove(person) {
+    const removal = this.#mergeAndRemove(person)
+    this.#removals.add(removal)
+    await removal.finally(() => this.#removals.delete(removal))
+  }
+
+  async #mergeAndRemove(person) {
     const mayHaveTwins = this.#home.group.number === 1
     if (mayHaveTwins) await this.#list.prepareRemoval(person)
     const own = this.#own
-    if (!own) return // we have left or were removed meanwhile
+    if (!own) throw new Error(`${nameOf(person)} was not removed: you have left, or were removed.`)
     const into = idOf(own.group.address)
     const ends = {}
-    for (const { group } of this.liveTwins.filter(each => each !== own)) {
+    for (const twin of this.liveTwins.filter(each => each !== own)) {
+      const { group } = twin
       await group.say({ name: myName(), text: `removed ${nameOf(person)}`, mergedInto: into })
-      ends[idOf(group.address)] = group.lines.length ? positionOf(group.lines.at(-1)) : 0
+      const end = group.lines.length ? positionOf(group.lines.at(-1)) : 0
+      ends[idOf(group.address)] = end
+      twin.storedMerger = { into, end } // the waiting lines must not depend on the list's echo
     }
     await this.#list.storeRemoval({ person, into, ends })
     await own.group.remove(person)
@@ -238,11 +258,28 @@ export class Conversation {
    */
   async say(text, prepare) {
     const line = createLine(text)
+    if (this.removals.length) {
+      await this.#holdDuringRemovals(line)
+      if (!this.#outgoing.has(line.id)) return // the conversation was left
+      this.#forget(line.id)
+    }
     // The other person may have declined or left an older twin, and we are not told.
     const [latest] = this.liveTwins.sort((one, other) => other.#heardMs - one.#heardMs)
     latest.#unsent.keep(prepare ? { ...line, problem: INTERRUPTED } : line)
     latest.#showOutgoing(line).scrollIntoView()
     await latest.#send(line, prepare)
+  }
+
+  /** Rejects if a removal fails. */
+  async #holdDuringRemovals(line) {
+    this.#unsent.keep({ ...line, problem: HELD })
+    this.#showOutgoing(line).scrollIntoView()
+    try {
+      await Promise.all(this.removals)
+    } catch (error) {
+      this.#showFailure(line, error)
+      throw error
+    }
   }
 
   /** Sends the lines of earlier tabs, under the group's newest key. */
@@ -273,16 +310,19 @@ export class Conversation {
     if (this.#outgoing.delete(id)) this.#unsent.forget(id)
   }
 
+  #showFailure(line, { message }) {
+    if (!this.#outgoing.has(line.id)) return
+    const failed = { ...line, problem: message }
+    this.#unsent.keep(failed)
+    this.#showOutgoing(failed)
+  }
+
   async #send(line, prepare) {
     const { id, text } = line
     try {
       await this.group.say({ id, name: myName(), text, ...(await prepare?.()) })
     } catch (error) {
-      if (!this.#outgoing.has(id)) return
-      const failed = { ...line, problem: error.message }
-      this.#unsent.keep(failed)
-      this.#showOutgoing(failed)
-      return
+      return this.#showFailure(line, error)
     }
     this.#unsent.forget(id)
     if (!this.isWritable) throw new Error(`You were removed, so “${text}” may not be shown.`)
