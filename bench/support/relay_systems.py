@@ -1,5 +1,6 @@
 """A node and a JetStream server behind one interface, each in a control group. Needs root."""
 
+import asyncio
 import itertools
 import os
 import signal
@@ -37,7 +38,7 @@ AGE_S = 86_400  # of the oldest stored packet
 FILLED_AT_ONCE = 50_000
 FILLING_CACHE_KB = 500_000
 PUBLISHED_AT_ONCE = 2000
-STREAM = "events"
+STORING_S = 2  # the last confirmation says nothing of the other streams
 GO_MEMORY_SHARE = 0.75  # of the limit, at which Go collects its garbage early
 
 
@@ -153,7 +154,8 @@ class JetStream(System):
     Members have plain subscriptions, and readers have ordered consumers.
     """
 
-    title = "JetStream"
+    title = "JetStream, one stream"
+    stream_count = 1
     _process: subprocess.Popen[bytes] | None = None
 
     def _launch(self, through: list[str], sync_interval: str) -> None:
@@ -183,15 +185,27 @@ class JetStream(System):
         async with AsyncExitStack() as clients:
             client = await self._connect(clients)
             streams = client.jetstream(timeout=DEADLINE_S)
-            options: dict[str, Any] = {"name": STREAM, "subjects": ["room.*"]}
-            await streams.add_stream(**options)
+            names = [f"rooms{number}" for number in range(self.stream_count)]
+            for name in names:
+                await streams.add_stream(name=name, subjects=[f"{name}.*"])
             for number, (_, data) in enumerate(itertools.islice(datagrams, count), 1):
                 is_awaited = number % PUBLISHED_AT_ONCE == 0 or number == count
-                await (streams if is_awaited else client).publish(_find_subject(data), data)
-            state = (await streams.stream_info(STREAM)).state
-            assert state.messages == count
-            await streams.update_stream(**options, max_bytes=state.bytes)
+                subject = self._name_subject(_read_room(data))
+                await (streams if is_awaited else client).publish(subject, data)
+            await asyncio.sleep(STORING_S)
+            states = {name: (await streams.stream_info(name)).state for name in names}
+            assert sum(state.messages for state in states.values()) == count
+            for name, state in states.items():
+                await streams.update_stream(
+                    name=name, subjects=[f"{name}.*"], max_bytes=state.bytes
+                )
         self.kill(signal.SIGTERM)
+
+    def _name_stream(self, room: bytes) -> str:
+        return f"rooms{int.from_bytes(room) % self.stream_count}"
+
+    def _name_subject(self, room: bytes) -> str:
+        return f"{self._name_stream(room)}.{room.hex()}"
 
     def start(self) -> None:
         self._launch(self._through, "always")
@@ -209,20 +223,32 @@ class JetStream(System):
             on_event()
 
         client = await self._connect(clients)
-        await client.subscribe(f"room.{room.hex()}", cb=receive)
+        await client.subscribe(self._name_subject(room), cb=receive)
         await client.flush()
         streams = client.jetstream(timeout=DEADLINE_S)
-        return lambda event: streams.publish(_find_subject(event), event)
+        return lambda event: streams.publish(self._name_subject(_read_room(event)), event)
 
     async def replay(self, clients: AsyncExitStack, room: bytes) -> int:
         client = await self._connect(clients)
         streams = client.jetstream(timeout=DEADLINE_S)
-        consumer = await streams.subscribe(f"room.{room.hex()}", ordered_consumer=True)
+        consumer = await streams.subscribe(
+            self._name_subject(room), stream=self._name_stream(room), ordered_consumer=True
+        )
         count = 1
         while (await consumer.next_msg(DEADLINE_S)).metadata.num_pending:
             count += 1
         return count
 
 
-def _find_subject(data: bytes) -> str:
-    return f"room.{packets.split_name(packets.read_name(data))[1].hex()}"
+class ShardedJetStream(JetStream):
+    """JetStream reads whole blocks, so it replays a room fastest from a small stream.
+
+    The price is that each stream has its own size limit, and none spans all rooms.
+    """
+
+    title = "JetStream, 1000 streams"
+    stream_count = 1000
+
+
+def _read_room(data: bytes) -> bytes:
+    return packets.split_name(packets.read_name(data))[1]
