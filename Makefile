@@ -38,7 +38,7 @@ BUILD_PACKAGES   := build-essential libgnutls28-dev libssl-dev libusrsctp-dev pk
 TEST_PACKAGES    := fish git iproute2 libsystemd-dev openssh-client openssl procps tshark unzip zsh
 # Only tests that create namespaces use these.
 ifdef IS_PRIVILEGED
-TEST_PACKAGES    += chromium e2fsprogs firefox-esr nftables
+TEST_PACKAGES    += btrfs-progs chromium e2fsprogs firefox-esr nftables
 endif
 # The Python packages that the .deb runs on.
 RUNTIME_PACKAGES := python3-aiohttp python3-nacl python3-pyroute2 python3-rich python3-systemd python3-toml
@@ -65,7 +65,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard examples/socket-relay.* *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/socket web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-all test-builds test-rest test-foreground test-background test-debian basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-relay test-gate test-wide test-all test-builds test-rest test-foreground test-background test-debian basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines small-server clean clean-venv
 .DELETE_ON_ERROR:
 
 all: build
@@ -78,7 +78,9 @@ make docs       Build the manual, in build/docs.
 
 make test-relay Run the tests of the relay. They take minutes; `pytest FILE` takes seconds.
 make test       Run the tests for everybody. They take four to eight minutes.
-make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
+make test-gate  Also run lint, the server's and the module's tests, and the .deb. This needs root.
+make test-wide  Run the other half: browsers, NATs, NATS, attacks and our own clients.
+make test-all   Run both halves.
 make test-long  Also run all combinations and platforms, in parts.
 make repeat     Run the tests in ARGS until one fails.
 make mutants    List the conditions of the core's guards that no test notices.
@@ -409,16 +411,26 @@ quick: test-relay
 # For everybody: it needs no privileges, no browser, and no Debian package beyond those of the build.
 test: basic-tools
 	$(PYTEST) --numprocesses=4 --tier=basic $(or $(ARGS),tests)
-	@echo "make test-all adds lint, the manual, browsers, kernel NATs, a lossy link, NATS, attacks, the last release and the packages."
+	@echo "make test-gate adds lint, the manual, the last release and the packages. make test-all also adds browsers, kernel NATs, a lossy link, NATS and attacks."
 
 # What every change must pass.
+test-gate: test
+	@$(MAKE) test-rest HALF=gate
+
+test-wide:
+	@$(MAKE) test-rest HALF=wide
+
+# Both halves, in one run.
 test-all: test
 	@$(MAKE) test-rest
+
+NOT_GATE := $(filter-out gate,$(or $(HALF),both))
+NOT_WIDE := $(filter-out wide,$(or $(HALF),both))
 
 # Tests cannot install anything: with privileges, each process of theirs has a network of its own.
 # A user who may not install Debian packages gets the tests that work without them.
 # tests/long.mk sets LONG_PART. It runs lint and builds the manual only once for all parts.
-LINT := $(if $(filter-out builds,$(LONG_PART)),,lint)
+LINT := $(if $(filter-out builds,$(LONG_PART)),,$(if $(NOT_WIDE),lint))
 test-builds: basic-tools $(STAMPS)/test-tools
 ifneq ($(IS_PRIVILEGED)$(filter true,$(CI)),)
 	@$(MAKE) prepared $(LINT)
@@ -429,8 +441,8 @@ endif
 
 # The gate runs the server's tests on what the .deb runs on. The long tier runs them on both Pythons.
 DEBIAN_TESTS := $(wildcard $(addprefix tests/,archive cli daemon service))
-USES_DEBIAN  := $(if $(ARGS)$(SRPNODE_LONG),,$(IS_PRIVILEGED))
-TEST_REST     = $(PYTEST) --numprocesses=auto --tier=rest
+USES_DEBIAN  := $(if $(ARGS)$(SRPNODE_LONG),,$(and $(NOT_WIDE),$(IS_PRIVILEGED)))
+TEST_REST     = $(PYTEST) --numprocesses=auto --tier=rest $(HALF:%=--half=%)
 TEST_DEBIAN   = PATH="$(CURDIR)/$(DEBIAN_VENV)/bin:$$PATH" $(PYTEST) --numprocesses=auto $(or $(ARGS),$(DEBIAN_TESTS))
 
 test-debian: basic-tools test-tools nats proxies released $(STAMPS)/debian-venv $(if $(ARGS),,docs)
@@ -458,7 +470,13 @@ test-background:
 	@nice $(TEST_REST) --maxprocesses=$$(nproc) --timeout=3600 -m background tests/socket >build/background.log 2>&1; \
 	  status=$$?; cat build/background.log; exit $$status
 
-prepared: $(if $(IS_PRIVILEGED),wheelhouse lint-deb machines sshd $(STAMPS)/gnupg $(STAMPS)/debian-venv) released test-tools nats proxies compiled-tests $(if $(LONG_PART),,docs)
+prepared: $(if $(IS_PRIVILEGED),deb machine-bookworm) released test-tools nats proxies compiled-tests
+ifneq ($(NOT_WIDE),)
+prepared: $(if $(IS_PRIVILEGED),lint-deb $(STAMPS)/gnupg $(STAMPS)/debian-venv) $(if $(LONG_PART),,docs)
+endif
+ifneq ($(NOT_GATE),)
+prepared: $(if $(IS_PRIVILEGED),wheelhouse machine-trixie sshd)
+endif
 # Its prerequisites inherit this shell, so each slow step prints its time.
 prepared: SHELL = tools/time-step
 prepared: .SHELLFLAGS = $@ -c

@@ -10,6 +10,10 @@
 The tests of the main job that use `shared_net` run again in the rest of `make test-all`, this time
 on the lossy link.
 
+What `make test-all` adds has two halves. `make test-gate` runs the tests of GATE_FOLDERS, which
+hold the appliance to its promises. `make test-wide` runs those of the other folders, and those
+with the mark `wide`.
+
 A second version adds only combinations, so the gates run it with the first case of each test, and
 leave its other cases to `make test-long`. That concerns Socket 0.6.0-rc.8, unless a case names it
 or does not also run with 0.5.4, and each parameter with the mark `second`.
@@ -38,6 +42,7 @@ MARKS = [
     "full: needs privileges, further programs or much CPU time, so `make test` leaves it out",
     "main_job: runs real processes in `make test`, although its file is marked `full`",
     "relay: also runs in `make test-relay`, although it is marked `full`",
+    "wide: belongs to `make test-wide`, although its folder belongs to `make test-gate`",
     "second: a second version, which the gates run only with the first case of each test",
     "one_version: the peer's version does not decide it, so the gates run only the first",
     "long: runs only with SRPNODE_LONG=1, as in `make test-long`",
@@ -50,6 +55,11 @@ KINDS_BY_SELECTION = {
     "all": {"unit", "main_job", "main_job_on_link", "full_for_relay", "full"},
 }
 RELAY_FOLDERS = ("net", "socket")  # the I/O loop, and the module for the Socket runtime
+GATE_FOLDERS = {
+    *("cext", "core", "net", "sim", "interop"),  # the core and its loop
+    *("archive", "cli", "daemon", "service"),  # on Debian's Python
+    *("socket", "compat", "packaging", "promises"),
+}
 FULL_FILE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.full\b", re.MULTILINE)
 
 
@@ -60,6 +70,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default="all",
         help="basic: `make test`; relay: `make test-relay`; rest: what `make test-all` adds",
     )
+    parser.addoption("--half", choices=("gate", "wide"), help="only this half of the tier")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -94,9 +105,21 @@ def kind_of(item: pytest.Item) -> str:
     return "unit"
 
 
+def half_of(item: pytest.Item) -> str:
+    is_in_gate = item.path.parent.name in GATE_FOLDERS and not item.get_closest_marker("wide")
+    return "gate" if is_in_gate else "wide"
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """`make test` imports no file that is wholly `full`: the packages it uses may be absent."""
-    if not is_for_everybody(config) or not collection_path.match("test_*.py"):
+    """`make test` imports no file that is wholly `full`: the packages it uses may be absent.
+
+    The gate imports none of the other folders, which would cost each worker seconds.
+    """
+    if not collection_path.match("test_*.py"):
+        return None
+    if config.getoption("half") == "gate" and collection_path.parent.name not in GATE_FOLDERS:
+        return True
+    if not is_for_everybody(config):
         return None
     source = collection_path.read_text(encoding="utf-8")
     has_relay_tests = collection_path.parent.name in RELAY_FOLDERS or "mark.relay" in source
@@ -133,8 +156,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     wanted = KINDS_BY_SELECTION[config.getoption("tier")]
     if IS_LONG and "full" in wanted:
         wanted = wanted | {"long"}
-    config.hook.pytest_deselected(items=[item for item in items if kind_of(item) not in wanted])
-    items[:] = [item for item in items if kind_of(item) in wanted]
+    half = config.getoption("half")
+
+    def is_wanted(item: pytest.Item) -> bool:
+        return kind_of(item) in wanted and half in (None, half_of(item))
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
+    items[:] = filter(is_wanted, items)
 
 
 def forbid_skip(report: pytest.TestReport | pytest.CollectReport, config: pytest.Config) -> None:

@@ -7,11 +7,15 @@ on:
 jobs:
   test-all:
     if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        half: [gate, wide]
     runs-on: ubuntu-latest
     container:
       image: python:3.15-bookworm
       options: --privileged
-    timeout-minutes: 90
+    timeout-minutes: 60
     steps:
       - run: apt-get update && apt-get install --yes ca-certificates git make
       - uses: actions/checkout@v6
@@ -21,7 +25,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 26
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.half }}
   # As a newcomer runs it: an unpacked archive and the system's Python, without privileges.
   test:
     if: github.event_name != 'schedule'

@@ -129,6 +129,7 @@ def test_flushed_events_survive_a_killed_relay(stopped, language):
             reader.wait_for(f"event {number} verified")
 
 
+@pytest.mark.wide
 def test_a_page_continues_through_the_gateway():
     with Site() as site, start_driver("chromium") as driver, Room(site, driver) as room:
         room.key = "lobby"

@@ -1,7 +1,7 @@
 """Booted machines. They need root, `make machines` and `make deb`; `make test-all` does both.
 
 Every test runs on Debian 12. `make test-long` repeats them on Debian 13,
-where the gate only installs the packages and introduces two peers.
+where `make test-wide` only installs the packages and introduces two peers.
 Each test also runs alone.
 """
 

@@ -142,6 +142,7 @@ def test_reference_peers_meet_through_it(machine: Machine) -> None:
     check_introduction(machine)
 
 
+@pytest.mark.wide
 def test_all_three_serve_on_the_other_release_of_debian():
     with booted(OTHER) as machine:
         install(machine)
@@ -173,6 +174,7 @@ def test_a_restart_loses_no_datagram(machine: Machine) -> None:
     assert result["answered"] == result["sent"] >= 400, result
 
 
+@pytest.mark.wide
 def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> None:
     """The wheel and the newest packages that it allows, in an environment without anything else."""
     shutil.copytree(ROOT / "build/wheelhouse", machine.path("/root/wheels"))

@@ -69,7 +69,7 @@ def test_all_files_have_the_same_version(clone):
     assert git(clone, "status", "--porcelain") == []
 
 
-def test_a_release_runs_the_gate_builds_and_tags_the_new_version(clone):
+def test_a_release_runs_all_tests_builds_and_tags_the_new_version(clone):
     lock = json.loads((clone / "web/package-lock.json").read_text())
     lock["version"] = lock["packages"][""]["version"] = "9.8.1"
 
@@ -77,7 +77,7 @@ def test_a_release_runs_the_gate_builds_and_tags_the_new_version(clone):
 
     assert [line for line in done.stdout.splitlines() if line.startswith("step:")] == [
         "step: make clean-venv",
-        "step: run",
+        "step: run all",
         "step: make release-files TAG=v9.8.1",
         "step: make repo KEY=mine",
     ]
@@ -89,7 +89,7 @@ def test_a_release_runs_the_gate_builds_and_tags_the_new_version(clone):
 def test_a_failed_gate_leaves_no_change_and_no_tag(clone):
     done = make(clone, "release", "VERSION=9.8.1", FAILING=".ci/run")
 
-    assert done.stdout.endswith("step: run\n")
+    assert done.stdout.endswith("step: run all\n")
     assert git(clone, "status", "--porcelain") == git(clone, "tag") == []
 
 
