@@ -5,9 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.socket.cases import mark_long
+from tests.socket.cases import combine, mark_long
 from tests.socket.conversations import HOME, SCRIPT, cut_direct_paths, list_heard, list_noted
-from tests.socket.scenes import PHONE, SETTLED_S, disrupt, list_codes, play
+from tests.socket.scenes import PHONE, SENDER, SETTLED_S, disrupt, list_codes, list_notes, play
+from tests.support.clients.manual import blocks
+from tests.support.clients.socket_runtime import PAGE
 from tests.support.lab.model.runner import RELEASE
 
 pytestmark = pytest.mark.full
@@ -51,6 +53,39 @@ def test_the_next_start_is_told_of_the_messages_that_a_reload_has_lost(model):
     sender, receiver = run.journals
     errors = [error[:2] for error in list_noted(sender, "error")]
     assert (list_heard(receiver), errors) == ([], [("undelivered", receiver.peer_id)])
+
+
+@combine(
+    ["direct-sender-0", "relayed-sender-2.5", "relayed-receiver-0"],
+    members={"direct": [HOME] * 2, "relayed": [PHONE] * 2},
+    reloader={"sender": 0, "receiver": 1},
+    loading_s=[0, 2.5],
+)
+def test_a_member_that_is_there_is_not_shown_as_gone_after_a_reload(
+    model, members, reloader, loading_s
+):
+    """The guide's sample runs at once, or after the program has loaded its store."""
+    (sample,) = blocks(PAGE, "js", "Direct messages")
+    habit = f"""{SENDER}
+    room.removeAllListeners('#join') // the model's own
+    peer.removeAllListeners('#error')
+    const play = () => {{}}
+    const showAsGone = () => note('gone')
+    const begin = () => {{
+      {sample}
+      room.on('#join', member => {{
+        note('present')
+        if (isSender) setInterval(() => sendMove(member, 'e4').catch(() => {{}}), 50)
+      }})
+    }}
+    if ({loading_s}) setTimeout(begin, {1000 * loading_s})
+    else begin()"""
+    reloads = [disrupt("restart", at_s, member=reloader) for at_s in (8, 16, 24)]
+
+    run = play(model, habit, members=members, disruptions=reloads, is_idle=True, length_s=32)
+
+    shown = [text for text, _ in itertools.groupby(list_notes(run.journals[0]))]
+    assert shown == ["present", *["gone", "present"] * 3]
 
 
 def test_a_reload_after_the_receipts_causes_no_error(model):

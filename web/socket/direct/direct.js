@@ -5,7 +5,7 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { REMEMBERED_MEMBERS, TICK_MS, setNewest, warnOnce } from '../base/base.js'
+import { REMEMBERED_MEMBERS, TICK_MS, setNewest, steadyMs, warnOnce } from '../base/base.js'
 import { Channel } from './channel.js'
 import { takeTurn } from './order.js'
 import { limitQueues } from './queues.js'
@@ -43,6 +43,9 @@ export class DirectMessages {
   #unopened = new Map()
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
+  /** @type {Set<string>} the peer IDs whose `undelivered` is due, at first those of the last start */
+  #untold
+  #startMs = steadyMs()
 
   /** @param {Pick<Parts, 'core' | 'entries' | 'budget' | 'relays' | 'partners' | 'eventsAhead'>} parts */
   constructor(parts) {
@@ -52,10 +55,7 @@ export class DirectMessages {
     this.#ways = new Ways(parts)
     this.#eventsAhead = parts.eventsAhead
     this.#unconfirmed = new UnconfirmedMembers(parts.core)
-    for (const peerId of this.#unconfirmed.takeFormer()) {
-      // The program adds its listener after connect().
-      this.#core._setTimeout(() => this.#reportLoss(peerId), TICK_MS)
-    }
+    this.#untold = new Set(this.#unconfirmed.takeFormer())
   }
 
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
@@ -121,6 +121,21 @@ export class DirectMessages {
   /** Runs once a tick. */
   check() {
     for (const channel of this.#channels.values()) channel.tick()
+  }
+
+  /** Call this while the program listens to `#error`. It has a tick to add further listeners. */
+  tellLosses() {
+    if (steadyMs() < this.#startMs + TICK_MS) return
+    for (const peerId of this.#untold) this.tellLoss(peerId)
+  }
+
+  /**
+   * Fires `undelivered` if it is due. Programs take that for a departure, so it must not follow the
+   * member's next `#join`. A member that quits is ordinary, so this prints nothing.
+   * @param {string} peerId
+   */
+  async tellLoss(peerId) {
+    if (this.#untold.delete(peerId)) this.#core.onError(makeDirectError('undelivered', peerId))
   }
 
   /**
@@ -204,13 +219,13 @@ export class DirectMessages {
   }
 
   /**
-   * A member that quits is ordinary, so this prints nothing. It is asynchronous, so that a listener
-   * does not run amid a change of the channel.
+   * A listener must not run amid a change of the channel.
    * @param {string} peerId
    */
   async #reportLoss(peerId) {
+    this.#untold.add(peerId)
     await Promise.resolve()
-    this.#core.onError(makeDirectError('undelivered', peerId))
+    this.tellLoss(peerId)
   }
 }
 

@@ -101,7 +101,10 @@ export class Members {
     const presence = this.#present.get(peerId) ?? this.#admit(member)
     if (presence?.arrivals.has(room)) return
     // A listener that throws must not disturb the other members.
-    const fireSafely = async event => fire(event)
+    const fireSafely = async event => {
+      if (event === '#join') this.#direct.tellLoss(peerId)
+      fire(event)
+    }
     const isHeard = () => room.listenerCount('#join') > 0
     if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
     else room.peers.delete(peerId)
@@ -322,6 +325,7 @@ export class Members {
 
   /** Runs once a tick. Without a server, a member's silence means nothing. */
   check() {
+    if (this.#peer.listenerCount('#error') > 0) this.#direct.tellLosses()
     const server = findLive(this.#core, this.#entries)
     for (const presence of this.#present.values()) {
       for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)
