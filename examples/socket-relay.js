@@ -3571,6 +3571,9 @@ class DirectMessages {
   #unopened = new Map()
   /** @type {Set<Promise<void>>} of the packets that are still being encoded */
   #sends = new Set()
+  /** @type {Set<string>} the peer IDs whose `undelivered` is due, at first those of the last start */
+  #untold
+  #startMs = steadyMs()
 
   /** @param {Pick<Parts, 'core' | 'entries' | 'budget' | 'relays' | 'partners' | 'eventsAhead'>} parts */
   constructor(parts) {
@@ -3580,10 +3583,7 @@ class DirectMessages {
     this.#ways = new Ways(parts)
     this.#eventsAhead = parts.eventsAhead
     this.#unconfirmed = new UnconfirmedMembers(parts.core)
-    for (const peerId of this.#unconfirmed.takeFormer()) {
-      // The program adds its listener after connect().
-      this.#core._setTimeout(() => this.#reportLoss(peerId), TICK_MS)
-    }
+    this.#untold = new Set(this.#unconfirmed.takeFormer())
   }
 
   /** @type {(peerId: string, sayHello: () => void) => void} it replaces the member's channel */
@@ -3649,6 +3649,21 @@ class DirectMessages {
   /** Runs once a tick. */
   check() {
     for (const channel of this.#channels.values()) channel.tick()
+  }
+
+  /** Call this while the program listens to `#error`. It has a tick to add further listeners. */
+  tellLosses() {
+    if (steadyMs() < this.#startMs + TICK_MS) return
+    for (const peerId of this.#untold) this.tellLoss(peerId)
+  }
+
+  /**
+   * Fires `undelivered` if it is due. Programs take that for a departure, so it must not follow the
+   * member's next `#join`. A member that quits is ordinary, so this prints nothing.
+   * @param {string} peerId
+   */
+  async tellLoss(peerId) {
+    if (this.#untold.delete(peerId)) this.#core.onError(makeDirectError('undelivered', peerId))
   }
 
   /**
@@ -3732,13 +3747,13 @@ class DirectMessages {
   }
 
   /**
-   * A member that quits is ordinary, so this prints nothing. It is asynchronous, so that a listener
-   * does not run amid a change of the channel.
+   * A listener must not run amid a change of the channel.
    * @param {string} peerId
    */
   async #reportLoss(peerId) {
+    this.#untold.add(peerId)
     await Promise.resolve()
-    this.#core.onError(makeDirectError('undelivered', peerId))
+    this.tellLoss(peerId)
   }
 }
 
@@ -4182,6 +4197,7 @@ class Sender {
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
     if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
+      if (this.isStalled) this.#roundTrip.noteEndOfStall()
       this.#timeouts = 0
       this.#restartTimer()
     }
@@ -4463,10 +4479,12 @@ class RoundTrip {
   /** @type {number | undefined} */
   smoothedMs
   #deviationMs = 0
+  #backoff = 1
 
   /** @param {number} measuredMs */
   addSample(measuredMs) {
     const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
+    this.#backoff = 1
     if (this.smoothedMs === undefined) {
       this.smoothedMs = sampleMs
       this.#deviationMs = sampleMs / 2
@@ -4476,11 +4494,20 @@ class RoundTrip {
     this.smoothedMs += (sampleMs - this.smoothedMs) / 8
   }
 
+  /**
+   * A stall yields no sample, but its cause may be a longer round trip. So the timeout stays
+   * doubled until the next sample, as in Karn's algorithm.
+   */
+  noteEndOfStall() {
+    this.#backoff *= 2
+  }
+
   /** @type {(timeouts: number) => number} after this number of timeouts in a row */
   computeTimeoutMs(timeouts) {
     const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
-    const firstMs =
+    const usualMs =
       this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
+    const firstMs = usualMs * this.#backoff
     const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
     return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
   }
@@ -5205,7 +5232,10 @@ class Members {
     const presence = this.#present.get(peerId) ?? this.#admit(member)
     if (presence?.arrivals.has(room)) return
     // A listener that throws must not disturb the other members.
-    const fireSafely = async event => fire(event)
+    const fireSafely = async event => {
+      if (event === '#join') this.#direct.tellLoss(peerId)
+      fire(event)
+    }
     const isHeard = () => room.listenerCount('#join') > 0
     if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
     else room.peers.delete(peerId)
@@ -5426,6 +5456,7 @@ class Members {
 
   /** Runs once a tick. Without a server, a member's silence means nothing. */
   check() {
+    if (this.#peer.listenerCount('#error') > 0) this.#direct.tellLosses()
     const server = findLive(this.#core, this.#entries)
     for (const presence of this.#present.values()) {
       for (const room of presence.arrivals.keys()) this.#checkArrival(presence, room)

@@ -179,6 +179,39 @@ def test_a_pair_is_direct_again_after_ten_minutes_of_sleep(model, other):
     assert [list_notes(member)[-1] for member in run.journals] == ["direct"] * 2
 
 
+@pytest.mark.one_version
+@pytest.mark.parametrize("members", [[HOME] * 2, [PHONE] * 2], ids=["direct", "relayed"])
+@pytest.mark.parametrize("round_trip_ms", [1200, 3000])
+def test_a_message_goes_out_only_once_soon_after_the_round_trip_has_jumped(
+    model, members, round_trip_ms
+):
+    script = f"""
+    for (let number = 0; number < 30; number++) at(5 + number / 3, () => tell('quick'))
+    at(19, () => (device.delayMs = {round_trip_ms} / 2))
+    for (let number = 0; number < 16; number++) at(20 + 5 * number, () => tell('slow'))
+    const noteCopy = ({{ type, index }}) => type === 6 && index < 0 && note(['copy'])
+    at(59, () => peer.on('#send', noteCopy))"""
+
+    run = play(model, SCRIPT + script, members=members, is_idle=True, length_s=102)
+
+    assert len(list_noted(run.journals[1], "heard")) == 46
+    assert len(list_noted(run.journals[0], "copy")) == 8
+
+
+@pytest.mark.one_version
+def test_one_stall_of_the_line_does_not_delay_the_next_detour(model):
+    script = cut_direct_paths(30) + "\nat(21, () => tell('stalled')); at(35, () => tell('next'))"
+    stall = disrupt("stall", 18, 8)
+
+    run = play(
+        model, SCRIPT + script, members=[HOME] * 2, disruptions=[stall], is_idle=True, length_s=45
+    )
+
+    text, _, heard_ms = list_noted(run.journals[1], "heard")[1]
+    assert text == "next"
+    assert heard_ms - run.journals[0].started_ms < 35_000 + 3000
+
+
 def test_an_idle_channel_is_silent(model):
     habit = """
     room.on('#join', member => member.emit('hello', 'hi'))

@@ -168,6 +168,7 @@ export class Sender {
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
     if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
+      if (this.isStalled) this.#roundTrip.noteEndOfStall()
       this.#timeouts = 0
       this.#restartTimer()
     }

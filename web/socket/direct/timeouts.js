@@ -12,10 +12,12 @@ export class RoundTrip {
   /** @type {number | undefined} */
   smoothedMs
   #deviationMs = 0
+  #backoff = 1
 
   /** @param {number} measuredMs */
   addSample(measuredMs) {
     const sampleMs = Math.min(measuredMs, LONGEST_RTO_MS) // a sleep is no round trip
+    this.#backoff = 1
     if (this.smoothedMs === undefined) {
       this.smoothedMs = sampleMs
       this.#deviationMs = sampleMs / 2
@@ -25,11 +27,20 @@ export class RoundTrip {
     this.smoothedMs += (sampleMs - this.smoothedMs) / 8
   }
 
+  /**
+   * A stall yields no sample, but its cause may be a longer round trip. So the timeout stays
+   * doubled until the next sample, as in Karn's algorithm.
+   */
+  noteEndOfStall() {
+    this.#backoff *= 2
+  }
+
   /** @type {(timeouts: number) => number} after this number of timeouts in a row */
   computeTimeoutMs(timeouts) {
     const expectedMs = this.smoothedMs + 4 * this.#deviationMs + RECEIPT_DELAY_MS
-    const firstMs =
+    const usualMs =
       this.smoothedMs === undefined ? FIRST_RTO_MS : Math.max(expectedMs, LEAST_RTO_MS)
+    const firstMs = usualMs * this.#backoff
     const limitMs = timeouts < EAGER_TIMEOUTS ? Math.max(firstMs, EAGER_RTO_MS) : Infinity
     return Math.min(firstMs * 2 ** timeouts, limitMs, LONGEST_RTO_MS)
   }
