@@ -8813,14 +8813,17 @@ function readSegment(stored) {
 // the key is also the short ID of its true packet. Each event is in one of three states:
 //
 //   unknown     A walk fetches it.
-//   owed        It has been here, but no handler has finished with it. Its mark has its name, and a
-//               time from which a walk finds it again. Nobody fetches it until it has a handler.
+//   owed        It has been here, but its handlers have not succeeded. Its mark has its name, and
+//               tells how to find it again. Nobody fetches it until it has a handler.
 //   delivered   Its mark is the rank of the best copy that a handler has got.
+//
+// A start calls the handlers of an event only once, so it hides the debt from that call on. A saved
+// state has such an event as delivered, unless the call has failed.
 //
 // Four journals keep the marks, so that no kind of traffic pushes out the marks of another:
 //
-//   events      The events without a ttl, all owed ones, and the key for the ID of each head.
-//   commands    The delivered events with a ttl.
+//   events      The ordinary events, all owed ones, and the key for the ID of each head.
+//   commands    The delivered events with a ttl of up to ten minutes.
 //   brief       The same for a ttl under a second.
 //   packets     The key for each further packet ID that we have reason to believe.
 
@@ -8829,19 +8832,22 @@ const UNVERIFIED = 1
 const CLEARLY_SIGNED = 2 // Socket's own signature does not cover the name
 const VERIFIED = 3
 
+const COMMAND_TTL_MS = 600_000
+
 const EVENT_MARKS = 131_072
 const COMMAND_MARKS = 32_768
 const BRIEF_MARKS = 4096
 const PACKET_MARKS = 65_536
 const SUMMED_TOPICS = 1024
+const GUESS_SLACK_MS = 2000 // a server counts whole seconds
 
 class Ledger {
   /** @type {Record<string, Journal>} */
   journals
   /** @type {Map<string, Set<string>>} the keys of the owed events, by topic */
   #owed = new Map()
-  /** @type {Map<string, number>} the ranks of delivered events whose marks still say `owed` */
-  #recent = new Map()
+  /** @type {Map<string, Call>} by key; the marks of their events still say `owed` */
+  #calls = new Map()
 
   /** @param {(atMs: number) => void} onForget we no longer know all packets from before then */
   constructor(onForget) {
@@ -8849,9 +8855,13 @@ class Ledger {
       onForget(atMs)
       this.#sumUp(entries)
     }
+    const forgetCommands = (entries, atMs) => {
+      onForget(atMs)
+      this.#renewCommands(entries)
+    }
     this.journals = {
       events: new Journal(EVENT_MARKS, forgetEvents),
-      commands: new Journal(COMMAND_MARKS, (_, atMs) => onForget(atMs)),
+      commands: new Journal(COMMAND_MARKS, forgetCommands),
       brief: new Journal(BRIEF_MARKS),
       packets: new Journal(PACKET_MARKS, (_, atMs) => onForget(atMs))
     }
@@ -8862,7 +8872,8 @@ class Ledger {
   /** @type {(key: string) => number} that of the best delivered copy, or 0 */
   findRank(key) {
     const { events, commands, brief } = this.journals
-    const marks = [this.#recent.get(key), events.get(key), commands.get(key)?.rank, brief.get(key)]
+    const called = this.#calls.get(key)?.rank
+    const marks = [called, events.get(key), commands.get(key)?.rank, brief.get(key)]
     return Math.max(0, ...marks.filter(Number.isInteger))
   }
 
@@ -8889,22 +8900,52 @@ class Ledger {
     this.journals.events.set(key, mark)
   }
 
-  /** @type {(key: string, rank: number) => void} the device's storage does not learn it yet */
-  noteDelivered(key, rank) {
-    this.#recent.set(key, Math.max(rank, this.#recent.get(key) ?? 0))
+  /** @type {(key: string, rank: number) => Call} the handlers of an owed event are about to run */
+  beginCall(key, rank) {
+    this.#calls.set(key, { key, rank, debt: this.findOwed(key) })
+    return this.#calls.get(key)
   }
 
-  /** @param {string} key of a delivered event, which the program has had the time to store */
-  settle(key) {
-    const rank = this.#recent.get(key)
-    if (rank && !this.findOwed(key)) this.mark(key, rank)
-    this.#recent.delete(key)
+  /** @param {Call} call the mark is written again, because another user may take over this start */
+  failCall(call) {
+    const { key, debt } = call
+    call.hasFailed = true
+    if (!this.#isOvertaken(call)) this.mark(key, debt)
   }
 
-  /** @type {(key: string, rank: number, endMs: number) => void} `endMs` is 0 for a guessed ttl */
-  markCommand(key, rank, endMs) {
+  /** @param {Call} call it has succeeded, and the program has had the time to store the event */
+  settle(call) {
+    const { key, rank } = call
+    if (!this.#isOvertaken(call)) this.mark(key, rank)
+    if (this.#calls.get(key) === call) this.#calls.delete(key)
+  }
+
+  /** @param {Call} call whether the mark is now that of a better copy */
+  #isOvertaken({ key, rank }) {
+    const mark = this.journals.events.get(key)
+    return (mark?.rank ?? mark) > rank
+  }
+
+  /** @type {(key: string, mark: Command) => void} */
+  markCommand(key, mark) {
     if (this.findOwed(key)) this.mark(key, 0)
-    this.journals.commands.set(key, { rank, endMs })
+    this.journals.commands.set(key, mark)
+  }
+
+  /** @type {(key: string, rank: number) => void} for a copy that has not run after all */
+  unmarkCommand(key, rank) {
+    const { commands } = this.journals
+    if (commands.get(key)?.rank === rank) commands.set(key, 0)
+  }
+
+  /**
+   * A stream of cursors must not push out the mark of a command that a server still has.
+   * @param {[string, Command][]} forgotten
+   */
+  #renewCommands(forgotten) {
+    const valid = forgotten.filter(([, { endMs }]) => endMs > Date.now())
+    if (2 * valid.length > forgotten.length) return // the journal must get some space
+    for (const [key, mark] of valid) this.journals.commands.set(key, mark)
   }
 
   /** @type {(key: string, mark: Mark) => void} */
@@ -8929,7 +8970,9 @@ class Ledger {
     const debts = forgotten.filter(([, mark]) => mark.topic)
     for (const [key, mark] of debts) this.#unlist(key, mark)
     for (const [key, { topic, sinceS, isQuiet }] of debts) {
-      if (this.#recent.has(key)) continue
+      const call = this.#calls.get(key)
+      this.#calls.delete(key)
+      if (call && !call.hasFailed) continue // its end writes a mark again
       if (this.#owed.size >= SUMMED_TOPICS && !this.#owed.has(topic)) {
         warnOnce('events of too many names wait for a handler, so the oldest ones are forgotten.')
         continue
@@ -8986,22 +9029,19 @@ class Ledger {
   /** @type {(name: string) => StoredSegment[]} for a saved state, which needs no time to store */
   export(name) {
     /** @type {(entry: [string, Mark]) => [string, Mark]} */
-    const update = ([key, mark]) => [
-      key,
-      mark.topic && !this.findOwed(key) ? this.findRank(key) : mark
-    ]
+    const update = ([key, mark]) => {
+      const isHad = mark.topic && !this.findOwed(key) && !this.#calls.get(key)?.hasFailed
+      return [key, isHad ? this.findRank(key) : mark]
+    }
     return this.journals[name].list().map(each => ({ ...each, entries: each.entries.map(update) }))
   }
 
-  /**
-   * Makes the events of the earlier starts unknown.
-   * @param {boolean} withCommands those whose ttl has not passed
-   */
-  reopenAll(withCommands) {
+  /** Makes the events of the earlier starts unknown, except for their commands. */
+  reopenAll() {
     this.journals.events.voidEarlier()
     this.reindex()
     for (const { entries } of this.journals.commands.list()) {
-      for (const [key, { endMs }] of entries) if (withCommands || !endMs) this.#reopenCommand(key)
+      for (const [key] of entries) this.#reopenCommand(key)
     }
   }
 
@@ -9013,11 +9053,18 @@ class Ledger {
     this.#reopenCommand(key)
   }
 
-  /** @param {string} key after the ttl, only a stranger can have sent the event again */
+  /**
+   * An event that outlasts its guessed ttl has none. 0.21.0 took a long ttl for a command too, and
+   * gave a guess no end.
+   * @param {string} key it becomes unknown if its event has been no command after all
+   */
   #reopenCommand(key) {
     const { commands } = this.journals
     const mark = commands.isFromEarlierStart(key) && commands.get(key)
-    if (mark && (!mark.endMs || mark.endMs > Date.now())) commands.set(key, 0)
+    if (!mark) return
+    const leftMs = mark.endMs - Date.now()
+    const isOldAndLong = !('isGuessed' in mark) && (!mark.endMs || leftMs > COMMAND_TTL_MS)
+    if (isOldAndLong || (mark.isGuessed && leftMs < -GUESS_SLACK_MS)) commands.set(key, 0)
   }
 }
 
@@ -9031,7 +9078,7 @@ class Ledger {
 // * The visits are stored only after the marks of all events that they have passed.
 // * An event's mark says `delivered` only after the program has had the time to store the event.
 //   A command's mark is committed before its handler runs instead.
-// * With a saved state, the state has the visits and all marks but those of events with a ttl.
+// * With a saved state, the state has the visits and all marks but those of commands.
 // * If the storage fails or stalls, nothing waits for long, and events come again.
 // * What this start has delivered counts for each of its users, because they share the handlers.
 //   Until a token function has responded, we take the user for the device's last one.
@@ -9070,7 +9117,7 @@ class Memory {
   #nextCommit
   #isCommitPlanned = false
   #isStalled = false
-  /** @type {Set<{key: string, dueMs: number}>} the events that the program may be storing */
+  /** @type {Set<{call: Call, dueMs: number}>} the events that the program may be storing */
   #storing = new Set()
   #backlogEndMs = 0
 
@@ -9160,7 +9207,7 @@ class Memory {
       label.peerId !== writer.peerId || label.signer !== writer.signer
     if (found.some(isOfOther)) this.visits.noteInherited()
     this.ledger.reindex()
-    if (this.replayMs === Infinity || this.#isRetained) this.#reopenMarks()
+    if (this.replayMs === Infinity || this.#isRetained) this.ledger.reopenAll()
     this.#load = undefined
     this.planCommit()
     this.onLoad()
@@ -9212,23 +9259,19 @@ class Memory {
 
   #reopenAll() {
     this.visits.rewindAll()
-    this.#reopenMarks()
-  }
-
-  #reopenMarks() {
-    this.ledger.reopenAll(this.replayMs === Infinity)
+    this.ledger.reopenAll()
   }
 
   // --- storing ---
 
-  /** @type {(key: string, rank: number, mayBeStoring: boolean) => void} */
-  noteDelivered(key, rank, mayBeStoring) {
-    this.ledger.noteDelivered(key, rank)
-    if (!mayBeStoring || this.visits.hasState) return this.#settle(key)
+  /** @type {(call: Call, mayBeStoring: boolean) => void} all its handlers have ended */
+  endCall(call, mayBeStoring) {
+    if (call.hasFailed) return this.planCommit()
+    if (!mayBeStoring || this.visits.hasState) return this.#settle(call)
     const nowMs = steadyMs()
     const endMs = Math.max(this.#backlogEndMs, nowMs - STORING_PER_EVENT_MS) + STORING_PER_EVENT_MS
     this.#backlogEndMs = Math.min(endMs, nowMs + BACKLOG_MAX_MS)
-    this.#storing.add({ key, dueMs: this.#backlogEndMs + STORING_MS })
+    this.#storing.add({ call, dueMs: this.#backlogEndMs + STORING_MS })
     if (this.#storing.size === 1) this.#settleDue()
   }
 
@@ -9237,13 +9280,13 @@ class Memory {
       const leftMs = each.dueMs - steadyMs()
       if (leftMs > 0) return void this.#core._setTimeout(() => this.#settleDue(), leftMs)
       this.#storing.delete(each)
-      this.#settle(each.key)
+      this.#settle(each.call)
     }
   }
 
-  /** @param {string} key */
-  #settle(key) {
-    this.ledger.settle(key)
+  /** @param {Call} call */
+  #settle(call) {
+    this.ledger.settle(call)
     this.planCommit()
   }
 
@@ -9687,6 +9730,142 @@ function selectRecent(rooms) {
   return structuredClone(Object.fromEntries(recent.slice(0, ROOMS_MAX)))
 }
 
+// --- inbox/emitters.js ---
+// Makes a room, a member and the peer behave as event emitters.
+//
+// A packet has only the hash of its event's name. Socket computes that hash in on() alone, so its
+// other methods miss the handlers, and a handler is added a task after the call. We keep each
+// handler under its name instead, so that all methods work at once, and learn the hashes
+// afterwards. Those of one task's handlers become known together, so none of them misses a
+// message that another one gets.
+
+// Socket hashes no name that begins with `#`. An event may also be called `newListener`.
+const KEY_PREFIX = '#event '
+const ADDERS = ['on', 'addListener', 'prependListener']
+const OTHER_METHODS = [
+  'once',
+  'prependOnceListener',
+  'off',
+  'removeListener',
+  'removeAllListeners',
+  'listeners',
+  'rawListeners',
+  'listenerCount'
+]
+
+/** @type {WeakMap<Bus, Map<string, string>>} the keys of an emitter's handlers, by hash */
+const keysByHash = new WeakMap()
+/** @type {WeakMap<Bus, ((hash: string) => void)[]>} by room */
+const handlerWatchers = new WeakMap()
+/** @type {{emitter: Bus, room: Bus, key: string, hash?: string}[]} */
+const unhashed = []
+/** @type {Promise<void> | undefined} */
+let hashing
+
+/**
+ * Tells of each further handler of a room or of its members, with the hash of its name.
+ * @type {(room: Bus, onHandler: (hash: string) => void) => void}
+ */
+function watchHandlers(room, onHandler) {
+  if (!handlerWatchers.has(room)) {
+    handlerWatchers.set(room, [])
+    repairEmitter(room, room)
+    wrap(room, '_emit', (fire, event, ...values) => {
+      if (event === '#join') repairEmitter(values[0], room)
+      return fire(event, ...values)
+    })
+  }
+  handlerWatchers.get(room).push(onHandler)
+}
+
+/**
+ * Call this after the module has added its listeners. The program cannot remove these, nor Socket's.
+ * @param {Bus} peer
+ */
+function repairPeersEmitter(peer) {
+  const programs = new WeakSet()
+  const noteListener = (add, key, listener) => {
+    if (typeof listener === 'function') programs.add(listener)
+    return add(key, listener)
+  }
+  const { prototype } = peer.constructor
+  peer._on = prototype.addListener // Socket's way to its own listeners, which must pass us by
+  for (const method of ADDERS) wrap(peer, method, noteListener)
+  wrap(peer, 'removeAllListeners', (_removeAll, ...keys) => {
+    for (const key of keys.length > 0 ? keys : prototype.eventNames.call(peer)) {
+      for (const each of peer.rawListeners(key)) if (programs.has(each)) peer.off(key, each)
+    }
+    return peer
+  })
+  repairEmitter(peer)
+}
+
+/** @type {(emitter: Bus, room?: Bus) => void} */
+function repairEmitter(emitter, room) {
+  if (keysByHash.has(emitter)) return
+  keysByHash.set(emitter, new Map())
+  const noteKey = (add, key, ...rest) => {
+    if (room && isEventKey(key)) {
+      unhashed.push({ emitter, room, key })
+      hashing ??= learnHashes()
+    }
+    return add(key, ...rest)
+  }
+  for (const method of ADDERS) wrap(emitter, method, useKey, noteKey)
+  for (const method of OTHER_METHODS) wrap(emitter, method, useKey)
+  wrap(emitter, 'eventNames', list => list().map(readName))
+}
+
+/** @type {Wrapper} one method may call another, so a key stays as it is */
+function useKey(method, ...values) {
+  const [name, ...rest] = values
+  const isEvent = typeof name === 'string' && !name.startsWith('#')
+  return isEvent ? method(KEY_PREFIX + name, ...rest) : method(...values)
+}
+
+/** @param {unknown} key */
+function isEventKey(key) {
+  return typeof key === 'string' && key.startsWith(KEY_PREFIX)
+}
+
+/** @param {string} key */
+function readName(key) {
+  return isEventKey(key) ? key.slice(KEY_PREFIX.length) : key
+}
+
+async function learnHashes() {
+  for (const each of unhashed) each.hash = await sha256(readName(each.key)) // the list may grow
+  hashing = undefined
+  const learnt = unhashed.splice(0)
+  for (const { emitter, key, hash } of learnt) keysByHash.get(emitter).set(hash, key)
+  for (const emitter of new Set(learnt.map(each => each.emitter))) forgetUnusedKeys(emitter)
+  for (const { room, hash } of learnt) {
+    for (const onHandler of handlerWatchers.get(room)) onHandler(hash)
+  }
+}
+
+/** @param {Bus} emitter */
+function forgetUnusedKeys(emitter) {
+  const keys = keysByHash.get(emitter)
+  for (const [hash, key] of keys) if (emitter.listenerCount(key) === 0) keys.delete(hash)
+}
+
+/** @returns {Promise<void> | undefined} resolves when listHandlers() has all handlers so far */
+function awaitHandlers() {
+  return hashing
+}
+
+/** @type {(emitter: Bus | undefined, hash: string) => Function[]} */
+function listHandlers(emitter, hash) {
+  const key = keysByHash.get(emitter)?.get(hash)
+  return key ? emitter.rawListeners(key) : []
+}
+
+/** @type {(emitter: Bus) => string[]} of the names that have, or have had, a handler */
+function listHashes(emitter) {
+  return [...keysByHash.get(emitter).keys()]
+}
+
 // --- inbox/handlers.js ---
 // Opens messages and calls their handlers. Socket's own listener tells nobody the result.
 
@@ -9723,68 +9902,60 @@ function attempt(action) {
 
 /** @param {Opened} message */
 function hasHandler({ room, member, name }) {
-  return room.listenerCount(name) > 0 || member?.listenerCount(name) > 0
+  return listHandlers(room, name).length > 0 || listHandlers(member, name).length > 0
 }
 
 /**
  * An error of a handler becomes an unhandled rejection, as it does without the module.
- * @type {(message: Opened) => {promises: Promise<unknown>[], mayBeStoring: boolean}}
+ * `onFailure` is called at once for a handler that throws, and later for one that rejects.
+ * @param {Opened} message
+ * @param {() => void} [onFailure]
+ * @returns {Promise<{mayBeStoring: boolean}>} resolves when all handlers have ended
  */
-function callHandlers({ room, member, name, value, packet }) {
-  const promises = []
+async function callHandlers({ room, member, name, value, packet }, onFailure) {
   let mayBeStoring = false
-  for (const emitter of member ? [room, member] : [room]) {
-    for (const handler of emitter.rawListeners(name)) {
-      try {
-        const result = handler.call(emitter, value, packet)
-        if (typeof result?.then !== 'function') mayBeStoring = true
-        else promises.push(new Promise(end => Promise.resolve(result).finally(() => end(true))))
-      } catch (error) {
-        Promise.reject(error)
-      }
+  const call = async (emitter, handler) => {
+    try {
+      const result = handler.call(emitter, value, packet)
+      if (typeof result?.then === 'function') await result
+      else mayBeStoring = true
+    } catch (error) {
+      onFailure?.()
+      Promise.reject(error)
     }
   }
-  return { promises, mayBeStoring }
-}
-
-/**
- * Tells of each further handler of a room or a member, with the hash of its name.
- * @type {(emitter: Bus, watched: WeakSet<Bus>, onHandler: (name: string) => void) => void}
- */
-function watchHandlers(emitter, watched, onHandler) {
-  if (watched.has(emitter)) return
-  watched.add(emitter)
-  wrap(emitter, '_on', (on, name, handler) => {
-    const result = on(name, handler)
-    if (name[0] !== '#') onHandler(name)
-    return result
-  })
+  const callAll = emitter => listHandlers(emitter, name).map(handler => call(emitter, handler))
+  await Promise.all([room, member].flatMap(callAll))
+  return { mayBeStoring }
 }
 
 // --- inbox/inbox.js ---
 // Hands each event to its handlers once, however late the program adds them.
 //
-// An event is delivered when its handlers have returned or thrown, and their promises have settled.
+// An event is delivered when all its handlers have returned, and their promises have resolved.
 // From its arrival until then, the ledger has it as owed. These rules hold:
 //
+// * If a handler fails, the event stays owed, and the next start brings it again.
 // * An event without a handler waits here, if there is space. Otherwise, and in a later start, only
 //   its mark is left, and a walk recalls the event as soon as it has a handler (errands.js).
 // * Events of one name come oldest first, so recalled ones precede those that wait.
 // * No event waits for the promise of an earlier one.
-// * An event with a ttl is marked as delivered before its handlers run. Its copy waits no longer
-//   than its ttl, and only a server can tell whether the event lasts longer than that copy. The
-//   copy of an event older than six hours does not show the ttl, so it waits only a second.
+// * A copy waits no longer than its ttl, and only a server can tell whether the event lasts longer
+//   than that copy. After six hours, a copy does not show its event's ttl, so it waits a second.
+// * A command's mark is committed before its handlers run. Only its own room waits for that, and
+//   the commands that arrive meanwhile share the next commit.
 // * An event with a ttl under a second waits for no handler and for no commit.
 // * A copy is dropped if we have had one of the same rank or a higher one.
 
 const WAITING_BYTES = 32_000_000
 const EVENT_OVERHEAD_BYTES = 2000
-const RUNNING_EVENTS = 131_072 // whose promises have not settled
+const OWED_ID_DIGITS = 16
 const RECALL_WAIT_MS = 5000 // without a recalled event
 const OVERSLEPT_MS = 1000
 const OLD_COPY_WAIT_MS = 1000
 
 class Inbox {
+  /** Of the intake. Each room has a further one behind it. */
   queue = new Queue()
   /** @type {(room: Bus) => void} the room has owed events that a walk should recall */
   onDue = () => {}
@@ -9795,9 +9966,6 @@ class Inbox {
   /** @type {Map<string, InboxEvent>} by key, oldest first */
   #waiting = new Map()
   #waitingBytes = 0
-  /** @type {Map<string, number>} the ranks, by key */
-  #running = new Map()
-  #watched = new WeakSet()
 
   /**
    * @param {Core} core
@@ -9807,15 +9975,14 @@ class Inbox {
     this.#core = core
     this.#memory = memory
     memory.onLoad = () => {
-      for (const tray of this.#trays.values()) this.#noteHandlers(tray, tray.room.eventNames())
+      for (const tray of this.#trays.values()) this.#noteHandlers(tray, listHashes(tray.room))
     }
   }
 
   /** @type {Wrapper} for `subcluster` */
   watchRoom = async (subcluster, options) => {
     const room = await subcluster(options)
-    const tray = this.#findTray(room)
-    watchHandlers(room, this.#watched, name => this.#noteHandlers(tray, [name]))
+    this.#findTray(room)
     return room
   }
 
@@ -9824,16 +9991,28 @@ class Inbox {
     const id = shortenRoom(room)
     if (!this.#trays.has(id)) {
       const names = { dueNames: new Set(), waitingNames: new Set() }
-      this.#trays.set(id, { id, room, ...names, holdsUntilMs: 0 })
+      this.#trays.set(id, { id, room, ...names, queue: new Queue(), holdsUntilMs: 0 })
+      watchHandlers(room, name => this.#noteHandlers(this.#trays.get(id), [name]))
     }
     return this.#trays.get(id)
+  }
+
+  /** @param {{subclusterId: Uint8Array}} room resolves when its packets so far have been handled */
+  async drain(room) {
+    await this.queue.drain()
+    await this.#trays.get(shortenRoom(room))?.queue.drain()
   }
 
   // --- new events ---
 
   /** @type {(key: string, rank: number) => boolean} whether a handler has got such a copy */
   #hasHad(key, rank) {
-    return Math.max(this.#memory.ledger.findRank(key), this.#running.get(key) ?? 0) >= rank
+    return this.#memory.ledger.findRank(key) >= rank
+  }
+
+  /** @param {InboxEvent} event whether the handlers have got, or will get, as good a copy */
+  #isOutranked({ key, rank }) {
+    return this.#hasHad(key, rank) || this.#memory.ledger.findOwed(key)?.rank > rank
   }
 
   /** @type {(key: string) => boolean} whether no copy of this event is worth opening */
@@ -9843,62 +10022,106 @@ class Inbox {
 
   /** @param {InboxEvent} event only a task of the queue may call this */
   async offer(event) {
-    const { key, rank, ttl } = event
+    if (event.ttl?.isBrief) return this.#deliverBrief(event)
     const tray = this.#findTray(event.room)
-    const topic = nameTopic(tray, event.name)
-    const owed = this.#memory.ledger.findOwed(key)
-    if (this.#hasHad(key, rank) || owed?.rank > rank) return
-    const isHeard = hasHandler(event)
-    const isSame = owed?.rank === rank && owed.topic === topic
-    if (owed?.rank === rank && (isSame ? this.#waiting.has(key) : !isHeard)) return
-    if (ttl?.isBrief && (!isHeard || isOverdue(event))) return
-
-    this.#stopWaiting(key)
-    const mustQueue = !ttl && !isSame && tray.holdsUntilMs > 0 && tray.waitingNames.has(event.name)
-    if (isSame && tray.isRecalling) tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
-    const runsNow = isHeard && !mustQueue && !isOverdue(event)
-    if (!isSame && !(runsNow && ttl)) this.#owe(event, topic)
-    if (runsNow) await this.#deliver(event)
-    else if (!isOverdue(event)) this.#keep(event, tray)
-    else if (isHeard) this.#noteHandlers(tray, [event.name])
-  }
-
-  /** @type {(event: InboxEvent, topic: string) => void} */
-  #owe({ key, rank, ttl, room, firstId, isOwn }, topic) {
-    const { sinceS } = this.#memory.visits.open(room)
-    this.#memory.ledger.mark(key, { topic, rank, sinceS, firstId, isQuiet: Boolean(ttl || isOwn) })
-    this.#memory.planCommit()
+    this.#reserve(event)
+    tray.queue.add(() => this.#take(event, tray))
   }
 
   /** @param {InboxEvent} event */
-  async #deliver(event) {
+  async #deliverBrief(event) {
+    await awaitHandlers()
+    if (this.#isOutranked(event) || !hasHandler(event) || isOverdue(event)) return
+    this.#memory.ledger.journals.brief.set(event.key, event.rank)
+    callHandlers(event)
+  }
+
+  /** @param {InboxEvent} event if it is a command that can run, the commit of its mark begins */
+  #reserve(event) {
     const { key, rank, ttl } = event
-    const memory = this.#memory
-    if (ttl?.isBrief) memory.ledger.journals.brief.set(key, rank)
-    else if (ttl) {
-      memory.ledger.markCommand(key, rank, ttl.latestEndMs)
-      await memory.awaitCommit((ttl.endMs - steadyMs()) / 2)
-      if (ttl.latestEndMs && steadyMs() > ttl.endMs + OVERSLEPT_MS) return
-    }
-    const { promises, mayBeStoring } = callHandlers(event)
-    if (ttl) return
-    if (promises.length === 0) return memory.noteDelivered(key, rank, mayBeStoring)
-    setNewest(this.#running, key, rank, RUNNING_EVENTS)
-    Promise.all(promises).then(() => {
-      if (this.#running.get(key) === rank) this.#running.delete(key)
-      memory.noteDelivered(key, rank, mayBeStoring)
+    if (!ttl?.isCommand || this.#isOutranked(event)) return
+    if (!hasHandler(event) || isOverdue(event)) return
+    const leftMs = ttl.endMs - steadyMs()
+    this.#memory.ledger.markCommand(key, {
+      rank,
+      endMs: Date.now() + leftMs,
+      isGuessed: ttl.isGuessed
     })
+    event.commit = this.#memory.awaitCommit(leftMs / 2)
+  }
+
+  /** @type {(event: InboxEvent, tray: Tray) => Promise<void>} */
+  async #take(event, tray) {
+    await this.#review(tray)
+    if (event.commit) return this.#deliverInTurn(event, tray)
+    if (this.#isOutranked(event)) return
+    const { key, rank, ttl, name } = event
+    const owed = this.#memory.ledger.findOwed(key)
+    const isHeard = hasHandler(event)
+    const isSame = owed?.rank === rank && owed.topic === nameTopic(tray, name)
+    if (owed?.rank === rank && (isSame ? this.#waiting.has(key) : !isHeard)) return
+
+    if (!isSame) this.#owe(event, tray)
+    if (isSame && tray.isRecalling) tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    const isHolding = tray.holdsUntilMs > 0 || awaitHandlers()
+    const mustQueue = isHolding && tray.waitingNames.has(name) && !isSame && !ttl?.isCommand
+    if (!isHeard || mustQueue || isOverdue(event)) return this.#postpone(event, tray)
+    this.#reserve(event)
+    await this.#deliverInTurn(event, tray)
+  }
+
+  /** @type {(event: InboxEvent, tray: Tray) => Promise<void>} */
+  async #deliverInTurn(event, tray) {
+    if (event.commit) await event.commit
+    this.#deliver(event, tray)
+  }
+
+  /** @type {(event: InboxEvent, tray: Tray) => void} */
+  #owe({ key, rank, ttl, room, name, packet, firstId, isOwn }, tray) {
+    const { sinceS } = this.#memory.visits.open(room)
+    const id = packet.packetId.toString('hex').slice(0, OWED_ID_DIGITS)
+    const isQuiet = Boolean(isOwn || (ttl && (ttl.isCommand || !ttl.isGuessed)))
+    const topic = nameTopic(tray, name)
+    this.#memory.ledger.mark(key, { topic, rank, sinceS, id, firstId, isQuiet })
+    this.#memory.planCommit()
+  }
+
+  /** @type {(event: InboxEvent, tray: Tray) => void} */
+  #deliver(event, tray) {
+    const { key, rank } = event
+    const memory = this.#memory
+    this.#stopWaiting(key)
+    if (event.commit) return this.#runCommand(event, tray)
+    if (!memory.ledger.findOwed(key)) this.#owe(event, tray)
+    const call = memory.ledger.beginCall(key, rank)
+    callHandlers(event, () => memory.ledger.failCall(call)).then(({ mayBeStoring }) =>
+      memory.endCall(call, mayBeStoring)
+    )
+  }
+
+  /**
+   * During the commit, the program may remove the handler, or the device may sleep.
+   * @type {(event: InboxEvent, tray: Tray) => void}
+   */
+  #runCommand(event, tray) {
+    event.commit = undefined
+    const hasOverslept = steadyMs() > event.ttl.endMs + OVERSLEPT_MS
+    if (hasHandler(event) && !hasOverslept) return void callHandlers(event)
+    this.#memory.ledger.unmarkCommand(event.key, event.rank)
+    this.#owe(event, tray)
+    this.#postpone(event, tray)
   }
 
   // --- events that wait ---
 
   /** @type {(event: InboxEvent, tray: Tray) => void} */
-  #keep(event, tray) {
+  #postpone(event, tray) {
+    this.#stopWaiting(event.key)
+    if (isOverdue(event)) return this.#drop(event)
     if (event.ttl?.mayEndSooner) event.staleMs = steadyMs() + OLD_COPY_WAIT_MS
     this.#waiting.set(event.key, event)
     this.#waitingBytes += measureEvent(event)
     tray.waitingNames.add(event.name)
-    if (event.member) watchHandlers(event.member, this.#watched, () => this.#noteHandlers(tray, []))
     if (this.#waitingBytes <= WAITING_BYTES) return
     for (const oldest of this.#waiting.values()) {
       if (this.#waitingBytes <= (WAITING_BYTES * 7) / 8) break
@@ -9927,11 +10150,13 @@ class Inbox {
     tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
     if (tray.isReviewDue) return
     tray.isReviewDue = true
-    this.#core._setTimeout(() => this.queue.add(() => this.#review(tray)), 0)
+    this.#core._setTimeout(() => tray.queue.add(() => this.#review(tray)), 0)
   }
 
-  /** @param {Tray} tray */
+  /** @param {Tray} tray its further handlers get what has waited for them */
   async #review(tray) {
+    await awaitHandlers()
+    if (!tray.isReviewDue) return
     tray.isReviewDue = false
     const lacksEvents = this.#listLacking(tray).length > 0
     if (lacksEvents) this.onDue(tray.room)
@@ -9942,14 +10167,17 @@ class Inbox {
   async #release(tray, awaitsOlder) {
     if (!awaitsOlder) tray.holdsUntilMs = 0
     const ours = [...this.#waiting.values()].filter(each => each.room === tray.room)
+    for (const event of ours) this.#reserve(event)
+    await Promise.all(ours.map(each => each.commit))
+    // Without an `await`, no handler can return in between, and get a later event first.
     for (const event of ours) {
-      if (isOverdue(event)) this.#drop(event)
-      else if (hasHandler(event) && (event.ttl || !awaitsOlder)) {
-        this.#stopWaiting(event.key)
-        if (!this.#hasHad(event.key, event.rank)) await this.#deliver(event)
-      }
+      const isHeld = awaitsOlder || event.ttl?.isCommand
+      if (event.commit) this.#deliver(event, tray)
+      else if (this.#hasHad(event.key, event.rank)) this.#stopWaiting(event.key)
+      else if (isOverdue(event)) this.#drop(event)
+      else if (hasHandler(event) && !isHeld) this.#deliver(event, tray)
     }
-    const left = ours.filter(each => this.#waiting.has(each.key))
+    const left = [...this.#waiting.values()].filter(each => each.room === tray.room)
     tray.waitingNames = new Set(left.map(each => each.name))
   }
 
@@ -9958,7 +10186,7 @@ class Inbox {
     for (const event of this.#waiting.values()) if (isOverdue(event)) this.#drop(event)
     for (const tray of this.#trays.values()) {
       if (!tray.holdsUntilMs || steadyMs() < tray.holdsUntilMs) continue
-      this.queue.add(() => this.#release(tray, false))
+      tray.queue.add(() => this.#release(tray, false))
     }
   }
 
@@ -9966,13 +10194,12 @@ class Inbox {
 
   /** @type {(key: string) => boolean} whether an event is owed, and is not here */
   lacks(key) {
-    const isHere = this.#waiting.has(key) || this.#running.has(key)
-    return !isHere && Boolean(this.#memory.ledger.findOwed(key))
+    return !this.#waiting.has(key) && Boolean(this.#memory.ledger.findOwed(key))
   }
 
   /** @type {(tray: Tray) => string[]} their keys */
   #listLacking(tray) {
-    const heard = [...tray.dueNames].filter(name => tray.room.listenerCount(name) > 0)
+    const heard = [...tray.dueNames].filter(name => listHandlers(tray.room, name).length > 0)
     const owed = heard.flatMap(name => this.#memory.ledger.listOwed(nameTopic(tray, name)))
     return owed.filter(key => this.lacks(key))
   }
@@ -9990,14 +10217,15 @@ class Inbox {
   abortRecall(room) {
     const tray = this.#findTray(room)
     tray.isRecalling = false
-    this.#noteHandlers(tray, tray.room.eventNames())
+    this.#noteHandlers(tray, listHashes(tray.room))
   }
 
   /** @param {RoomIds} room */
   endRecall(room) {
     const tray = this.#trays.get(shortenRoom(room))
     tray.isRecalling = false
-    this.queue.add(() => this.#review(tray))
+    tray.isReviewDue = true
+    tray.queue.add(() => this.#review(tray))
   }
 }
 
@@ -10198,10 +10426,11 @@ class Letters {
     this.#core = core
   }
 
-  /** @type {(packet: Decoded, partner: Partner) => void} the listener of `#stream` */
-  take = (packet, partner) => {
+  /** @type {(packet: Decoded, partner: Partner) => Promise<void>} the listener of `#stream` */
+  take = async (packet, partner) => {
     const message = openMessage(this.#peer, this.#core, packet, partner?.peerId)
     if (!message) return
+    await awaitHandlers()
     if (this.#isReleaseDue) this.#release()
     if (hasHandler(message)) callHandlers(message)
     else if (packet[TTL_END]) this.#keep(message)
@@ -10218,9 +10447,8 @@ class Letters {
       warnOnce('too many direct messages wait for a handler, so the oldest ones are lost.')
       this.#remove(oldest)
     }
-    for (const emitter of [message.room, message.member].filter(Boolean)) {
-      watchHandlers(emitter, this.#watched, () => this.#planRelease())
-    }
+    if (!this.#watched.has(message.room)) watchHandlers(message.room, () => this.#planRelease())
+    this.#watched.add(message.room)
   }
 
   /** The program may be about to add further handlers. */
@@ -10232,7 +10460,8 @@ class Letters {
   #release() {
     this.#isReleaseDue = false
     this.check()
-    for (const each of [...this.#waiting].filter(hasHandler)) {
+    for (const each of this.#waiting) {
+      if (!hasHandler(each)) continue // a handler may have removed itself
       this.#remove(each)
       callHandlers(each)
     }
@@ -10313,18 +10542,16 @@ class Queue {
 }
 
 // --- inbox/ttls.js ---
-// Tells whether an event has a ttl, and when that ends.
+// Tells until when a copy of an event is valid, and whether the event is a command.
 //
 // A server's copy has the time that is left: of the ttl, or else of the first six hours. After
 // those it has a minute. So only the sender knows, and it says so in `usr3` (sending/deadlines.js).
 // Nothing signs that mark, so it decides only how an event is delivered, and never whether it is
-// new.
+// new. A copy without the mark may be that of an event without a ttl, which outlasts it.
 
 const PAGE_HOPS = 16 // of a copy from a server's page
 const RETAINED_TTL_MS = 60_000
 const BRIEF_TTL_MS = 1000
-const GUESSED_TTL_MS = 600_000 // few other events are fetched with so little time left
-const RETAINED_MS = 7 * 86_400_000
 
 /** @type {(packet: Decoded) => boolean} whether a server has had it for over six hours */
 function isRetained({ ttl, hops }) {
@@ -10337,17 +10564,17 @@ function isRetained({ ttl, hops }) {
  */
 function readTtl({ usr3 }, { ttl, hops, atMs }) {
   const mark = usr3.length === 1 && usr3[0]
-  const looksDefault = ttl === 0 || (ttl > SHORT_TTL_MAX_MS && ttl <= Packet.ttl)
-  if (mark === HAS_NO_TTL || (mark !== HAS_TTL && looksDefault)) return undefined
   const isCopy = hops >= PAGE_HOPS
+  const looksDefault = ttl === 0 || (!isCopy && ttl > SHORT_TTL_MAX_MS && ttl <= Packet.ttl)
+  if (mark === HAS_NO_TTL || (mark !== HAS_TTL && looksDefault)) return undefined
   const isGuessed = mark !== HAS_TTL && isCopy && ttl <= Packet.ttl
   const isOld = isRetained({ ttl, hops })
-  if (isGuessed && (isOld || ttl > GUESSED_TTL_MS)) return undefined
   return {
     endMs: atMs + ttl,
-    latestEndMs: isGuessed ? 0 : Date.now() + (isOld ? RETAINED_MS : ttl),
+    isGuessed,
+    isCommand: ttl <= COMMAND_TTL_MS && !isOld,
     isBrief: ttl < BRIEF_TTL_MS && !isCopy,
-    mayEndSooner: isOld
+    mayEndSooner: isOld && !isGuessed
   }
 }
 
@@ -10462,7 +10689,7 @@ class CatchUp {
       this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
       this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
     })
-    if (outcome === 'complete') await this.#parts.inbox.queue.drain()
+    if (outcome === 'complete') await this.#parts.inbox.drain({ subclusterId })
     return outcome
   }
 
@@ -11573,7 +11800,7 @@ class Walk {
   async #finishPage(listing, hopeless, isPreview) {
     const { inbox, largeEvents } = this.#parts
     this.#core._clearTimeout(this.#request.timer)
-    await inbox.queue.drain()
+    await inbox.drain(this.room)
     if (this.#isEnded) return
     const fetched = this.#page.listFetched()
     this.#page = this.#makePage()
@@ -11859,8 +12086,9 @@ function listen(core) {
 //   _message2packets,                    0.5.4 hands each part of its large event to its handlers.
 //   onStream                             A copy of an event can come as a direct message.
 // the listeners of       inbox.js,       A message without a handler is lost, and a copy of an old
-//   #packet and #stream, letters.js      event runs again. Nothing tells when a handler has ended.
-//   a room's _on
+//   #packet and #stream  letters.js      event runs again. Nothing tells when a handler has ended.
+// on, off, once and      emitters.js     Only on() hashes an event's name, so the others miss the
+//   their kin, _emit                     handlers. on() is too late for a member's first message.
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
@@ -11868,7 +12096,6 @@ function listen(core) {
 //   emit, _emit, peers                   event once more for each member.
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
 //   _onStream, close                     a slow line.
-// a member's on          arrival.js      The listener is added too late for the first message.
 // _onStream, getState    reassembly.js   A large message takes quadratic time, or never arrives.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
@@ -11988,6 +12215,7 @@ function attachParts(peer, core, entries, credential, given) {
   peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
   peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
   peer.on('#join', (_packet, partner) => partners.add(partner))
+  repairPeersEmitter(peer)
   startChecks(parts)
   return parts
 }

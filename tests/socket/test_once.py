@@ -141,8 +141,11 @@ def test_a_direct_message_waits_a_minute_and_holds_up_no_other(model):
 # --- what counts as delivered
 
 
-@PROGRAMS
-def test_an_event_comes_again_until_the_promise_of_its_handler_has_settled(model, start):
+@pytest.mark.parametrize(
+    ("start", "unsettled"), [(SAMPLE, ["3"]), (FROM_SAVED_STATE, [])], ids=["sample", "state"]
+)
+def test_an_event_comes_again_until_its_handler_has_succeeded(model, start, unsettled):
+    """A saved state has each event whose handler has been called, and has not failed."""
     bob = """
     room.on('line', value => {
       note([start, String(value)])
@@ -154,7 +157,7 @@ def test_an_event_comes_again_until_the_promise_of_its_handler_has_settled(model
 
     run = play_visits(model, EMIT_TEN, bob, (20, 30, 40), start, leaps=[Leap(18, DAY_S)])
 
-    assert list_heard(run) == {1: [*TEN, "caught up"], 2: ["3"]}
+    assert list_heard(run) == {1: [*TEN, "caught up"], 2: ["1", "2", *unsettled], 3: ["1", "2"]}
     assert {"Error: of a handler", "Error: of a promise"} <= set(run.errors)
 
 

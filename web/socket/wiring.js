@@ -54,8 +54,9 @@
 //   _message2packets,                    0.5.4 hands each part of its large event to its handlers.
 //   onStream                             A copy of an event can come as a direct message.
 // the listeners of       inbox.js,       A message without a handler is lost, and a copy of an old
-//   #packet and #stream, letters.js      event runs again. Nothing tells when a handler has ended.
-//   a room's _on
+//   #packet and #stream  letters.js      event runs again. Nothing tells when a handler has ended.
+// on, off, once and      emitters.js     Only on() hashes an event's name, so the others miss the
+//   their kin, _emit                     handlers. on() is too late for a member's first message.
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
@@ -63,7 +64,6 @@
 //   emit, _emit, peers                   event once more for each member.
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
 //   _onStream, close                     a slow line.
-// a member's on          arrival.js      The listener is added too late for the first message.
 // _onStream, getState    reassembly.js   A large message takes quadratic time, or never arrives.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
@@ -182,6 +182,7 @@ import { correctFutureTimes, creditEntriesByAddress, makeProbe } from './servers
 import { Sharing } from './sending/sharing.js'
 import { signMessages, verifyMessages } from './messages/signatures.js'
 import { Uploads } from './sending/uploads.js'
+import { repairPeersEmitter } from './inbox/emitters.js'
 import { replaceSocketsListener } from './inbox/handlers.js'
 import { Inbox } from './inbox/inbox.js'
 import { Intake } from './inbox/intake.js'
@@ -263,6 +264,7 @@ export function attachParts(peer, core, entries, credential, given) {
   peer.setMaxListeners(peer.getMaxListeners() + FURTHER_LISTENERS)
   peer.on('#data', (packet, port, address) => readPacket(peer, parts, packet, { address, port }))
   peer.on('#join', (_packet, partner) => partners.add(partner))
+  repairPeersEmitter(peer)
   startChecks(parts)
   return parts
 }

@@ -119,7 +119,7 @@ export class CatchUp {
       this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
       this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
     })
-    if (outcome === 'complete') await this.#parts.inbox.queue.drain()
+    if (outcome === 'complete') await this.#parts.inbox.drain({ subclusterId })
     return outcome
   }
 

@@ -261,7 +261,7 @@ export class Walk {
   async #finishPage(listing, hopeless, isPreview) {
     const { inbox, largeEvents } = this.#parts
     this.#core._clearTimeout(this.#request.timer)
-    await inbox.queue.drain()
+    await inbox.drain(this.room)
     if (this.#isEnded) return
     const fetched = this.#page.listFetched()
     this.#page = this.#makePage()

@@ -2,7 +2,7 @@
 
 import { Buffer } from 'socket:buffer'
 import { Encryption } from 'socket:network'
-import { wrap } from '../base/base.js'
+import { listHandlers } from './emitters.js'
 
 /** @type {(peer: Bus, event: string, listener: (...values: any[]) => void) => void} */
 export function replaceSocketsListener(peer, event, listener) {
@@ -37,40 +37,29 @@ function attempt(action) {
 
 /** @param {Opened} message */
 export function hasHandler({ room, member, name }) {
-  return room.listenerCount(name) > 0 || member?.listenerCount(name) > 0
+  return listHandlers(room, name).length > 0 || listHandlers(member, name).length > 0
 }
 
 /**
  * An error of a handler becomes an unhandled rejection, as it does without the module.
- * @type {(message: Opened) => {promises: Promise<unknown>[], mayBeStoring: boolean}}
+ * `onFailure` is called at once for a handler that throws, and later for one that rejects.
+ * @param {Opened} message
+ * @param {() => void} [onFailure]
+ * @returns {Promise<{mayBeStoring: boolean}>} resolves when all handlers have ended
  */
-export function callHandlers({ room, member, name, value, packet }) {
-  const promises = []
+export async function callHandlers({ room, member, name, value, packet }, onFailure) {
   let mayBeStoring = false
-  for (const emitter of member ? [room, member] : [room]) {
-    for (const handler of emitter.rawListeners(name)) {
-      try {
-        const result = handler.call(emitter, value, packet)
-        if (typeof result?.then !== 'function') mayBeStoring = true
-        else promises.push(new Promise(end => Promise.resolve(result).finally(() => end(true))))
-      } catch (error) {
-        Promise.reject(error)
-      }
+  const call = async (emitter, handler) => {
+    try {
+      const result = handler.call(emitter, value, packet)
+      if (typeof result?.then === 'function') await result
+      else mayBeStoring = true
+    } catch (error) {
+      onFailure?.()
+      Promise.reject(error)
     }
   }
-  return { promises, mayBeStoring }
-}
-
-/**
- * Tells of each further handler of a room or a member, with the hash of its name.
- * @type {(emitter: Bus, watched: WeakSet<Bus>, onHandler: (name: string) => void) => void}
- */
-export function watchHandlers(emitter, watched, onHandler) {
-  if (watched.has(emitter)) return
-  watched.add(emitter)
-  wrap(emitter, '_on', (on, name, handler) => {
-    const result = on(name, handler)
-    if (name[0] !== '#') onHandler(name)
-    return result
-  })
+  const callAll = emitter => listHandlers(emitter, name).map(handler => call(emitter, handler))
+  await Promise.all([room, member].flatMap(callAll))
+  return { mayBeStoring }
 }

@@ -5,7 +5,8 @@
 
 import { steadyMs, warnOnce } from '../base/base.js'
 import { TTL_END } from '../direct/direct.js'
-import { callHandlers, hasHandler, openMessage, watchHandlers } from './handlers.js'
+import { awaitHandlers, watchHandlers } from './emitters.js'
+import { callHandlers, hasHandler, openMessage } from './handlers.js'
 
 const LETTER_WAIT_MS = 60_000
 const LETTERS_BYTES = 32_000_000
@@ -29,10 +30,11 @@ export class Letters {
     this.#core = core
   }
 
-  /** @type {(packet: Decoded, partner: Partner) => void} the listener of `#stream` */
-  take = (packet, partner) => {
+  /** @type {(packet: Decoded, partner: Partner) => Promise<void>} the listener of `#stream` */
+  take = async (packet, partner) => {
     const message = openMessage(this.#peer, this.#core, packet, partner?.peerId)
     if (!message) return
+    await awaitHandlers()
     if (this.#isReleaseDue) this.#release()
     if (hasHandler(message)) callHandlers(message)
     else if (packet[TTL_END]) this.#keep(message)
@@ -49,9 +51,8 @@ export class Letters {
       warnOnce('too many direct messages wait for a handler, so the oldest ones are lost.')
       this.#remove(oldest)
     }
-    for (const emitter of [message.room, message.member].filter(Boolean)) {
-      watchHandlers(emitter, this.#watched, () => this.#planRelease())
-    }
+    if (!this.#watched.has(message.room)) watchHandlers(message.room, () => this.#planRelease())
+    this.#watched.add(message.room)
   }
 
   /** The program may be about to add further handlers. */
@@ -63,7 +64,8 @@ export class Letters {
   #release() {
     this.#isReleaseDue = false
     this.check()
-    for (const each of [...this.#waiting].filter(hasHandler)) {
+    for (const each of this.#waiting) {
+      if (!hasHandler(each)) continue // a handler may have removed itself
       this.#remove(each)
       callHandlers(each)
     }

@@ -1,18 +1,17 @@
-// Tells whether an event has a ttl, and when that ends.
+// Tells until when a copy of an event is valid, and whether the event is a command.
 //
 // A server's copy has the time that is left: of the ttl, or else of the first six hours. After
 // those it has a minute. So only the sender knows, and it says so in `usr3` (sending/deadlines.js).
 // Nothing signs that mark, so it decides only how an event is delivered, and never whether it is
-// new.
+// new. A copy without the mark may be that of an event without a ttl, which outlasts it.
 
 import { Packet } from 'socket:network'
+import { COMMAND_TTL_MS } from '../memory/ledger.js'
 import { HAS_NO_TTL, HAS_TTL, SHORT_TTL_MAX_MS } from '../sending/deadlines.js'
 
 export const PAGE_HOPS = 16 // of a copy from a server's page
 const RETAINED_TTL_MS = 60_000
 const BRIEF_TTL_MS = 1000
-const GUESSED_TTL_MS = 600_000 // few other events are fetched with so little time left
-const RETAINED_MS = 7 * 86_400_000
 
 /** @type {(packet: Decoded) => boolean} whether a server has had it for over six hours */
 export function isRetained({ ttl, hops }) {
@@ -25,16 +24,16 @@ export function isRetained({ ttl, hops }) {
  */
 export function readTtl({ usr3 }, { ttl, hops, atMs }) {
   const mark = usr3.length === 1 && usr3[0]
-  const looksDefault = ttl === 0 || (ttl > SHORT_TTL_MAX_MS && ttl <= Packet.ttl)
-  if (mark === HAS_NO_TTL || (mark !== HAS_TTL && looksDefault)) return undefined
   const isCopy = hops >= PAGE_HOPS
+  const looksDefault = ttl === 0 || (!isCopy && ttl > SHORT_TTL_MAX_MS && ttl <= Packet.ttl)
+  if (mark === HAS_NO_TTL || (mark !== HAS_TTL && looksDefault)) return undefined
   const isGuessed = mark !== HAS_TTL && isCopy && ttl <= Packet.ttl
   const isOld = isRetained({ ttl, hops })
-  if (isGuessed && (isOld || ttl > GUESSED_TTL_MS)) return undefined
   return {
     endMs: atMs + ttl,
-    latestEndMs: isGuessed ? 0 : Date.now() + (isOld ? RETAINED_MS : ttl),
+    isGuessed,
+    isCommand: ttl <= COMMAND_TTL_MS && !isOld,
     isBrief: ttl < BRIEF_TTL_MS && !isCopy,
-    mayEndSooner: isOld
+    mayEndSooner: isOld && !isGuessed
   }
 }

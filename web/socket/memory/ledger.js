@@ -5,14 +5,17 @@
 // the key is also the short ID of its true packet. Each event is in one of three states:
 //
 //   unknown     A walk fetches it.
-//   owed        It has been here, but no handler has finished with it. Its mark has its name, and a
-//               time from which a walk finds it again. Nobody fetches it until it has a handler.
+//   owed        It has been here, but its handlers have not succeeded. Its mark has its name, and
+//               tells how to find it again. Nobody fetches it until it has a handler.
 //   delivered   Its mark is the rank of the best copy that a handler has got.
+//
+// A start calls the handlers of an event only once, so it hides the debt from that call on. A saved
+// state has such an event as delivered, unless the call has failed.
 //
 // Four journals keep the marks, so that no kind of traffic pushes out the marks of another:
 //
-//   events      The events without a ttl, all owed ones, and the key for the ID of each head.
-//   commands    The delivered events with a ttl.
+//   events      The ordinary events, all owed ones, and the key for the ID of each head.
+//   commands    The delivered events with a ttl of up to ten minutes.
 //   brief       The same for a ttl under a second.
 //   packets     The key for each further packet ID that we have reason to believe.
 
@@ -24,19 +27,22 @@ export const UNVERIFIED = 1
 export const CLEARLY_SIGNED = 2 // Socket's own signature does not cover the name
 export const VERIFIED = 3
 
+export const COMMAND_TTL_MS = 600_000
+
 const EVENT_MARKS = 131_072
 const COMMAND_MARKS = 32_768
 const BRIEF_MARKS = 4096
 const PACKET_MARKS = 65_536
 const SUMMED_TOPICS = 1024
+const GUESS_SLACK_MS = 2000 // a server counts whole seconds
 
 export class Ledger {
   /** @type {Record<string, Journal>} */
   journals
   /** @type {Map<string, Set<string>>} the keys of the owed events, by topic */
   #owed = new Map()
-  /** @type {Map<string, number>} the ranks of delivered events whose marks still say `owed` */
-  #recent = new Map()
+  /** @type {Map<string, Call>} by key; the marks of their events still say `owed` */
+  #calls = new Map()
 
   /** @param {(atMs: number) => void} onForget we no longer know all packets from before then */
   constructor(onForget) {
@@ -44,9 +50,13 @@ export class Ledger {
       onForget(atMs)
       this.#sumUp(entries)
     }
+    const forgetCommands = (entries, atMs) => {
+      onForget(atMs)
+      this.#renewCommands(entries)
+    }
     this.journals = {
       events: new Journal(EVENT_MARKS, forgetEvents),
-      commands: new Journal(COMMAND_MARKS, (_, atMs) => onForget(atMs)),
+      commands: new Journal(COMMAND_MARKS, forgetCommands),
       brief: new Journal(BRIEF_MARKS),
       packets: new Journal(PACKET_MARKS, (_, atMs) => onForget(atMs))
     }
@@ -57,7 +67,8 @@ export class Ledger {
   /** @type {(key: string) => number} that of the best delivered copy, or 0 */
   findRank(key) {
     const { events, commands, brief } = this.journals
-    const marks = [this.#recent.get(key), events.get(key), commands.get(key)?.rank, brief.get(key)]
+    const called = this.#calls.get(key)?.rank
+    const marks = [called, events.get(key), commands.get(key)?.rank, brief.get(key)]
     return Math.max(0, ...marks.filter(Number.isInteger))
   }
 
@@ -84,22 +95,52 @@ export class Ledger {
     this.journals.events.set(key, mark)
   }
 
-  /** @type {(key: string, rank: number) => void} the device's storage does not learn it yet */
-  noteDelivered(key, rank) {
-    this.#recent.set(key, Math.max(rank, this.#recent.get(key) ?? 0))
+  /** @type {(key: string, rank: number) => Call} the handlers of an owed event are about to run */
+  beginCall(key, rank) {
+    this.#calls.set(key, { key, rank, debt: this.findOwed(key) })
+    return this.#calls.get(key)
   }
 
-  /** @param {string} key of a delivered event, which the program has had the time to store */
-  settle(key) {
-    const rank = this.#recent.get(key)
-    if (rank && !this.findOwed(key)) this.mark(key, rank)
-    this.#recent.delete(key)
+  /** @param {Call} call the mark is written again, because another user may take over this start */
+  failCall(call) {
+    const { key, debt } = call
+    call.hasFailed = true
+    if (!this.#isOvertaken(call)) this.mark(key, debt)
   }
 
-  /** @type {(key: string, rank: number, endMs: number) => void} `endMs` is 0 for a guessed ttl */
-  markCommand(key, rank, endMs) {
+  /** @param {Call} call it has succeeded, and the program has had the time to store the event */
+  settle(call) {
+    const { key, rank } = call
+    if (!this.#isOvertaken(call)) this.mark(key, rank)
+    if (this.#calls.get(key) === call) this.#calls.delete(key)
+  }
+
+  /** @param {Call} call whether the mark is now that of a better copy */
+  #isOvertaken({ key, rank }) {
+    const mark = this.journals.events.get(key)
+    return (mark?.rank ?? mark) > rank
+  }
+
+  /** @type {(key: string, mark: Command) => void} */
+  markCommand(key, mark) {
     if (this.findOwed(key)) this.mark(key, 0)
-    this.journals.commands.set(key, { rank, endMs })
+    this.journals.commands.set(key, mark)
+  }
+
+  /** @type {(key: string, rank: number) => void} for a copy that has not run after all */
+  unmarkCommand(key, rank) {
+    const { commands } = this.journals
+    if (commands.get(key)?.rank === rank) commands.set(key, 0)
+  }
+
+  /**
+   * A stream of cursors must not push out the mark of a command that a server still has.
+   * @param {[string, Command][]} forgotten
+   */
+  #renewCommands(forgotten) {
+    const valid = forgotten.filter(([, { endMs }]) => endMs > Date.now())
+    if (2 * valid.length > forgotten.length) return // the journal must get some space
+    for (const [key, mark] of valid) this.journals.commands.set(key, mark)
   }
 
   /** @type {(key: string, mark: Mark) => void} */
@@ -124,7 +165,9 @@ export class Ledger {
     const debts = forgotten.filter(([, mark]) => mark.topic)
     for (const [key, mark] of debts) this.#unlist(key, mark)
     for (const [key, { topic, sinceS, isQuiet }] of debts) {
-      if (this.#recent.has(key)) continue
+      const call = this.#calls.get(key)
+      this.#calls.delete(key)
+      if (call && !call.hasFailed) continue // its end writes a mark again
       if (this.#owed.size >= SUMMED_TOPICS && !this.#owed.has(topic)) {
         warnOnce('events of too many names wait for a handler, so the oldest ones are forgotten.')
         continue
@@ -181,22 +224,19 @@ export class Ledger {
   /** @type {(name: string) => StoredSegment[]} for a saved state, which needs no time to store */
   export(name) {
     /** @type {(entry: [string, Mark]) => [string, Mark]} */
-    const update = ([key, mark]) => [
-      key,
-      mark.topic && !this.findOwed(key) ? this.findRank(key) : mark
-    ]
+    const update = ([key, mark]) => {
+      const isHad = mark.topic && !this.findOwed(key) && !this.#calls.get(key)?.hasFailed
+      return [key, isHad ? this.findRank(key) : mark]
+    }
     return this.journals[name].list().map(each => ({ ...each, entries: each.entries.map(update) }))
   }
 
-  /**
-   * Makes the events of the earlier starts unknown.
-   * @param {boolean} withCommands those whose ttl has not passed
-   */
-  reopenAll(withCommands) {
+  /** Makes the events of the earlier starts unknown, except for their commands. */
+  reopenAll() {
     this.journals.events.voidEarlier()
     this.reindex()
     for (const { entries } of this.journals.commands.list()) {
-      for (const [key, { endMs }] of entries) if (withCommands || !endMs) this.#reopenCommand(key)
+      for (const [key] of entries) this.#reopenCommand(key)
     }
   }
 
@@ -208,10 +248,17 @@ export class Ledger {
     this.#reopenCommand(key)
   }
 
-  /** @param {string} key after the ttl, only a stranger can have sent the event again */
+  /**
+   * An event that outlasts its guessed ttl has none. 0.21.0 took a long ttl for a command too, and
+   * gave a guess no end.
+   * @param {string} key it becomes unknown if its event has been no command after all
+   */
   #reopenCommand(key) {
     const { commands } = this.journals
     const mark = commands.isFromEarlierStart(key) && commands.get(key)
-    if (mark && (!mark.endMs || mark.endMs > Date.now())) commands.set(key, 0)
+    if (!mark) return
+    const leftMs = mark.endMs - Date.now()
+    const isOldAndLong = !('isGuessed' in mark) && (!mark.endMs || leftMs > COMMAND_TTL_MS)
+    if (isOldAndLong || (mark.isGuessed && leftMs < -GUESS_SLACK_MS)) commands.set(key, 0)
   }
 }

@@ -7,7 +7,7 @@
 // * The visits are stored only after the marks of all events that they have passed.
 // * An event's mark says `delivered` only after the program has had the time to store the event.
 //   A command's mark is committed before its handler runs instead.
-// * With a saved state, the state has the visits and all marks but those of events with a ttl.
+// * With a saved state, the state has the visits and all marks but those of commands.
 // * If the storage fails or stalls, nothing waits for long, and events come again.
 // * What this start has delivered counts for each of its users, because they share the handlers.
 //   Until a token function has responded, we take the user for the device's last one.
@@ -56,7 +56,7 @@ export class Memory {
   #nextCommit
   #isCommitPlanned = false
   #isStalled = false
-  /** @type {Set<{key: string, dueMs: number}>} the events that the program may be storing */
+  /** @type {Set<{call: Call, dueMs: number}>} the events that the program may be storing */
   #storing = new Set()
   #backlogEndMs = 0
 
@@ -146,7 +146,7 @@ export class Memory {
       label.peerId !== writer.peerId || label.signer !== writer.signer
     if (found.some(isOfOther)) this.visits.noteInherited()
     this.ledger.reindex()
-    if (this.replayMs === Infinity || this.#isRetained) this.#reopenMarks()
+    if (this.replayMs === Infinity || this.#isRetained) this.ledger.reopenAll()
     this.#load = undefined
     this.planCommit()
     this.onLoad()
@@ -198,23 +198,19 @@ export class Memory {
 
   #reopenAll() {
     this.visits.rewindAll()
-    this.#reopenMarks()
-  }
-
-  #reopenMarks() {
-    this.ledger.reopenAll(this.replayMs === Infinity)
+    this.ledger.reopenAll()
   }
 
   // --- storing ---
 
-  /** @type {(key: string, rank: number, mayBeStoring: boolean) => void} */
-  noteDelivered(key, rank, mayBeStoring) {
-    this.ledger.noteDelivered(key, rank)
-    if (!mayBeStoring || this.visits.hasState) return this.#settle(key)
+  /** @type {(call: Call, mayBeStoring: boolean) => void} all its handlers have ended */
+  endCall(call, mayBeStoring) {
+    if (call.hasFailed) return this.planCommit()
+    if (!mayBeStoring || this.visits.hasState) return this.#settle(call)
     const nowMs = steadyMs()
     const endMs = Math.max(this.#backlogEndMs, nowMs - STORING_PER_EVENT_MS) + STORING_PER_EVENT_MS
     this.#backlogEndMs = Math.min(endMs, nowMs + BACKLOG_MAX_MS)
-    this.#storing.add({ key, dueMs: this.#backlogEndMs + STORING_MS })
+    this.#storing.add({ call, dueMs: this.#backlogEndMs + STORING_MS })
     if (this.#storing.size === 1) this.#settleDue()
   }
 
@@ -223,13 +219,13 @@ export class Memory {
       const leftMs = each.dueMs - steadyMs()
       if (leftMs > 0) return void this.#core._setTimeout(() => this.#settleDue(), leftMs)
       this.#storing.delete(each)
-      this.#settle(each.key)
+      this.#settle(each.call)
     }
   }
 
-  /** @param {string} key */
-  #settle(key) {
-    this.ledger.settle(key)
+  /** @param {Call} call */
+  #settle(call) {
+    this.ledger.settle(call)
     this.planCommit()
   }
 
