@@ -16,18 +16,18 @@ def expire(removal: Removal) -> bool:
     now_s = store.clock.now_s()
     limit = removal.packets_left
     where = "deadline > 0 AND deadline <= ? LIMIT ?"
-    overdue = store.remove(where, now_s, limit, is_loss=False).packets
+    removal.packets += store.remove(where, now_s, limit, is_loss=False).packets
     own = store.settings.own_retention_s
     for cluster in own:
         _end_retention(removal, f"cluster = x'{cluster.hex()}'", store.settings.keep_s(cluster))
     listed = ", ".join(f"x'{cluster.hex()}'" for cluster in own)
     _end_retention(removal, f"cluster NOT IN ({listed})", store.settings.keep_s(b""))
-    store.counters["expired"] += overdue + removal.packets
+    store.counters["expired"] += removal.packets
     # An empty room stays for a moment, so that it does not use a place twice.
     empty_before = (now_s - 2 * USUAL_S) * SECOND
     rooms = _delete(store, "rooms", f"oldest = 0 AND last < {empty_before}", limit)
     purged = _delete(store, "purged", f"until < {now_s}", limit)
-    return limit in (overdue, rooms, purged) or not removal.packets_left
+    return limit in (rooms, purged) or not removal.packets_left
 
 
 def _end_retention(removal: Removal, where: str, keep_s: int) -> None:
@@ -42,7 +42,9 @@ def _end_retention(removal: Removal, where: str, keep_s: int) -> None:
 
 def _delete(store: Store, table: str, where: str, limit: int) -> int:
     sql = f"DELETE FROM {table} WHERE rowid IN (SELECT rowid FROM {table} WHERE {where} LIMIT ?)"
-    return store.db.execute(sql, (limit,)).rowcount
+    count = store.db.execute(sql, (limit,)).rowcount
+    store.changed_packets += count  # such a row costs the disk about as much
+    return count
 
 
 def shorten_ttls(store: Store, by_s: int, last_serial: int) -> int:

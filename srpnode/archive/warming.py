@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from srpnode.archive import packets, purges
 from srpnode.archive.cores import Arrival, Core
 from srpnode.archive.packets import SECOND
+from srpnode.archive.schema import IS_CUT
 from srpnode.archive.store import Store
 
 PACKET_BYTES = 640  # of a cache; a smaller packet is rare
@@ -52,7 +53,7 @@ def _read_current(store: Store, after: int, last: int) -> list[Arrival]:
     now_s = store.clock.now_s()
     rows = store.db.execute(
         "SELECT place, payer, checksum, data FROM packets WHERE serial > ? AND serial <= ?"
-        " AND place >= ? AND deadline NOT BETWEEN 1 AND ? ORDER BY serial",
+        f" AND place >= ? AND deadline NOT BETWEEN 1 AND ? AND NOT {IS_CUT} ORDER BY serial",
         (after, last, (now_s - store.settings.current_s) * SECOND, now_s),
     )
     return [
