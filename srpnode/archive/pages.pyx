@@ -1,5 +1,7 @@
 # cython: boundscheck=True
-"""Responds to requests for a page of a room. docs/internals/protocol.md has the formats.
+"""Responds to requests for a page of a room, or for fragments of one event.
+
+docs/internals/protocol.md has the formats.
 
 A cursor is the place of the last packet that a reader has, and a tag. A cursor with another tag is
 unknown, so the reader goes by its time `since`.
@@ -10,9 +12,10 @@ Each user of socket-relay.js asks for a page every ten seconds, so this file is 
 from collections import Counter
 from operator import attrgetter
 
-from srpnode.archive import cores, packets
+from srpnode.archive import chosen, cores, packets
 from srpnode.archive.clock import OVERLAP_S, ROUNDING_S
 from srpnode.archive.meta import DamageError
+from srpnode.archive.payloads import Payloads
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
@@ -38,7 +41,11 @@ cdef enum:
     DIGEST_AT = 24
     SINCE_AT = 28
     FLAGS_AT = 32
-    REQUEST_BYTES = 33
+    NAMES_AT = 33               # a request that names events ends with their IDs
+    EVENT_AT = 33               # a request for fragments goes on with these three
+    FIRST_PART_AT = 41
+    PARTS_AT = 45
+    REQUEST_BYTES = 53
     MORE_AT = 16
     IDS_AT = 18
     ID_BYTES = 8
@@ -49,6 +56,15 @@ cdef enum:
     FIRST_VISIT = 2
     OMITS_BULK = 4
     OMITS_IDS = 8
+    OMITS_PAYLOADS = 16
+    WANTS_PARTS = 32
+    NAMES_EVENTS = 64
+
+# What a listing of fragments says in place of whether more follows.
+cdef enum:
+    CANNOT_TELL = 1
+    HAS_HEAD = 2
+    LACKS_HEAD = 3
 
 cdef enum:
     TAG_BITS = 16
@@ -63,8 +79,12 @@ ctypedef struct Request:
     uint32_t digest             # of the reader's current packets, in a request without times
     uint32_t since              # on the wall clock
     uint8_t flags
+    int64_t event               # the ID of a head
+    uint32_t first_part
+    uint64_t parts              # a bit for each fragment from `first_part` on
     bint has_times
     uint32_t name_end           # in the datagram
+    srp.Span message            # likewise
 
 ctypedef struct Listing:
     uint8_t data[IDS_AT + PAGE_PACKETS * ID_BYTES + TIMES_BYTES]
@@ -76,9 +96,11 @@ cdef class Pages:
 
     cdef int64_t second
     cdef object searches  # in that second, by address
+    cdef object payloads
 
     def __init__(self):
         self.searches = Counter()
+        self.payloads = Payloads()
 
     def answer(self, view, question, *, bint may_wait):
         """None: the page would end the room, whose newest packets the next commit brings."""
@@ -87,7 +109,15 @@ cdef class Pages:
         cdef int64_t since_s = find_since_s(view, &request), unread
         cdef Listing listing
         room = view.find_room(data[srp.FIELDS_OFFSET:request.name_end])
-        entries, unread = self.find_page(view, question.address, &request, room, since_s)
+        if request.flags & WANTS_PARTS:
+            return answer_parts(view, &request, room, question.detail, may_wait)
+        if request.flags & NAMES_EVENTS:
+            page = self.find_named(view, question, &request, room)
+        else:
+            page = self.find_page(view, question.address, &request, room, since_s)
+        if page is None:
+            return []
+        entries, unread = page
         cdef bint has_unsaved = question.detail and not unread
         cdef uint64_t last = unread - 1 if unread else room.last  # that the page covers
         if has_unsaved and may_wait and not view.is_failing:
@@ -108,19 +138,32 @@ cdef class Pages:
         """Returns its entries, and the place of the next packet, or 0 if the room ends here."""
         cdef int64_t first = max(since_s, <int64_t>room.first_s) * SECOND
         cdef int64_t after = max(read_cursor(view, request, room.last), first - 1)
-        cdef bint omits_bulk = request.flags & OMITS_BULK
         if after >= <int64_t>room.last:
             return [], 0
         if request.digest and not request.cursor:
             may_sum = room.packets <= SHORT_LOOKS or self.allow_search(view, address)
             if may_sum and view.find_digest(room, after, LONG_LOOKS) == request.digest:
                 return [], 0  # the reader lacks nothing
-        entries, unread = view.list_entries(
-            room, after, SHORT_LOOKS, PAGE_PACKETS, omits_bulk=omits_bulk
-        )
+        entries, unread = self.list_entries(view, request, room, after, SHORT_LOOKS)
         if unread and len(entries) < PAGE_PACKETS and self.allow_search(view, address):
-            return view.list_entries(room, after, LONG_LOOKS, PAGE_PACKETS, omits_bulk=omits_bulk)
+            return self.list_entries(view, request, room, after, LONG_LOOKS)
         return entries, unread
+
+    cdef tuple find_named(self, view, question, const Request *request, room):
+        """As find_page(). None: that would take a search, so the reader must ask again later."""
+        cdef srp.Span message = request.message
+        prefixes = question.data[message.at + NAMES_AT:message.at + message.len]
+        serials = chosen.find_serials(view, room, prefixes)
+        if len(serials) > SHORT_LOOKS and not self.allow_search(view, question.address):
+            return None
+        after = read_cursor(view, request, room.last)
+        return chosen.list_entries(view, room, serials, after, PAGE_PACKETS)
+
+    cdef tuple list_entries(self, view, const Request *request, room, after, looks):
+        cdef bint omits_bulk = request.flags & OMITS_BULK
+        if request.flags & OMITS_PAYLOADS and not omits_bulk:
+            return self.payloads.list_others(view, room, after, looks, PAGE_PACKETS)
+        return view.list_entries(room, after, looks, PAGE_PACKETS, omits_bulk=omits_bulk)
 
     cdef bint allow_search(self, view, address) except -1:
         """Without a search the reader still advances, but it needs more pages."""
@@ -132,6 +175,38 @@ cdef class Pages:
             return False
         self.searches[address] += 1
         return True
+
+
+cdef list answer_parts(view, const Request *request, room, bint has_unsaved, bint may_wait):
+    """Sends fragments of one event. In place of a cursor, the listing has those that we hold."""
+    cdef Listing listing
+    cdef uint64_t bit, held = 0
+    wanted = []
+    parts = view.list_parts(room, request.event, request.first_part, PAGE_PACKETS)
+    for part, serial in parts.items():
+        bit = <uint64_t>1 << <int>(part - request.first_part)
+        held |= bit
+        if request.parts & bit:
+            wanted.append(serial)
+    cdef bint may_be_in_cache = has_unsaved and not wanted
+    if may_be_in_cache and may_wait and not view.is_failing:
+        return None
+    if may_be_in_cache and view.is_failing:
+        begin(&listing, request, held, CANNOT_TELL)
+    else:
+        begin(&listing, request, held, judge_head(view, request, room, has_unsaved))
+    add_dates(&listing, times.Dates(0, 0, 0))
+    found = {stored.serial: stored for stored in select(view, room.name, wanted)}
+    answers = [(cores.PAGED, copy_packet(view, found[n], True)) for n in wanted if n in found]
+    answers.append((cores.LISTING, listing.data[:listing.size]))
+    return answers
+
+
+cdef uint8_t judge_head(view, const Request *request, room, bint has_unsaved) except 0:
+    """A reader gives up an event whose head we lack, so we say that only if it cannot yet come."""
+    if view.list_parts(room, request.event, 0, 1):
+        return HAS_HEAD
+    return CANNOT_TELL if has_unsaved or view.is_provisional else LACKS_HEAD
 
 
 def send_to_memory(question):
@@ -166,10 +241,14 @@ cdef Request read_request(bytes data) except *:
     request.cursor = get64(message + CURSOR_AT)
     request.wanted = get64(message + WANTED_AT)
     request.name_end = room.at + room.len
+    request.message = body
     request.has_times = label.len == 1 and datagram[label.at] == labels.SOCKET_REQUEST
     if request.has_times:  # it has the cookie in place of a digest
         request.since = srp.get32(message + SINCE_AT)
         request.flags = message[FLAGS_AT]
+        request.event = <int64_t>get64(message + EVENT_AT)
+        request.first_part = srp.get32(message + FIRST_PART_AT)
+        request.parts = get64(message + PARTS_AT)
     else:
         request.digest = srp.get32(message + DIGEST_AT)
     return request
@@ -204,12 +283,12 @@ cdef void add64(Listing *listing, uint64_t value) noexcept:
     add32(listing, <uint32_t>value)
 
 
-cdef void begin(Listing *listing, const Request *request, uint64_t cursor, bint has_more) noexcept:
+cdef void begin(Listing *listing, const Request *request, uint64_t cursor, uint8_t more) noexcept:
     memset(listing.data, 0, IDS_AT)
     memcpy(listing.data, request.token, TOKEN_BYTES)
     listing.size = CURSOR_AT
     add64(listing, cursor)
-    listing.data[MORE_AT] = has_more
+    listing.data[MORE_AT] = more
     listing.size = IDS_AT
 
 
@@ -259,13 +338,18 @@ cdef list copy_wanted(view, const Request *request, bytes name, list entries):
     if not request.wanted:
         return []
     serials = [entries[n][2] for n in range(len(entries)) if request.wanted >> n & 1]
-    found = view.select(f"serial IN ({', '.join('?' * len(serials))})", *serials)
-    found.sort(key=PLACE_OF)
     return [
         (cores.PAGED, copy_packet(view, stored, is_last_hop=request.has_times))
-        for stored in found
-        if stored.data.startswith(name, srp.FIELDS_OFFSET)  # an index can be damaged too
+        for stored in sorted(select(view, name, serials), key=PLACE_OF)
     ]
+
+
+cdef list select(view, bytes name, list serials):
+    """An index can be damaged too, so this checks the room."""
+    if not serials:
+        return []
+    found = view.select(f"serial IN ({', '.join('?' * len(serials))})", *serials)
+    return [stored for stored in found if stored.data.startswith(name, srp.FIELDS_OFFSET)]
 
 
 cpdef bytes copy_packet(view, stored, bint is_last_hop):

@@ -22,6 +22,7 @@ IS_BULK = f"""(
         ) WHERE part = {packets.SMALL_PARTS + 1}
     )
 )"""
+PART_LOOKS = 256  # for the 64 fragments of one request, and their twins
 
 Entry = tuple[int, int, int]  # in the index of pages: a packet's place, ID and serial
 
@@ -118,7 +119,7 @@ class View:
 
         Also returns the place of the first packet that it has left unread, or 0.
         """
-        unread = self._find_place(room, after, skipped=looks) if room.packets > looks else 0
+        unread = self.find_place(room, after, skipped=looks) if room.packets > looks else 0
         is_omitted = "deadline BETWEEN 1 AND :now" + (f" OR {IS_BULK}" if omits_bulk else "")
         entries = self.db.execute(
             "SELECT place, id, serial FROM packets WHERE room = :room AND place > :after"
@@ -136,7 +137,42 @@ class View:
             unread, _, _ = entries.pop()
         return entries, unread
 
-    def _find_place(self, room: Room, after: int, *, skipped: int) -> int:
+    def list_parts(self, room: Room, event: int, first: int, count: int) -> dict[int, int]:
+        """The serials of an event's packets, by index. No later twin can hide a packet.
+
+        A flood of twins cuts the list short, but never before its first index.
+        """
+        rows = self.db.execute(
+            "SELECT part, min(serial) FROM ("
+            " SELECT part, serial, place, deadline FROM packets INDEXED BY fragments"
+            " WHERE room = :room AND event = :event AND part BETWEEN :first AND :last"
+            f" AND part >= 0 ORDER BY part, serial LIMIT {PART_LOOKS}"
+            ") WHERE place >= :place AND deadline NOT BETWEEN 1 AND :now GROUP BY part",
+            {
+                "room": room.number,
+                "event": event,
+                "first": first,
+                "last": first + count - 1,
+                "place": room.first_s * SECOND,
+                "now": self.now_s,
+            },
+        )
+        parts = dict(sorted(rows))
+        if first == 0 and not parts:  # an event of one packet is its own head
+            whole = [each for each, part, _ in self.find_in_room(room, event, event) if part < 0]
+            return dict(enumerate(whole[:1]))
+        return parts
+
+    def find_in_room(self, room: Room, first_id: int, last_id: int) -> list[tuple[int, int, int]]:
+        """The serial, index and event of each packet with such an ID, oldest first."""
+        rows = self.db.execute(
+            "SELECT serial, part, event FROM packets INDEXED BY ids WHERE id BETWEEN ? AND ?"
+            f" AND room = ? AND place >= ? AND deadline NOT BETWEEN 1 AND ? LIMIT {SIMILAR_MAX}",
+            (first_id, last_id, room.number, room.first_s * SECOND, self.now_s),
+        )
+        return sorted(rows)
+
+    def find_place(self, room: Room, after: int, *, skipped: int) -> int:
         """The place of a room's packet, if so many lie between `after` and it. Otherwise 0."""
         row = self.db.execute(
             "SELECT place FROM packets WHERE room = ? AND place > ? AND place <= ?"

@@ -11,6 +11,8 @@ START = bytes(8)
 ALL = 2**64 - 1
 TAG_BYTES = 8
 HAS_STATE, FIRST_VISIT, OMITS_BULK, OMITS_TAGS = b"\x01", b"\x02", b"\x04", b"\x08"
+OMITS_PAYLOADS, WANTS_PARTS, NAMES_EVENTS = b"\x10", b"\x20", b"\x50"
+CANNOT_TELL, HAS_HEAD, LACKS_HEAD = 1, 2, 3
 INCOMPLETE = 2**32 - 1  # the reach of a first visit that lacks packets
 
 
@@ -22,6 +24,12 @@ class Listing(NamedTuple):
     read_s: int
     next_since_s: int
     reach_s: int
+
+
+class Parts(NamedTuple):
+    state: int
+    held: list[int]  # the indexes
+    sent: list[int]
 
 
 def tags(ids):
@@ -56,6 +64,18 @@ class Walker:
         self.packets = only(sent, codec.PUBLISH)
         listings = [read_listing(item.frame["message"]) for item in only(sent, codec.SYNC)]
         return listings[0] if listings else None
+
+    def request_parts(self, head, first=0, wanted=ALL):
+        """Returns the response about 64 packets of an event, or None."""
+        flags = WANTS_PARTS + head[:TAG_BYTES] + struct.pack(">IQ", first, wanted)
+        sent = self.world.send(self.peer, self.make_request(flags=flags))
+        self.packets = only(sent, codec.PUBLISH)
+        for item in only(sent, codec.SYNC):
+            bits, state, count = struct.unpack_from(">8xQBB", item.frame["message"])
+            assert count == len(self.packets)
+            held = [first + n for n in range(64) if bits >> n & 1]
+            return Parts(state, held, [each.frame["index"] for each in self.packets])
+        return None
 
     def walk(self, since_s=0, cursor=START, flags=b"\0", pause_s=0):
         """Returns the tags of all pages. `last` is the last listing, and `pages` their number."""
