@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import gc
 import os
+import sys
 from collections.abc import Callable, Generator, Iterator
 
 import hypothesis
@@ -12,7 +13,7 @@ import pytest
 
 from tests import tiers
 from tests.support.base import needs, parallel, replay
-from tests.support.base.waiting import IS_LONG
+from tests.support.base.waiting import DEADLINE_S, IS_LONG
 from tests.support.core import disk
 from tests.support.lab import link as links
 from tests.support.servers.node import Node
@@ -89,6 +90,23 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
     replay.start_test(item.name)
     with parallel.machine(alone=item.get_closest_marker("alone") is not None):
         return (yield)
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_call() -> Generator[None, None, None]:
+    """Waits for the log records of srpnode.sync, whose thread may lag behind the test.
+
+    pytest captures nothing between a test's phases, so their output would land in the report.
+    """
+    try:
+        return (yield)
+    finally:
+        background = sys.modules.get("srpnode.rooms.blocking.background")
+        if background and (running := background.started()):
+            running.logs.wait(DEADLINE_S)
+
+
+pytest_runtest_teardown = pytest_runtest_call  # a fixture may close a room
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:

@@ -50,6 +50,25 @@ def test_breaks_the_next_start():
 def test_never_starts():
     pass
 """
+# The thread of srpnode.sync still reports a failed handler when the test has passed.
+LOGGING_LATE = """
+import logging
+import time
+
+import srpnode.sync
+from srpnode.rooms.blocking import background
+
+def fail_late(record):
+    time.sleep(0.5)
+    raise OSError("the handler's error")
+
+async def warn():
+    logging.getLogger("srpnode").warning("news")
+
+def test_logs():
+    logging.getLogger("srpnode").addFilter(fail_late)
+    background.run(warn)
+"""
 
 
 def run(folder, source, seed="1"):
@@ -58,7 +77,7 @@ def run(folder, source, seed="1"):
     environment = os.environ | {"SRPNODE_SEED": seed}
     root = Path(__file__).parents[1]
     done = subprocess.run(command, cwd=root, env=environment, capture_output=True, text=True)
-    return done.stdout
+    return done.stdout + done.stderr
 
 
 def test_a_failure_shows_the_log_and_a_seed_that_repeats_it(tmp_path):
@@ -78,3 +97,9 @@ def test_a_finalizer_breaks_neither_a_test_nor_its_report(tmp_path):
 def test_failures_are_shown_after_an_internal_error(tmp_path):
     output = run(tmp_path, BREAKING_PYTEST)
     assert re.search(r"INTERNALERROR.*the reason.*\nFAILED \S*::test_fails", output, re.DOTALL)
+
+
+def test_a_late_log_record_of_a_passed_test_is_not_printed(tmp_path):
+    output = run(tmp_path, LOGGING_LATE)
+    assert "1 passed" in output
+    assert "Logging error" not in output
