@@ -158,13 +158,13 @@ class Days(contextlib.AsyncExitStack):
         elif self.random.random() >= self.loss:
             asyncio.get_running_loop().call_later(DELAY_S, arrive)
 
-    async def join(self, state=None, cluster_id=b"days", **options):
+    async def join(self, state=None, cluster_id=b"days", socket_peers=False, **options):
         """Returns the room, with `net`, `machine`, and the lists `heard` and `warnings`."""
         state = state and self.folder / state
         settings = {"cluster_id": cluster_id, "peers": ENTRIES, "state": state, **options}
         net = Network(complete(settings))
         self.push_async_callback(net.close, 0)
-        room = await net.subcluster(KEY)
+        room = await net.subcluster(KEY, socket_peers=socket_peers)
         room.net, room.machine, room.heard, room.warnings = net, net._parts.core._loop, [], []
         room.on("said", room.heard.append)
         room.on("#warning", lambda warning: room.warnings.append(warning.code))

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from srpnode import Encryption
 from srpnode.core import codec
-from srpnode.peer.wire.packing import Packer
+from srpnode.peer.wire.packing import Packer, SocketPeers
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
@@ -14,9 +14,10 @@ if TYPE_CHECKING:
 PEER = ("127.0.0.1", 3511)
 
 
-def packer() -> Packer:
+def packer(socket_peers: SocketPeers = SocketPeers.NONE) -> Packer:
     shared_key = Encryption.create_shared_key("subcluster")
-    return Packer(bytes(32), shared_key, Encryption.create_key_pair("sender"))
+    keys = Encryption.create_key_pair("sender")
+    return Packer(bytes(32), shared_key, keys, socket_peers=socket_peers)
 
 
 def frame(packet: dict[str, Any], **fields: Any) -> Frame:

@@ -14,7 +14,8 @@ from srpnode import Encryption
 from srpnode.core import codec
 from srpnode.peer import clock
 from srpnode.peer.crypto import sign
-from srpnode.peer.wire.packing import FAILURES_PER_SECOND
+from srpnode.peer.wire import packing
+from srpnode.peer.wire.packing import REFUSALS_PER_SECOND, SocketPeers
 from tests.peer.packets import PEER, frame, packer
 
 if TYPE_CHECKING:
@@ -48,10 +49,34 @@ def test_a_flood_from_one_peer_leaves_time_for_events(
     finally:
         sys.setprofile(None)
     assert heard == [None] * len(flood)
-    assert 0 < opened < 2 * FAILURES_PER_SECOND
+    assert 0 < opened < 2 * REFUSALS_PER_SECOND
     assert member.unopened == count
     assert event == b"true"
     assert event.verified
+
+
+@pytest.mark.parametrize("size", [100, 1500], ids=["one", "split"])
+@pytest.mark.parametrize("sender", ["socket peer", "old tag"])
+def test_a_flood_hides_no_event_that_the_room_accepts(
+    sender: str, size: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The core has cached the packet, so no catch-up would bring it again."""
+    monkeypatch.setattr(clock.Clock, "monotonic", lambda _: 1.0)
+    member = packer(SocketPeers.WHOLE if sender == "socket peer" else SocketPeers.NONE)
+    value = os.urandom(size)
+    with monkeypatch.context() as earlier:
+        earlier.setattr(packing, "wall_ms", lambda: int(1000 * (time.time() - 3 * 86_400)))
+        packets = packer().pack("news", value)
+    if sender == "socket peer":
+        packets[0]["previous_id"] = codec.UNSET
+    for n in range(REFUSALS_PER_SECOND + 1):
+        for part in codec.split(os.urandom(size), ts=n):
+            member.unpack(frame({**packets[0], **part}), PEER, asked=False)
+
+    *_, event = [member.unpack(frame(packet), PEER, asked=False) for packet in packets]
+
+    assert member.unopened == REFUSALS_PER_SECOND + 1
+    assert event == value
 
 
 @pytest.mark.parametrize("is_late", [False, True])

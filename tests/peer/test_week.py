@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import shutil
 from pathlib import Path
 from unittest import mock
@@ -112,6 +113,34 @@ async def test_a_first_start_and_one_without_state_get_six_hours(days):
         assert room.warnings == []
         await room.net.close()
     assert texts(room) == ["new"]
+
+
+async def publish_among_garbage(days, lines):
+    """Each line lacks its tag, like a Socket peer's, and follows 100 packets of a stranger."""
+    sender = await days.join(socket_peers=True)
+    packer = sender.net._parts.rooms.joined[sender.subcluster_id].packer
+    core = make_core(days)
+    await asyncio.sleep(5)
+    for text in lines:
+        event = packer.pack("said", text)[0] | {"previous_id": codec.UNSET}
+        garbage = [event | codec.split(os.urandom(100), ts=1)[0] for _ in range(100)]
+        for packet in [*garbage, event]:
+            core.hand_over(codec.encode(**packet))
+        await asyncio.sleep(0.05)
+    await sender.net.close()
+
+
+@in_days
+async def test_a_strangers_packets_hide_no_missed_event_of_a_socket_peer(days):
+    lines = [str(number) for number in range(10)]
+    await days.visit()
+    await publish_among_garbage(days, lines)
+
+    bot = await days.join("bot", socket_peers=True)
+    await asyncio.sleep(20)
+
+    assert (sorted(texts(bot)), bot.warnings) == (lines, [])
+    assert bot.unopened == 100 * len(lines)
 
 
 @in_days

@@ -7,7 +7,7 @@ import { fromHex, randomBytes, toBytes, toHex } from '../src/base/bytes.js'
 import { Cache, roomOf } from '../src/core/cache.js'
 import { respond } from '../src/core/pages.js'
 import { JOIN, PUBLISH, SYNC, decode, encode } from '../src/wire/packet.js'
-import { Lab } from './rooms.js'
+import { Lab, memoryDisk, numbers } from './rooms.js'
 
 const VECTORS = JSON.parse(readFileSync(new URL('../../tests/policy/rooms.json', import.meta.url)))
 const clusterId = new Uint8Array(32)
@@ -96,6 +96,32 @@ test('an event that the path cannot carry causes #gap, and arrives on the next p
 
   assert.deepEqual(reader.heard, ['large'])
 })
+
+for (const isLive of [false, true]) {
+  const kind = isLive ? 'live' : 'missed'
+  test(`a stranger's packets hide no ${kind} event of a Socket peer`, async () => {
+    const lab = new Lab()
+    const joining = { socketPeers: true }
+    const writer = await lab.join({ joining })
+    const join = () => lab.join({ joining, disk: memoryDisk() })
+    let reader = isLive && (await join())
+    await lab.pass(5000)
+
+    for (const text of numbers(10)) {
+      const event = { ...writer.room.packer.pack('news', text)[0], previousId: undefined }
+      const invent = () => ({ ...event, packetId: randomBytes(32), message: randomBytes(200) })
+      const garbage = Array.from({ length: 30 }, invent)
+      for (const each of [...garbage, event]) writer.net.core.relay.publish(encode(each))
+      await lab.pass(50)
+    }
+    await lab.pass(5000)
+    lab.isolate(writer)
+    reader ||= await join()
+    await lab.pass(20_000)
+
+    assert.deepEqual(reader.heard.toSorted(), numbers(10))
+  })
+}
 
 test('a new room does not repeat the joins of the others', async () => {
   const lab = new Lab()

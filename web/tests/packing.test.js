@@ -102,3 +102,17 @@ test('an event whose tag is days old still arrives, signed but not verified', as
   const { signed, verified } = reader.unpack(packet, false)
   assert.deepEqual({ signed, verified }, { signed: true, verified: false })
 })
+
+test('a flood costs an ordinary room little, and hides no event with an old tag', async t => {
+  const [sender, reader] = [await packer({}), await packer({})]
+  reader.clusterId = sender.clusterId
+  reader.clock = { time: () => clock.time(), now: () => 0 }
+  sender.clock = { time: () => clock.time() - 3 * 86_400_000 }
+  const [packet] = sender.packOwn('news', 'old', { clock: 1 }).packets
+  const { mock } = t.mock.method(reader.sealer, 'open')
+
+  for (let i = 0; i < 300; i++) reader.unpack({ ...packet, message: randomBytes(200) }, false)
+
+  assert.equal(mock.callCount(), 100)
+  assert.equal(String(reader.unpack(packet, false)), 'old')
+})

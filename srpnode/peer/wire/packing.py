@@ -6,6 +6,10 @@ reference peers ignore: 8 bytes of time (ms since 1970, big-endian), and a code 
 and fields, which only members of the subcluster can compute. Socket peers make no tags, so only a
 room that has chosen to have such members accepts an event without one.
 
+Every message that a room could accept is decrypted, however many have failed before it. The core
+has cached its packets, so no catch-up would bring them again. Under a flood, packets are dropped
+before that point, and a catch-up fetches them later.
+
 The protocol's signature of the payload would let an observer test guesses. So `sig` signs a
 constant, and the author's proof (authorship.py) covers the event. Socket peers check `sig`, so
 their rooms sign a keyed hash of the whole message instead.
@@ -15,7 +19,6 @@ from __future__ import annotations
 
 import json
 import math
-from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
@@ -56,8 +59,8 @@ TTL_MS_MAX = 19_799_000  # a node takes 5.5 hours for the default, and keeps suc
 TTL_AT = 19  # in a datagram
 TAG_RENEWAL_S = 3600
 TAG_TIME_MS_MAX = 2**53 - 1  # JavaScript has no larger exact integer
-FAILURES_PER_SECOND = 500  # of one peer; if more messages do not open, only tagged ones are tried
-SEVERAL = ("", 0)  # the source of a message in several packets, which may come from many peers
+REFUSALS_PER_SECOND = 500  # that are decrypted, only to tell a member's message from garbage
+NO_SOURCE = ("", 0)  # of our own events
 TAGGED = itemgetter("cluster_id", "next_id", "usr1", "usr2", "sig", "message")
 
 Value = bytes | bytearray | memoryview | str | dict[str, Any] | list[Any]
@@ -97,9 +100,9 @@ class Packer:
         # The digest of each event, alone and with the hash of its fields. Another member may send a
         # copy as its own: that is another event.
         self.seen = Seen()
-        self._failures: Counter[tuple[str, int]] = Counter()  # by source, in this second
+        self._refusals = 0  # in this second
         self._second = 0
-        self.composer = Composer(self._promise, self._try_open)
+        self.composer = Composer(self._promise, self._open)
 
     def sign_with(self, owner_keys: KeyPair) -> None:
         """A follower becomes the owner. It has signed nothing so far."""
@@ -205,7 +208,7 @@ class Packer:
         first, *fragments = map(codec.decode, datagrams)
         sealed = b"".join(each["message"] for each in fragments or [first])
         message = self._decrypt(first, sealed, _tag_time_ms(first), own=plain)
-        message.source = SEVERAL
+        message.source = NO_SOURCE
         message.hops = 0
         return message
 
@@ -270,28 +273,11 @@ class Packer:
             message = self.composer.add(frame, now_s, asked=asked)
         else:
             with suppress(SealError):
-                message = self._try_open(frame, frame["message"], source)
+                message = self._open(frame, frame["message"])
         if message is not None:
             message.source = source
             message.hops = frame["hops"]
         return message
-
-    def _try_open(
-        self, first: Frame, sealed: bytes, source: tuple[str, int] = SEVERAL
-    ) -> Message | None:
-        """As _open(), but limits failed attempts, each 50 times as long as a tag check."""
-        second = int(monotonic())
-        if second != self._second:
-            self._failures.clear()
-            self._second = second
-        if self._failures[source] >= FAILURES_PER_SECOND and not self._read_tag(first):
-            self.unopened += 1
-            raise SealError("too many messages did not open")
-        try:
-            return self._open(first, sealed)
-        except SealError:
-            self._failures[source] += 1
-            raise
 
     def _open(self, first: Frame, sealed: bytes) -> Message | None:
         """The event that begins with this packet. None for a duplicate. Raises SealError."""
@@ -301,10 +287,20 @@ class Packer:
             return None
         if self._is_refused(first, tag_ms):
             self.unopened += 1
-            self._sealer.open(sealed)  # it raises for a stranger's garbage, which needs no report
-            self.on_refusal()
+            self._report_refusal(sealed)
             raise SealError("this room takes no message of this kind")
         return self._read(first, sealed, tag_ms)
+
+    def _report_refusal(self, sealed: bytes) -> None:
+        """Raises SealError for a stranger's garbage, which needs no report."""
+        second = int(monotonic())
+        if second != self._second:
+            self._refusals = 0
+            self._second = second
+        self._refusals += 1
+        if self._refusals <= REFUSALS_PER_SECOND:
+            self._sealer.open(sealed)
+            self.on_refusal()
 
     def _is_refused(self, first: Frame, tag_ms: int) -> bool:
         """An old tag still vouches for the name, and a cache can keep an event for days."""

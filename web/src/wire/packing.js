@@ -7,6 +7,9 @@
  * members of the subcluster can make of the time and the other fields. Socket peers make no tags,
  * so only a room that has chosen to have such members accepts an event without one.
  *
+ * Every message that a room could accept is decrypted, however many have failed before it. The core
+ * has cached its packets, so no catch-up would bring them again.
+ *
  * The protocol's signature of the payload would let an observer test guesses. So `sig` signs a
  * constant, and the author's stamp (authorship.js) covers the event. Socket peers check `sig`, so
  * their rooms sign a keyed hash of the whole message instead.
@@ -45,7 +48,7 @@ import {
 
 export const MESSAGE_BYTES_MAX = 8_000_000 // half of a default cache: larger ones push themselves out
 const HEARD_MAX = 32_768 // hashes of events, to recognize duplicates: two for each
-const FAILURES_PER_SECOND = 100 // unopened messages; after them a message needs a tag
+const REFUSALS_PER_SECOND = 100 // that are decrypted, only to tell a member's message from garbage
 const TAG_BYTES = 32
 export const AUTHOR_BYTES = 16
 const TIME_BYTES = 8
@@ -94,7 +97,7 @@ export class Packer {
     this.signingKeys = signingKeys
     this.clock = clock
     this.sealer = new Sealer(keys)
-    this.failures = new Bucket(FAILURES_PER_SECOND, FAILURES_PER_SECOND)
+    this.refusals = new Bucket(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND)
     // Each event by its payload and by its ID. Another member may send a copy as its own: that is
     // another event.
     this.heard = new RecentIds(HEARD_MAX)
@@ -326,12 +329,12 @@ export class Packer {
       ? this.findHeard(first, digest) !== undefined
       : this.heard.has(readId(digest))
     if (isHeard) return null
-    // To open a message takes 50 times as long as to read a tag.
-    if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
     const isStale = !sentMs && Boolean(stamp) && this.readTag(first, Infinity) > 0
+    const isRefused = this.isRefused(first, sentMs > 0 || isStale)
+    // To open a message takes 50 times as long as to read a tag.
+    if (isRefused && !this.refusals.take(this.clock.now())) return undefined
     const message = this.decrypt(first, sealed, digest, { sentMs, claimed: stamp })
-    if (!message || this.isRefused(first, sentMs > 0 || isStale)) {
-      this.failures.take(this.clock.now())
+    if (!message || isRefused) {
       if (message) this.onRefusal(first)
       return undefined
     }
