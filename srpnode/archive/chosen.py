@@ -6,7 +6,7 @@ other pages, a large event has only its announcement. The functions raise sqlite
 
 from srpnode.archive import packets, payloads
 from srpnode.archive.packets import SECOND, SMALL_PARTS
-from srpnode.archive.reading import PART_LOOKS, Entry, Room, View
+from srpnode.archive.reading import IS_GONE, PART_LOOKS, Entry, Room, View
 
 PREFIX_BYTES = 6
 EVENTS_MAX = 64
@@ -44,9 +44,10 @@ def list_entries(
     view: View, room: Room, serials: set[int], after: int, limit: int
 ) -> tuple[list[Entry], int]:
     """As View.list_entries(), but only of these packets."""
+    first = max(after + 1, room.first_s * SECOND)
     entries = view.db.execute(
-        "SELECT place, packets.id, serial FROM json_each(?) CROSS JOIN packets ON serial = value"
-        " WHERE place > ? AND deadline NOT BETWEEN 1 AND ? ORDER BY place LIMIT ?",
-        (str(list(serials)), max(after, room.first_s * SECOND - 1), view.now_s, limit + 1),
+        "SELECT place, id, serial FROM packets WHERE serial IN (SELECT value FROM json_each(:all))"
+        f" AND place >= :first AND NOT {IS_GONE} ORDER BY place LIMIT :limit + 1",
+        {"all": str(list(serials)), "first": first, "now": view.now_s, "limit": limit},
     ).fetchall()
     return entries[:limit], entries[limit][0] if len(entries) > limit else 0

@@ -372,6 +372,8 @@ cpdef bytes copy_packet(view, stored, bint is_last_hop):
         left_ms = COPY_TTL_MS
     elif deadline_s:
         left_ms = packets.clamp_own_ttl_ms(min(1000 * (deadline_s - 1 - now_s), ttl_ms))
+        if left_ms == COPY_TTL_MS:  # by which socket-relay.js knows an expired packet
+            left_ms -= 1
     else:
         left_ms = max(1000 * left_s, 1)
     if is_last_hop or left_s < 0:

@@ -16,6 +16,7 @@ from itertools import islice
 
 from srpnode.archive.packets import SECOND, SMALL_PARTS
 from srpnode.archive.reading import Entry, Room, View
+from srpnode.archive.schema import IS_CUT
 from srpnode.core import codec
 
 ANNOUNCED_PARTS = 2
@@ -131,13 +132,13 @@ def _find_ranges(gaps: Gaps, first: int, end: int) -> list[int]:
 
 @cache
 def _write_listing(ranges: int) -> str:
-    """An overdue packet has no serial, and only a possible payload has its event.
+    """A packet that is gone has no serial, and only a possible payload has its event.
 
     CROSS JOIN keeps the order of the loops, so the rows are sorted. ORDER BY would read them all.
     """
     return f"""
         WITH ranges (first, beyond) AS (VALUES {", ".join(["(?, ?)"] * ranges)})
-        SELECT place, id, iif(deadline BETWEEN 1 AND ?, NULL, serial),
+        SELECT place, id, iif(deadline BETWEEN 1 AND ? OR {IS_CUT}, NULL, serial),
             iif(part >= {ANNOUNCED_PARTS}, event, NULL)
         FROM ranges CROSS JOIN packets INDEXED BY pages
         WHERE room = ? AND place >= first AND place < beyond

@@ -10,6 +10,7 @@ from srpnode.archive.inbox import ANY_SLOT, Inbox
 from srpnode.archive.packets import SECOND
 from srpnode.archive.progress import Progress
 from srpnode.archive.purges import Purge
+from srpnode.archive.schema import IS_CUT
 from srpnode.archive.store import SIMILAR_MAX, Store
 
 COLUMNS = "serial, place, deadline, payer, checksum, data"
@@ -22,6 +23,7 @@ IS_BULK = f"""(
         ) WHERE part = {packets.SMALL_PARTS + 1}
     )
 )"""
+IS_GONE = f"(deadline BETWEEN 1 AND :now OR {IS_CUT})"  # for readers, although its row is here
 PART_LOOKS = 256  # for the 64 fragments of one request, and their twins
 
 Entry = tuple[int, int, int]  # in the index of pages: a packet's place, ID and serial
@@ -105,10 +107,16 @@ class View:
     def count_older(self, room: Room, before_s: int, looks: int) -> int:
         """How many of a room's last packets before that time a reader may still get."""
         (count,) = self.db.execute(
-            "SELECT count(*) FROM (SELECT deadline FROM packets"
-            " WHERE room = ? AND place >= ? AND place < ? ORDER BY place DESC LIMIT ?)"
-            " WHERE deadline NOT BETWEEN 1 AND ?",
-            (room.number, room.first_s * SECOND, before_s * SECOND, looks, self.now_s),
+            f"SELECT count(*) FROM (SELECT {IS_GONE} AS is_gone FROM packets WHERE room = :room"
+            " AND place >= :first AND place < :end ORDER BY place DESC LIMIT :looks)"
+            " WHERE NOT is_gone",
+            {
+                "room": room.number,
+                "first": room.first_s * SECOND,
+                "end": before_s * SECOND,
+                "looks": looks,
+                "now": self.now_s,
+            },
         ).fetchone()
         return int(count)
 
@@ -120,7 +128,7 @@ class View:
         Also returns the place of the first packet that it has left unread, or 0.
         """
         unread = self.find_place(room, after, skipped=looks) if room.packets > looks else 0
-        is_omitted = "deadline BETWEEN 1 AND :now" + (f" OR {IS_BULK}" if omits_bulk else "")
+        is_omitted = f"{IS_GONE} OR {IS_BULK}" if omits_bulk else IS_GONE
         entries = self.db.execute(
             "SELECT place, id, serial FROM packets WHERE room = :room AND place > :after"
             f" AND place < :end AND NOT ({is_omitted}) ORDER BY place LIMIT :limit + 1",
@@ -144,10 +152,10 @@ class View:
         """
         rows = self.db.execute(
             "SELECT part, min(serial) FROM ("
-            " SELECT part, serial, place, deadline FROM packets INDEXED BY fragments"
+            f" SELECT part, serial, place, {IS_GONE} AS is_gone FROM packets INDEXED BY fragments"
             " WHERE room = :room AND event = :event AND part BETWEEN :first AND :last"
             f" AND part >= 0 ORDER BY part, serial LIMIT {PART_LOOKS}"
-            ") WHERE place >= :place AND deadline NOT BETWEEN 1 AND :now GROUP BY part",
+            ") WHERE place >= :place AND NOT is_gone GROUP BY part",
             {
                 "room": room.number,
                 "event": event,
@@ -166,9 +174,15 @@ class View:
     def find_in_room(self, room: Room, first_id: int, last_id: int) -> list[tuple[int, int, int]]:
         """The serial, index and event of each packet with such an ID, oldest first."""
         rows = self.db.execute(
-            "SELECT serial, part, event FROM packets INDEXED BY ids WHERE id BETWEEN ? AND ?"
-            f" AND room = ? AND place >= ? AND deadline NOT BETWEEN 1 AND ? LIMIT {SIMILAR_MAX}",
-            (first_id, last_id, room.number, room.first_s * SECOND, self.now_s),
+            "SELECT serial, part, event FROM packets INDEXED BY ids WHERE id BETWEEN :low AND :high"
+            f" AND room = :room AND place >= :place AND NOT {IS_GONE} LIMIT {SIMILAR_MAX}",
+            {
+                "low": first_id,
+                "high": last_id,
+                "room": room.number,
+                "place": room.first_s * SECOND,
+                "now": self.now_s,
+            },
         )
         return sorted(rows)
 
@@ -184,9 +198,9 @@ class View:
     def find_digest(self, room: Room, after: int, looks: int) -> int | None:
         """The sum of the first four bytes of a room's IDs. None if it has too many packets."""
         count, total = self.db.execute(
-            "SELECT count(*), sum(iif(deadline BETWEEN 1 AND ?, 0, id >> 32)) FROM ("
-            " SELECT id, deadline FROM packets WHERE room = ? AND place > ? LIMIT ?)",
-            (self.now_s, room.number, after, looks),
+            f"SELECT count(*), sum(share) FROM (SELECT iif({IS_GONE}, 0, id >> 32) AS share"
+            " FROM packets WHERE room = :room AND place > :after LIMIT :looks)",
+            {"room": room.number, "after": after, "looks": looks, "now": self.now_s},
         ).fetchone()
         return (total or 0) % 2**32 if count < looks else None
 
@@ -202,9 +216,10 @@ class View:
         return int(row[0]) if row else 0
 
     def select(self, where: str, *values: object) -> list[Stored]:
-        """Leaves out what is being purged. The writer removes a damaged packet, as a loss."""
+        """Leaves out what is being removed. The writer removes a damaged packet, as a loss."""
         found = []
-        rows = self.db.execute(f"SELECT {COLUMNS} FROM packets WHERE {where}", values).fetchall()
+        sql = f"SELECT {COLUMNS} FROM packets WHERE NOT {IS_CUT} AND {where}"
+        rows = self.db.execute(sql, values).fetchall()
         for serial, place, deadline_s, payer, checksum, data in rows:
             if not packets.is_sound(data, place, checksum) or not _are_uint32(deadline_s, payer):
                 self.inbox.bad_serials.append(serial)

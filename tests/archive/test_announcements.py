@@ -279,3 +279,15 @@ def test_an_event_that_a_link_may_yet_bring_is_not_called_gone():
     server.archive.has_unfound_server = True
 
     assert Walker(server).request_parts(named("head")).state == CANNOT_TELL
+
+
+@pytest.mark.parametrize(("age_s", "ttl_ms"), [(0, 59_999), (1, 59_000)])
+def test_no_current_copy_has_the_ttl_of_an_expired_one(age_s, ttl_ms):
+    server = Server()
+    (line,) = server.publish(ttl=60_000)
+    server.pass_time(age_s)
+    walker = Walker(server)
+
+    walker.request_parts(line)
+
+    assert walker.packets[0].frame["ttl"] == ttl_ms

@@ -383,14 +383,14 @@ def test_a_listing_tells_of_dropped_packets_before_their_loss_is_committed(state
 
 def test_a_damaged_deadline_gives_a_copy_no_more_than_its_ttl():
     server = Server()
-    server.publish(ttl=60_000)
+    server.publish(ttl=50_000)
     server.save()
     server.archive.store.db.execute("UPDATE packets SET deadline = deadline | (1 << 30)")
     walker = Walker(server)
 
     walker.request(wanted=ALL)
 
-    assert [each.frame["ttl"] for each in walker.packets] == [60_000]
+    assert [each.frame["ttl"] for each in walker.packets] == [50_000]
 
 
 def test_the_cache_responds_while_the_archive_does_not():
