@@ -53,7 +53,7 @@ def list_pushed(node, room, served_id, count):
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_a_week_has_the_packets_ages_and_notices_that_its_release_shows(endings, upgraded, ending):
     expected = json.loads((endings / ending / "seen.json").read_text())
-    upgraded.load_caches(endings / ending)
+    upgraded.load_files(endings / ending)
 
     seen = {}
     for day in LATER_DAYS:
@@ -66,7 +66,7 @@ def test_a_week_has_the_packets_ages_and_notices_that_its_release_shows(endings,
 
 
 def test_a_purged_packet_stays_refused_and_a_served_peer_gets_no_second_copy(endings, upgraded):
-    upgraded.load_caches(endings / "stop")
+    upgraded.load_files(endings / "stop")
     upgraded.boot(TODAY, on_day(8.01))
 
     with visiting(upgraded) as visitor:

@@ -30,7 +30,7 @@ def upgraded(request, tmp_path):
     """Today's node with the recorded files. Those of the readers are in tmp_path."""
     shutil.unpack_archive(stage.HERE / request.param / "readers.tar.xz", tmp_path)
     with closing(DatedNode("")) as node:
-        node.load_caches(tmp_path / "server")
+        node.load_files(tmp_path / "server")
         node.boot(TODAY, RETURN_S)
         yield node
 

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 from tests.compat.stored import stage
+from tests.compat.stored.record_archive import record_archive
 from tests.compat.stored.record_copies import record_backup, record_copies
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_join import record_join
@@ -111,6 +112,7 @@ FORMATS = {
     "copies": record_copies,
     "backup": record_backup,
     "week": record_week,
+    "archive": record_archive,
     "readers": record_readers,
 }
 

@@ -23,7 +23,7 @@ PRINT_ALL_KEYS = r"""
 import dataclasses, re, toml
 from srpnode.config.load import load
 text = toml.dumps(dataclasses.asdict(load("all.toml").config))
-no_keys = r'\n(secret_file = ""|has_given_up_history = false|ignored = \[\])'
+no_keys = r'\n(secret_file = ""|has_(given_up_history|mistyped_size) = false|ignored = \[\])'
 print(re.sub(no_keys, "", text), end="")
 """
 

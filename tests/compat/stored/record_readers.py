@@ -102,5 +102,5 @@ def record_readers(release, target):
         send(release, node, on_day(1), RECENT)
         visit(release, node, on_day(1) + HOUR_S, Path(name))
         send(release, node, on_day(2), MISSED)
-        node.save_caches(Path(name, "server"))
+        node.save_files(Path(name, "server"))
         shutil.make_archive(target, "xztar", name)

@@ -115,10 +115,10 @@ def describe_room(visitor, room):
     }
 
 
-def describe_rooms(node):
+def describe_rooms(node, rooms=ROOMS):
     """Each room gets a visitor of its own, because the node limits the requests of a peer."""
     seen = {}
-    for number, (name, room) in enumerate(ROOMS.items()):
+    for number, (name, room) in enumerate(rooms.items()):
         with visiting(node, address=f"127.251.{10 + number}.1") as visitor:
             seen[name] = describe_room(visitor, room)
     return seen
@@ -139,7 +139,7 @@ def record_ending(release, first_days, ending, folder):
     with on_small_disk() as node:
         shutil.copytree(first_days, node.state, dirs_exist_ok=True)
         play_last_day(release, node, ending)
-        node.save_caches(folder)
+        node.save_files(folder)
         seen = {}
         for day in LATER_DAYS:
             node.boot(release, on_day(day))

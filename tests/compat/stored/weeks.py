@@ -12,6 +12,7 @@ from srpnode.core import codec
 from srpnode.daemon.commands import control
 from tests.support.base.c_files import built
 from tests.support.base.waiting import eventually
+from tests.support.servers.command import clean_environment
 from tests.support.servers.node import Node
 from tests.support.wire import used
 from tests.support.wire.raw import RawPeer
@@ -26,6 +27,7 @@ cache_retention = "30d"
 name = "crowded"
 cache_bytes = "64kB"
 """
+WEEK_FILES = "*.cache", "archive.sqlite*", "*.key"  # links know each other by these keys
 # The pages of socket-relay.js, and the list of an outbox.
 REQUEST_LABEL, LISTING_LABEL, LIST_LABEL, STATES_LABEL = b"\x08", b"\x02", b"\x09", b"\x0a"
 REQUEST = struct.Struct(">8s8sQIIB")  # token, cursor, wanted packets, cookie, since, flags
@@ -58,10 +60,16 @@ class DatedNode(Node):
     def boot(self, version, wall_s):
         self.command = lambda *words: [*version.srpnode, *words]
         self._boots += 1
+        self.start(environment=self.make_environment(wall_s))
+        entries = self.query("info")
+        self.entries = [used.read_entry(each) for each in entries]
+        self.peer_ids = [each["peerId"] for each in entries]
+
+    def make_environment(self, wall_s):
+        """For a process on this node's machine, whose wall clock shows this time."""
         clocks = {"SKEW_S": wall_s - round(time.time()), "BOOT_SKEW_S": self._boots % 3 * 999}
-        environment = {name: str(value) for name, value in clocks.items()}
-        self.start(environment=environment | {"LD_PRELOAD": str(built("skew.so"))})
-        self.entries = [used.read_entry(each) for each in self.query("info")]
+        skew = {name: str(value) for name, value in clocks.items()}
+        return clean_environment() | skew | {"LD_PRELOAD": str(built("skew.so"))}
 
     def purge(self, cluster, room=None):
         """Returns the number of packets."""
@@ -69,14 +77,18 @@ class DatedNode(Node):
         config = load(str(self.file)).config
         return control.ask(config, "purge", age_s=None, bytes=0, **ids)["packets"]
 
-    def load_caches(self, folder):
-        for path in folder.glob("*.cache"):
-            shutil.copy(path, self.state)
+    def load_files(self, folder):
+        _copy_week(folder, self.state)
 
-    def save_caches(self, folder):
+    def save_files(self, folder):
         folder.mkdir(parents=True, exist_ok=True)
-        for path in self.state.glob("*.cache"):
-            shutil.copy(path, folder)
+        _copy_week(self.state, folder)
+
+
+def _copy_week(source, target):
+    for pattern in WEEK_FILES:
+        for path in source.glob(pattern):
+            shutil.copy(path, target)
 
 
 class Visitor(RawPeer):
