@@ -14,38 +14,19 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
+from bench.support.filling import make_datagrams
 from srpnode.archive import schema
-from srpnode.core import codec
+from srpnode.archive.archive import Archive
+from srpnode.archive.cores import Arrival
+from srpnode.archive.settings import Settings
+from srpnode.core.node import Node
 
 ROOMS = 5000
-PHOTO_PACKETS = 300
-LINE_BYTES = 50, 600  # of payload, at least and at most
-SEAL_BYTES = 160
 RATES = {1: 1, 4: 200, 60: 3000}  # packets a second, by the packets in a commit
 MEASURED_PACKETS = 9000
 MOUNT = 'mount -o loop "$0" "$1"; shift; exec "$@"'
-
-
-def make_datagrams(chance: random.Random, only: str = "both") -> Iterator[tuple[int, bytes]]:
-    """Yields each with its payer."""
-    rooms = [chance.randbytes(32) for _ in range(ROOMS)]
-    fields = {"cluster_id": bytes(range(32)), "usr1": bytes(32), "usr2": bytes(32)}
-    for number in itertools.count():
-        if number % (2 * PHOTO_PACKETS) == 0:
-            photo_room, head = chance.randrange(ROOMS), chance.randbytes(32)
-        index = number // 2 % PHOTO_PACKETS if number % 2 else -1
-        if only == ("lines" if index >= 0 else "photos"):
-            continue
-        room = photo_room if index >= 0 else chance.randrange(ROOMS)
-        size = 1024 if index >= 0 else SEAL_BYTES + chance.randint(*LINE_BYTES)
-        ids = {"packet_id": head if index == 0 else chance.randbytes(32)}
-        if index > 0:
-            ids |= {"previous_id": head, "next_id": chance.randbytes(32)}
-        fields |= {"subcluster_id": rooms[room], "message": chance.randbytes(size)}
-        yield room + 1, codec.encode(codec.PUBLISH, index=index, sig=bytes(64), **fields, **ids)
 
 
 def count_written_bytes(folder: Path) -> int:
@@ -55,12 +36,6 @@ def count_written_bytes(folder: Path) -> int:
 
 
 def measure(folder: Path, megabytes: int, only: str) -> None:
-    """The modules of the archive read the page size when they are imported."""
-    from srpnode.archive.archive import Archive
-    from srpnode.archive.cores import Arrival
-    from srpnode.archive.settings import Settings
-    from srpnode.core.node import Node
-
     core, now_ms = Node(peer_id=bytes(range(32)), seed=bytes(32)), 10**9
 
     def ask(kind: int, data: bytes) -> tuple[int, bytes]:
@@ -68,7 +43,7 @@ def measure(folder: Path, megabytes: int, only: str) -> None:
         return core.run_command(kind, answer), bytes(answer)
 
     archive = Archive(folder, Settings(megabytes * 10**6), [ask], lambda: (now_ms, now_ms), 0)
-    datagrams = make_datagrams(random.Random(1), only)
+    datagrams = make_datagrams(random.Random(1), only, ROOMS)
 
     def commit(count: int, step_ms: int) -> float:
         """Returns the CPU time."""
@@ -113,7 +88,7 @@ def measure_on_new_disk(page_bytes: int, megabytes: int, only: str) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--megabytes", type=int, default=100, help="of the store")
-    parser.add_argument("--pages", type=int, nargs="+", default=[512, 1024, 4096])
+    parser.add_argument("--pages", type=int, nargs="+", default=[512, 4096, 8192])
     parser.add_argument("--only", choices=["both", "lines", "photos"], default="both")
     parser.add_argument("--in", dest="folder", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()

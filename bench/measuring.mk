@@ -56,6 +56,7 @@ ifeq ($(ARGS),)
 	python -m bench.rooms
 	python -m bench.layout
 	python -m bench.turnover
+	python -m bench.slow_disk
 	python -m bench.jetstream
 	python -m bench.access_lists
 	python -m bench.federation
@@ -93,7 +94,7 @@ ifeq ($(ARGS),)
 endif
 
 # The programs that the benchmarks compare with.
-bench-tools: build web test-tools old-nats proxies $(STAMPS)/mosquitto
+bench-tools: build released web test-tools old-nats proxies $(STAMPS)/mosquitto
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -c 'from tools.node import install_for_bench; install_for_bench()'
 

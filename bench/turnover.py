@@ -13,11 +13,11 @@ import os
 import random
 import signal
 import time
-from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from bench.layout import make_datagrams
+from bench.layout import ROOMS
+from bench.support.filling import Datagrams, make_datagrams
 from bench.support.servers import cpu_s_of
 from srpnode.archive import packets
 from tests.support.base.cgroups import enter_groups, limit_memory, remove_group
@@ -34,8 +34,6 @@ WINDOW_PACKETS = 1000  # between two confirmations
 BURST_PACKETS = 50  # fit into the node's receive buffer
 ROWS = 5  # for each filling
 DISK_PART = 1.31  # bytes of the archive for each byte of a datagram
-
-Datagrams = Iterator[tuple[int, bytes]]
 
 
 def read_figure(node: Node, file: str, name: str) -> int:
@@ -72,7 +70,7 @@ def read_totals(node: Node) -> tuple[int, float, int]:
 
 
 def turn_over(node: Node, archive_bytes: int) -> None:
-    datagrams = make_datagrams(random.Random(1))
+    datagrams = make_datagrams(random.Random(1), rooms=ROOMS)
     print("| archive | stored so far | CPU for each | written for each | memory |")
     print("|---:|---:|---:|---:|---:|", flush=True)
     with ExitStack() as stack:

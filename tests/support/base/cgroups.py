@@ -1,4 +1,4 @@
-"""Control groups that limit the memory of some processes. Needs root."""
+"""Control groups that limit the memory or the disk of some processes. Needs root."""
 
 import re
 import subprocess
@@ -19,6 +19,22 @@ def limit_memory(name: str, limit_bytes: int) -> Path:
     group.mkdir(exist_ok=True)
     for file, value in settings.items():
         (group / file).write_text(str(value))
+    return group
+
+
+def limit_disk(name: str, device: str, operations_per_second: int) -> Path:
+    """Creates a control group with so many reads, and as many writes, on a device MAJOR:MINOR."""
+    rate = operations_per_second
+    membership = re.search(r":blkio:/(.*)", Path("/proc/self/cgroup").read_text())
+    if membership:
+        group = CGROUPS / "blkio" / membership[1] / name
+        settings = {f"blkio.throttle.{kind}_iops_device": rate for kind in ("read", "write")}
+    else:
+        group = CGROUPS / name
+        settings = {"io.max": f"riops={rate} wiops={rate}"}
+    group.mkdir(exist_ok=True)
+    for file, value in settings.items():
+        (group / file).write_text(f"{device} {value}")
     return group
 
 
