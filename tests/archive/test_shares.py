@@ -4,6 +4,7 @@ import pytest
 
 from srpnode.archive.cores import Arrival
 from srpnode.config.schema import Application
+from srpnode.core import codec
 from tests.support.core.archived import DAY_S, HOUR_S, Server
 from tests.support.core.walker import Walker, tags
 from tests.support.core.world import Peer, named
@@ -66,6 +67,24 @@ def test_further_rooms_gain_an_address_no_larger_share(restarts):
         publish(server, 2, 25, room=f"new {number}")
 
     assert read(server, 1) == chat
+
+
+def test_a_flooded_room_is_found_among_any_number_of_its_payer_s_rooms():
+    server = Server(disk_bytes=9_000_000)
+
+    def arrive(room, name, size):
+        ids = {"cluster_id": named("cluster"), "subcluster_id": named(room)}
+        data = codec.encode(codec.PUBLISH, packet_id=named(name), message=bytes(size), **ids)
+        return Arrival(0, PAYER, data)
+
+    arrivals = [arrive(f"tiny {number}", f"line {number}", 1) for number in range(9000)]
+    arrivals[4500:4500] = [arrive("flooded", f"flood {number}", 1000) for number in range(5000)]
+
+    server.archive.submit(lambda store: store.add(arrivals, store.clock.now_s()))
+    server.wait(HOUR_S)
+
+    report = server.archive.report()
+    assert (report.rooms, report.counters["evicted"] > 500) == (9001, True)
 
 
 def test_a_quiet_room_outlasts_a_noisy_one_at_the_same_address():
