@@ -216,6 +216,13 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         (*NODE, option("-n --frames N", "exit after N frames", COUNT)),
     ),
     "traffic": ("show the traffic of each day and month, with a forecast for this month", NODE),
+    "archive": (
+        "list the rooms that take most of the node's archive, with the ages of their events",
+        (
+            *NODE,
+            option("-n --rooms N", "list N rooms, at most 1000 (default: 20)", COUNT, default=20),
+        ),
+    ),
     "doctor": (
         "diagnose the node and suggest remedies",
         (*NODE, option("--via HOST", "a node on another machine, to test reachability", **NODES)),
@@ -415,7 +422,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
 GROUPS = {
     "Run a server": ("run", "web", "http", "check", "reload", "info", "history", "purge"),
     "Back it up": ("backup", "restore"),
-    "Watch it": ("status", "top", "traffic", "peers", "doctor"),
+    "Watch it": ("status", "top", "traffic", "peers", "archive", "doctor"),
     "Control access": ("token", "block", "unblock", "blocks"),
     "Send files and forward ports": ("send", "receive", "expose", "connect"),
     "Exchange events": ("room", "publish", "listen"),

@@ -37,6 +37,7 @@ from srpnode.recovery import exports, imports, short_ids, store
 
 LARGEST_ROOMS = 20  # of an application
 OVERVIEW_ROOMS = 3
+STILL_DELETING = "the node withholds the events now; deleting them takes longer"
 NO_CONFIGURATION = (
     "warning: without a configuration, the names and retention of applications are unknown; "
     "pass the server's file with -c"
@@ -280,6 +281,8 @@ def _purge_cache(
     """Returns the number of packets, and a further line if needed. Raises OperatorError."""
     request = {"cluster": cluster, "room": options.room, "age_s": options.older_than}
     answer = control.ask(config, "purge", bytes=history_bytes, **request)
+    if answer.get("ticket"):
+        print(STILL_DELETING, file=sys.stderr, flush=True)
     while ticket := answer.get("ticket"):
         time.sleep(control.POLL_S)
         answer = control.ask(config, "follow_purge", ticket=ticket)

@@ -37,6 +37,7 @@ from srpnode.archive.archive import Archive
 from srpnode.daemon.node import archive_keeper, purges
 from srpnode.process import disk_thread
 purges.WAIT_S = archive_keeper.CLOSE_S = disk_thread.WAIT_S = 1
+purges.STALLED_MS = 3000
 def stall(function):
     def run(*arguments):
         if os.path.exists("{fault}"):
@@ -110,6 +111,7 @@ def test_no_command_and_no_stop_hangs_on_a_stalled_disk(node):
     assert "its disk is stalled" in node.query("reload")["warnings"][0]
     text = eventually(lambda: read_conditions(node).get("cache_unsaved"), "it", nap_s=0.2)
     assert "senders get no confirmation" in text
+    assert "on_disk" not in str(node.query("status")["conditions"])  # which deletes the archive
     with pytest.raises(OperatorError, match="its disk is stalled"):
         node.query("purge", cluster=CLUSTER.hex(), room=None, age_s=None, bytes=0)
     assert node.http("/healthz")[0] == 200

@@ -1,5 +1,6 @@
 """An operator finds the room that fills the archive, and purges a room without history."""
 
+import json
 import os
 import re
 from contextlib import closing
@@ -66,6 +67,28 @@ def test_a_relay_without_history_purges_a_room_or_an_application(node):
     assert count_saved(node, b"a greeting")
     assert "has no packet of that room" in purge(node, "chat", "--room", GAME.hex()).stderr
     assert "give its cluster ID" in purge(node, "game").stderr
+
+
+@pytest.mark.full
+def test_the_list_of_rooms_has_what_a_purge_needs(node):
+    def run(*words):
+        return srpnode("archive", "-c", str(node.file), *words)
+
+    assert run().stdout == "the archive is empty\n"
+    publish(node, CHAT, LOBBY, [b"hello"])
+    publish(node, GAME, OFFICE, [bytes(500)] * 3)
+    eventually(lambda: read_archive(node)["packets"] == 4, "the packets on the disk")
+
+    _, game, chat = map(str.split, run().stdout.splitlines())
+    (largest,) = json.loads(run("--json", "-n", "1").stdout)
+
+    assert chat[:2] == ["chat", LOBBY.hex()[:16]]
+    expected = {"application": "", "cluster": GAME.hex(), "room": OFFICE.hex(), "packets": 3}
+    assert largest.items() >= expected.items()
+    assert 1500 < largest["bytes"] < 2500
+    assert 0 <= largest["newest_age_s"] <= largest["oldest_age_s"] < 300
+    assert "from 1 to 1000" in run("-n", "1001").stderr
+    assert "purged 3 packets" in purge(node, game[0], "--room", game[1]).stdout
 
 
 @pytest.mark.full

@@ -24,6 +24,10 @@ def delete_slowly(*arguments, delete=rows.delete_some):
     return delete(*arguments)
 rows.delete_some = delete_slowly
 """
+BEHIND = """
+from srpnode.archive import progress
+progress.SLOW_MS = 50
+"""
 
 
 @pytest.fixture
@@ -86,10 +90,11 @@ def test_a_purge_that_finds_nothing_writes_nothing(node, room):
     assert read_files() == before
 
 
-def test_the_command_returns_only_when_a_slow_purge_has_ended(node):
+@pytest.mark.parametrize("hook", [SLOW, SLOW + BEHIND], ids=["many commits", "slow commits"])
+def test_the_command_returns_only_when_a_slow_purge_has_ended(node, hook):
     """The node's wait is cut short by a hook, because only gigabytes would outlast it."""
     node.end()
-    run_before_main(node, SLOW)
+    run_before_main(node, hook)
     node.start()
     send_confirmed(node, 40, text=b"the password")
 

@@ -22,7 +22,7 @@ WAITING_REMEDY = (
     "wait: the archive has space, so the reach grows day by day, unless application.cache_bytes "
     "limits it"
 )
-UNSAVED_REMEDY = "check the space, speed and owner of that disk; or set cache.on_disk = false"
+UNSAVED_REMEDY = "check the space and owner of that disk; if it is slow, use a faster one"
 PAUSED_REMEDY = "make room on that disk, or raise cache.disk_bytes and reload"
 WITHHOLDING = (
     "events still flow, but senders get no confirmation from this server, and keep waiting"
