@@ -61,7 +61,7 @@ class Inbox:
         return self._is_resuming or bool(self.purges)
 
     def read_saved_purges(self, store: Store) -> None:
-        self._saved = purges.list_saved(store)
+        self._saved = purges.list_saved(store.db)
         store.has_saved_purges = bool(self._saved)
 
     def list_purges(self, now_s: int, now_ms: int) -> list[Purge]:
@@ -108,7 +108,8 @@ class Inbox:
     def _remove_bad_rows(self, store: Store) -> None:
         """If the damage has reached an indexed column, SQLite raises, and a salvage follows."""
         for _ in range(len(self.bad_serials)):
-            removed = store.remove("serial = ?", self.bad_serials.popleft(), is_loss=True)
+            removed = store.remove("serial = ?", self.bad_serials[0], is_loss=True)
+            self.bad_serials.popleft()  # only now, so that a failed step meets it again
             store.counters["damaged"] += removed.packets
 
     def _resume_purges(self, store: Store, limit: int, *, is_importing: bool) -> bool:

@@ -118,6 +118,7 @@ cdef class Pages:
         if page is None:
             return []
         entries, unread = page
+        entries = self.screen(view, entries)
         cdef bint has_unsaved = question.detail and not unread
         cdef uint64_t last = unread - 1 if unread else room.last  # that the page covers
         if has_unsaved and may_wait and not view.is_failing:
@@ -133,6 +134,10 @@ cdef class Pages:
         answers = copy_wanted(view, &request, room.name, entries)
         answers.append((cores.LISTING, listing.data[:listing.size]))
         return answers
+
+    cpdef list screen(self, view, list entries):
+        """For stand_in.py, which leaves out more than the damaged file's tables know."""
+        return entries
 
     cdef tuple find_page(self, view, address, const Request *request, room, int64_t since_s):
         """Returns its entries, and the place of the next packet, or 0 if the room ends here."""

@@ -1,5 +1,6 @@
 """Deletes the events that the operator or history has removed, and keeps them from returning."""
 
+import sqlite3
 from typing import NamedTuple
 
 from srpnode import remnants
@@ -76,8 +77,8 @@ def save(store: Store, purge: Purge) -> None:
     store.has_saved_purges = True
 
 
-def list_saved(store: Store) -> list[Purge]:
-    return [Purge(*row) for row in store.db.execute("SELECT * FROM purges")]
+def list_saved(db: sqlite3.Connection) -> list[Purge]:
+    return [Purge(*row) for row in db.execute("SELECT * FROM purges")]
 
 
 def end(store: Store, purge: Purge) -> None:

@@ -37,6 +37,13 @@ def has_notice(server, visit_s, room=SUB):
     return visit_s < walker.request(visit_s).reach_s
 
 
+def keep_saving(server, seconds):
+    """The daemon's writer tries more often than that of a test."""
+    for _ in range(seconds):
+        server.advance(1)
+        server.save()
+
+
 def keep_running(server):
     server.wait(60)
 

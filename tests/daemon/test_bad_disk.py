@@ -1,20 +1,17 @@
 """A real node on a real file system that is full, read-only or stalled."""
 
-import os
 import random
-import shutil
 import signal
 import subprocess
 import time
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from srpnode.daemon.node.archive_keeper import PAUSE_S
+from tests.daemon.machine import Machine
 from tests.daemon.surroundings import run_before_main
 from tests.support.base import needs
-from tests.support.base.c_files import built
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.command import srpnode
 from tests.support.servers.status import first_entry, read_archive
@@ -26,63 +23,7 @@ pytestmark = pytest.mark.full
 needs_root = needs.root("mounting")
 
 WEEK_S = 7 * 86_400
-# The file system thaws and goes when the test closes the pipe, however the test ends.
-MOUNT = 'mount -o loop "$0" "$1"; echo mounted; cat; fsfreeze --unfreeze "$1" 2>/dev/null'
 NO_TIMER = "from srpnode.archive import writer; writer.STEP_MS = 3_600_000"
-
-
-class Machine:
-    """A node whose state_dir is an ext4 file system, in a mount namespace of its own."""
-
-    def __init__(self, node):
-        self.node = node
-        self.state = node.directory / "state"
-        self.image = node.directory / "disk"
-        node.ask("info")  # makes the keys
-        options = ["-q", "-b4096", "-m0", "-Elazy_itable_init=0,lazy_journal_init=0"]
-        subprocess.run(["mkfs.ext4", *options, "-d", self.state, self.image, "40M"], check=True)
-        self._mount()
-
-    def _mount(self):
-        command = ["unshare", "--mount", "sh", "-ec", MOUNT, self.image, self.state]
-        self._holder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        assert self._holder.stdout.readline() == b"mounted\n"
-        self.enter = ["nsenter", f"--mount=/proc/{self._holder.pid}/ns/mnt"]
-        self.folder = Path(f"/proc/{self._holder.pid}/root{self.state}")
-        assert self.folder.stat().st_dev != self.state.stat().st_dev
-
-    def close(self):
-        self._holder.communicate(timeout=DEADLINE_S)
-
-    def run(self, *words):
-        subprocess.run([*self.enter, *words, self.state], check=True, timeout=DEADLINE_S)
-
-    def start(self, days_later=0):
-        clock = {"LD_PRELOAD": str(built("skew.so")), "SKEW_S": str(days_later * 86_400)}
-        self.node.start(through=self.enter, environment=clock if days_later else {})
-
-    def cut_power(self):
-        """Keeps only what has reached the device."""
-        device = shutil.copy(self.image, self.image.with_name("device"))
-        self.node.process.kill()
-        self.close()
-        self.node.end(signal.SIGKILL)
-        os.rename(device, self.image)
-        self._mount()
-
-    def fill(self):
-        subprocess.run(["cp", "/dev/zero", self.folder / "filler"], stderr=subprocess.DEVNULL)
-
-    def count_written_bytes(self):
-        device = self.folder.stat().st_dev
-        figures = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
-        return 512 * int(figures.split()[6])
-
-    def await_packets(self, count):
-        eventually(lambda: read_archive(self.node)["packets"] == count, f"{count} packets")
-
-    def read_conditions(self):
-        return {each["name"]: each["text"] for each in self.node.query("status")["conditions"]}
 
 
 @pytest.fixture

@@ -78,6 +78,7 @@ def _find(pattern: str) -> list[str]:
 PLAIN = {
     "count_malloc.so": Product(["tests/net/count_malloc.c"], SHARED),
     "counting.so": Product(["tests/core/counting.c"], [*SHARED, "-ldl"]),
+    "failing_reads.so": Product(["tests/daemon/failing_reads.c"], SHARED),
     "harness.so": Product(["cext/udp.c", "tests/net/harness.c", "tests/net/inject.c"], SHARED),
     "kill_at.so": Product(["tests/hostile/kill_at.c"], [*SHARED, "-ldl", "-Wno-pedantic"]),
     "link": Product(["tests/support/lab/link.c"], ["-O2"]),

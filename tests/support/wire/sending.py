@@ -65,8 +65,29 @@ class Sender:
             request = os.urandom(8) + cursor + struct.pack(">QIIB", 0, cookie, 0, 0)
             listing = self._request(PAGE, request, LISTING, 8)
             cursor, has_more = listing[8:16], listing[16]
-            listed += [listing[at : at + 8] for at in range(IDS_AT, len(listing) - TIMES_BYTES, 8)]
+            listed += _read_ids(listing)
         return list(dict.fromkeys(listed))
+
+    def fetch_room(self):
+        """The IDs of the packets that a reader gets. It asks again until it has a whole page."""
+        cookie = self._get_cookie()
+        fetched, cursor, has_more = {}, bytes(8), True
+        while has_more:
+            wanted = 0
+            while True:
+                request = os.urandom(8) + cursor + struct.pack(">QIIB", wanted, cookie, 0, 0)
+                listing = self._request(PAGE, request, LISTING, 8)
+                ids = [each.packet.packet_id for each in self._peer.arrivals(datagram.PUBLISH)]
+                fetched = {each[:8]: each for each in ids}
+                listed = enumerate(_read_ids(listing))
+                if not (wanted := sum(1 << n for n, each in listed if each not in fetched)):
+                    break
+            cursor, has_more = listing[8:16], listing[16]
+        return list(fetched.values())
+
+
+def _read_ids(listing):
+    return [listing[at : at + 8] for at in range(IDS_AT, len(listing) - TIMES_BYTES, 8)]
 
 
 @contextmanager
@@ -91,6 +112,11 @@ def list_room(node):
     """The first eight bytes of each packet ID that a reader is offered."""
     with connect(node) as reader:
         return reader.list_room()
+
+
+def fetch_room(node):
+    with connect(node) as reader:
+        return reader.fetch_room()
 
 
 def is_told_of_loss(node, visited_s):
