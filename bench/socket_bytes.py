@@ -8,12 +8,11 @@ megabyte, which weighs heavily in a short run.
 """
 
 import argparse
-import contextlib
 import dataclasses
 import itertools
 from statistics import mean, median
 
-from tests.support.clients.released_cores import ReleasedCores
+from tests.support.clients.release import RELEASED
 from tests.support.lab.model.outcome import Run, count
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import RELEASE, Model
@@ -101,9 +100,8 @@ def describe_paths(run: Run) -> str:
 
 
 def measure(model: Model, population: Population, seed: int, module: bool | str) -> list[object]:
-    is_released = module == RELEASE and population.servers == 1 and not population.aged_hours
-    with ReleasedCores() if is_released else contextlib.nullcontext() as cores:
-        run = model.run(population, seed, module=module, habit=WHISPER_IN_TURN, cores=cores)
+    cores = RELEASED.make_cores() if module == RELEASE else None
+    run = model.run(population, seed, module=module, habit=WHISPER_IN_TURN, cores=cores)
     outcome = count([run])
     return [
         round(mean(journal.bytes_per_day for journal in run.journals) / 1e6, 1),

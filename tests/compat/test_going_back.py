@@ -1,6 +1,5 @@
 """An operator upgrades, goes back to the last release for a day, and upgrades again."""
 
-import time
 from contextlib import closing
 
 import pytest
@@ -16,7 +15,7 @@ def read(visitor, room):
     return [each["message"].decode() for each in visitor.fetch_room(ROOMS[room])]
 
 
-def test_the_old_release_starts_empty_and_a_further_upgrade_joins_both_weeks():
+def test_both_releases_continue_with_the_week_and_the_purges_of_the_other():
     RELEASED.require()
     with closing(DatedNode("")) as node:
         node.boot(RELEASED, on_day(0))
@@ -29,20 +28,17 @@ def test_the_old_release_starts_empty_and_a_further_upgrade_joins_both_weeks():
             say(visitor, "purged", "regretted")
             assert read(visitor, "lines") == ["before", "upgraded"]
         node.end()
-        assert list(node.state.glob("*.cache")) == []
 
         node.boot(RELEASED, on_day(1) + 60)
         with visiting(node) as visitor:
-            assert read(visitor, "lines") == []
-            assert visitor.gets_notice(ROOMS["lines"], on_day(0.5))
+            assert read(visitor, "lines") == ["before", "upgraded"]
             say(visitor, "lines", "gone back")
-        assert node.purge(*ROOMS["purged"]) == 0
-        time.sleep(1)  # the file forgets the purge at its next rewrite
+        assert node.purge(*ROOMS["purged"]) == 1
         node.end()
 
         node.boot(TODAY, on_day(2))
-        node.wait_for("repeat the purges")
         with visiting(node) as visitor:
+            say(visitor, "purged", "regretted", "new")
+            assert read(visitor, "purged") == ["new"]
             assert read(visitor, "lines") == ["before", "upgraded", "gone back"]
             assert not visitor.gets_notice(ROOMS["lines"], on_day(0.5))
-        assert node.purge(*ROOMS["purged"]) == 1

@@ -1,13 +1,10 @@
 """A server of the last release and one of today read each other's packets, in virtual time."""
 
-from contextlib import closing
-
 import pytest
 
 from srpnode.core import codec
-from tests.compat.remote_core import RemoteCores
 from tests.support.clients.release import RELEASED
-from tests.support.core.linked import Network, Server
+from tests.support.core.linked import DISK_BYTES, Network
 from tests.support.core.linked_reader import Reader
 from tests.support.core.linking import DAY, NOISE, NOISY, SMALL_BYTES, cut, mend, post, regular
 from tests.support.core.walker import tags
@@ -15,48 +12,23 @@ from tests.support.core.walker import tags
 pytestmark = pytest.mark.full
 
 
-class Released(Server):
-    """Its cores keep the week themselves, so it has no archive."""
-
-    def __init__(self, *arguments, cores, **settings):
-        self.make_core = cores.make_core
-        super().__init__(*arguments, **settings)
-
-    def open(self):
-        pass
-
-    def close(self, *, is_killed):
-        pass
-
-    def note_links(self):
-        pass
-
-    def note_datagram(self, data):
-        pass
-
-
-@pytest.fixture
-def link():
-    """Links a released server and one of today, whose archive has this size."""
-    RELEASED.require()
-    with closing(RemoteCores(RELEASED.python)) as cores:
-
-        def link(old_bytes=16_000_000, new_bytes=100_000_000):
-            net = Network()
-            old = net.add_server(kind=Released, cores=cores, cache_max_bytes=old_bytes)
-            new = net.add_server(disk_bytes=new_bytes)
-            net.link_all()
-            net.run(40)
-            return net, old, new
-
-        yield link
+def link(old_bytes=DISK_BYTES, new_bytes=DISK_BYTES):
+    """Links a released server and one of today, whose archives have these sizes."""
+    released = RELEASED.import_module("tests.support.core.linked")
+    net = Network()
+    old = net.add_server(kind=released.Server, disk_bytes=old_bytes)
+    new = net.add_server(disk_bytes=new_bytes)
+    assert type(old.archive) is not type(new.archive)
+    net.link_all()
+    net.run(40)
+    return net, old, new
 
 
 def has_all(net, server, ids):
     return set(Reader(net).visit(server)) == set(tags(ids))
 
 
-def test_they_repair_a_cut_of_a_day_without_summaries(link):
+def test_they_repair_a_cut_of_a_day_without_summaries():
     net, old, new = link()
     cut(net)
     ids = post(net, old, 50) + post(net, new, 50)
@@ -69,7 +41,7 @@ def test_they_repair_a_cut_of_a_day_without_summaries(link):
 
 
 @pytest.mark.parametrize("rebooted", [0, 1], ids=["old", "new"])
-def test_each_refills_from_the_other(link, rebooted):
+def test_each_refills_from_the_other(rebooted):
     net, *servers = link()
     ids = post(net, servers[0], 50) + post(net, servers[1], 50)
     net.run(60)
@@ -81,7 +53,7 @@ def test_each_refills_from_the_other(link, rebooted):
     assert has_all(net, servers[rebooted], ids)
 
 
-def test_the_news_bring_what_the_link_loses(link):
+def test_the_news_bring_what_the_link_loses():
     net, old, new = link()
     net.alter = lambda _source, _to, data: None if data[4] == codec.PUBLISH else data
 
@@ -92,8 +64,8 @@ def test_the_news_bring_what_the_link_loses(link):
 
 
 @pytest.mark.parametrize("small", [0, 1], ids=["old", "new"])
-def test_each_tells_its_readers_what_the_other_has_evicted_during_a_cut(link, small):
-    net, *servers = link(**[{"old_bytes": 200_000}, {"new_bytes": SMALL_BYTES}][small])
+def test_each_tells_its_readers_what_the_other_has_evicted_during_a_cut(small):
+    net, *servers = link(**{["old_bytes", "new_bytes"][small]: SMALL_BYTES})
     source, other = servers[small], servers[1 - small]
     quiet, noisy = regular(net, other), regular(net, other, NOISY)
     cut(net)

@@ -1,16 +1,13 @@
 """Today's socket-relay.js works with the last release's node, in virtual time."""
 
-import json
-import subprocess
 from dataclasses import replace
 
 import pytest
 
-from tests.support.base.needs import ROOT
 from tests.support.clients.release import RELEASED
 from tests.support.lab.model.habits import AS_ADVISED
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
-from tests.support.lab.model.runner import Cores, Model
+from tests.support.lab.model.runner import Model
 from tests.support.wire.reference import VERSIONS
 
 pytestmark = pytest.mark.full
@@ -26,27 +23,9 @@ caughtUp(room).then(() => note('caught up'))
 """
 
 
-class ReleasedCores(Cores):
-    def __init__(self, process):
-        super().__init__({})
-        self._process = process
-
-    def start(self, *values):
-        self.step(*values)
-
-    def step(self, *values):
-        print(json.dumps(values), file=self._process.stdin, flush=True)
-        return json.loads(self._process.stdout.readline())
-
-
 def play(version, population, habit=""):
-    RELEASED.require()
-    command = [*RELEASED.python, ROOT / "tests/support/lab/model/released_node.py"]
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    model = Model(version)
-    with subprocess.Popen(command, **pipes) as process:
-        cores = ReleasedCores(process)
-        return model.run(population, 1, module=True, habit=habit + AS_ADVISED, cores=cores)
+    cores = RELEASED.make_cores()
+    return Model(version).run(population, 1, module=True, habit=habit + AS_ADVISED, cores=cores)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from tests.support.clients.release import RELEASED
-from tests.support.clients.released_cores import ReleasedCores
 from tests.support.lab.model.populations import SYMMETRIC, Disruption, Member, Population
 from tests.support.lab.model.runner import Model
 from tests.support.wire.reference import VERSIONS
@@ -30,12 +29,9 @@ return {{}}"""
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_photo_and_commands_from_an_outage_arrive_and_none_can_be_late(version):
-    RELEASED.require()
     population = replace(PAIR, disruptions=[Disruption("cut", 0, 5, 5, 25)])
 
-    model = Model(version)
-    with ReleasedCores() as cores:
-        run = model.run(population, 1, module=True, habit=HABIT, cores=cores)
+    run = Model(version).run(population, 1, module=True, habit=HABIT, cores=RELEASED.make_cores())
 
     sender, reader = ([value for _, value in each.notes] for each in run.journals)
     ttls_ms = dict(reader)

@@ -74,8 +74,6 @@ def test_an_upgrade_keeps_edited_files_and_all_state(debian, tmp_path):
 
         printed = upgrade(machine)
         assert stored_packets(machine) > 0
-        assert not list(machine.path("/var/lib/srpnode").glob("*.cache"))
-        systemctl(machine, "restart", "srpnode")  # by now, only the archive has the event
 
         assert 'hosts = ["node.example.org"]' in printed
         assert (conf.read_text(), profile.read_text()) == (edited, own_profile)

@@ -1,7 +1,9 @@
 """Runs the last release, which `make released` builds from git history."""
 
+import importlib
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -38,11 +40,18 @@ class Version:
         return site
 
 
+def _take_own_modules():
+    names = [name for name in sys.modules if name.split(".")[0] in ("srpnode", "tests", "tools")]
+    return {name: sys.modules.pop(name) for name in names}
+
+
 class Release(Version):
     def __init__(self, commit):
         self.commit = commit
         self.build = ROOT / "build/released" / commit
-        self._path = f"PYTHONPATH={self.build}/root/usr/lib/python3/dist-packages"
+        self._packages = self.build / "root/usr/lib/python3/dist-packages"
+        self._path = f"PYTHONPATH={self._packages}"
+        self._modules = {}
         super().__init__(self.build / "source", ["env", self._path, sys.executable, "-P"])
 
     def __str__(self):
@@ -52,6 +61,25 @@ class Release(Version):
         """The release's own, which imports from the release's tests."""
         script = self.source / "tests/support/clients/historian.py"
         return ["env", f"{self._path}:{self.source}", sys.executable, "-P", script]
+
+    def import_module(self, name):
+        """Loads a module of the release or of its tests into this process, beside today's.
+
+        So two releases can meet in virtual time. An import inside a function would get today's code.
+        """
+        self.require()
+        today = _take_own_modules()
+        sys.modules.update(self._modules)
+        try:
+            with mock.patch("sys.path", [str(self._packages), str(self.source), *sys.path]):
+                return importlib.import_module(name)
+        finally:
+            self._modules = _take_own_modules()
+            sys.modules.update(today)
+
+    def make_cores(self):
+        """The release's node and archive, as the server of the model."""
+        return self.import_module("tests.support.lab.model.runner").Cores({})
 
     def require(self):
         if not (self.build / "root").is_dir():
