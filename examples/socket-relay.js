@@ -2755,7 +2755,8 @@ function queuePunchesApart(core) {
 }
 
 // --- paths/retries.js ---
-// Keeps a pair whose punches fail from repeating them every minute.
+// Keeps a pair whose punches fail from repeating them every minute. It serves the pairs
+// whose introductions have no mark for direct/postponed.js.
 
 const PUNCHING = [NAT.STRATEGY_TRAVERSAL_OPEN, NAT.STRATEGY_TRAVERSAL_CONNECT]
 const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
@@ -3563,6 +3564,7 @@ class DirectMessages {
   #budget
   #partners
   #ways
+  #postponed
   #eventsAhead
   #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
@@ -3581,6 +3583,7 @@ class DirectMessages {
     this.#budget = parts.budget
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
+    this.#postponed = new PostponedPunches(parts.core, peerId => this.#ways.isDirect(peerId))
     this.#eventsAhead = parts.eventsAhead
     this.#unconfirmed = new UnconfirmedMembers(parts.core)
     this.#untold = new Set(this.#unconfirmed.takeFormer())
@@ -3592,6 +3595,7 @@ class DirectMessages {
     const former = this.#channels.get(peerId) ?? this.#unopened.get(peerId)
     this.#unopened.delete(peerId)
     former?.end('undelivered')
+    this.#postponed.restart(peerId)
     const [usr3, usr4] = [peerId, core.peerId].map(id => Buffer.from(id, 'hex'))
     let delivery = Promise.resolve()
     const hooks = {
@@ -3621,6 +3625,7 @@ class DirectMessages {
     channel?.end('undelivered')
     if (wasAbsent) this.noteAbsent(peerId)
     this.#channels.delete(peerId)
+    this.#postponed.remove(peerId)
   }
 
   /** @param {string} peerId of a member that has not been there since we met it */
@@ -3649,6 +3654,7 @@ class DirectMessages {
   /** Runs once a tick. */
   check() {
     for (const channel of this.#channels.values()) channel.tick()
+    this.#postponed.check()
   }
 
   /** Call this while the program listens to `#error`. It has a tick to add further listeners. */
@@ -3708,13 +3714,20 @@ class DirectMessages {
     liftRateLimit(this.#core, from) // the window is limit enough
   }
 
-  /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
+  /** @type {Wrapper} for `_onIntro`; the peer passes its `progress` when it repeats the call */
   punchAgain = (onIntro, ...values) => {
-    const [packet, , , , progress] = values
-    const introduce = () => onIntro(...values)
+    const [packet, port, address, data, progress] = values
+    const introduce = (given = progress) => onIntro(packet, port, address, data, given)
+    if (progress) return introduce()
+    const mark = this.#ways.isServer({ address, port }) && packet.usr4[0]
+    if (mark === PUNCH_MARK) return this.#ways.punchNow(packet, () => introduce({ attempts: 0 }))
+    if (mark === WAIT_MARK) {
+      this.#postponed.add(packet, { address, port })
+      return introduce({ attempts: FALLBACK_ATTEMPTS })
+    }
+    // Only a member with a channel does the same at its end.
     const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
-    const isRepeatedCall = Boolean(progress) // by the peer itself, during its attempt
-    return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
+    return hasChannel ? this.#ways.punchAgain(packet, introduce) : introduce()
   }
 
   /** @type {Wrapper} for `_onConnection` */
@@ -3909,6 +3922,98 @@ async function noteEventsPackets(split, type, message, fields) {
   const packets = await split(type, message, fields)
   fields[NOTE_PACKETS]?.(packets)
   return packets
+}
+
+// --- direct/postponed.js ---
+// Keeps a short visit cheap: a pair that would have to guess ports uses the relay at first.
+//
+// Such a punch costs the end behind the symmetric NAT up to 0.5 MB. If both ends have this file,
+// the server marks their introductions (core/meeting/punch_marks.pxd):
+//
+// 1. At WAIT, both take the relay.
+// 2. Within a minute, the end behind the port-restricted NAT asks that server for a rendezvous.
+// 3. The server introduces the two again, with PUNCH, and both punch.
+//
+// Only that end asks, because it pays just 30 kB if the other has quit meanwhile. While the pair
+// stays relayed, it asks again at growing intervals, which a restart or a new address resets.
+
+const WAIT_MARK = 3 // in `usr4`
+const PUNCH_MARK = 4
+// A random time spreads the punches of a large room, which would otherwise spoil each other.
+const LEAST_WAIT_TICKS = 40
+const LONGEST_WAIT_TICKS = 55
+const WAIT_GROWTH = 3
+const REMEMBERED_ADDRESSES = 8 // a NAT may show each server another one
+
+class PostponedPunches {
+  #core
+  #isDirect
+  /** @type {Map<string, PostponedPunch>} by peer ID */
+  #pending = new Map()
+
+  /**
+   * @param {Core} core
+   * @param {(peerId: string) => boolean} isDirect
+   */
+  constructor(core, isDirect) {
+    this.#core = core
+    this.#isDirect = isDirect
+  }
+
+  /** @type {(introduction: Decoded, server: Endpoint) => void} one with WAIT_MARK */
+  add(introduction, server) {
+    const core = this.#core
+    const { requesterPeerId: peerId, natType, address } = introduction.message
+    if (NAT.connectionStrategy(core.natType, natType) !== NAT.STRATEGY_TRAVERSAL_OPEN) {
+      return this.remove(peerId)
+    }
+    const earlier = this.#pending.get(peerId) ?? { ...planPunch(0), addresses: new Map() }
+    const addresses = `${core.address} ${address}`
+    const hasMoved = earlier.attempts > 0 && !earlier.addresses.has(addresses)
+    setNewest(earlier.addresses, addresses, true, REMEMBERED_ADDRESSES)
+    setNewest(this.#pending, peerId, { ...earlier, introduction, server }, REMEMBERED_MEMBERS)
+    if (hasMoved) this.restart(peerId)
+  }
+
+  /** @param {string} peerId */
+  restart(peerId) {
+    const punch = this.#pending.get(peerId)
+    if (punch) Object.assign(punch, planPunch(0))
+  }
+
+  /** @param {string} peerId */
+  remove(peerId) {
+    this.#pending.delete(peerId)
+  }
+
+  /** Runs once a tick. */
+  check() {
+    for (const [peerId, punch] of this.#pending) {
+      punch.leftTicks -= 1
+      const isDue = punch.leftTicks <= 0
+      // Right after an introduction, a direct path may be that of the member's last start.
+      if ((isDue || punch.attempts > 0) && this.#isDirect(peerId)) this.remove(peerId)
+      else if (isDue) this.#ask(punch)
+    }
+  }
+
+  /** @param {PostponedPunch} punch */
+  async #ask(punch) {
+    Object.assign(punch, planPunch(punch.attempts + 1))
+    const { peerId: requesterPeerId, natType, address, port } = this.#core
+    const { clusterId, subclusterId, message: member } = punch.introduction
+    const rendezvousRequesterPeerId = member.requesterPeerId
+    const message = { requesterPeerId, natType, address, port, rendezvousRequesterPeerId }
+    const usr4 = Buffer.from([PUNCH_MARK])
+    const join = new Packet({ type: JOIN, clusterId, subclusterId, usr4, message })
+    this.#core.send(await Packet.encode(join), punch.server.port, punch.server.address)
+  }
+}
+
+/** @type {(attempts: number) => {attempts: number, leftTicks: number}} after so many have failed */
+function planPunch(attempts) {
+  const firstTicks = LEAST_WAIT_TICKS + Math.random() * (LONGEST_WAIT_TICKS - LEAST_WAIT_TICKS)
+  return { attempts, leftTicks: firstTicks * WAIT_GROWTH ** attempts }
 }
 
 // --- direct/queues.js ---
@@ -4599,26 +4704,40 @@ class Ways {
   }
 
   /**
-   * Lets the peer act on an introduction although it lists the member. Both ends get the same one.
+   * Punches if the pair has lost its direct path. Both ends get the same introduction.
    * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
    */
-  punchAgain({ message }, introduce) {
-    const { requesterPeerId: peerId, natType, address, port } = message
-    const { gate } = this.#core
-    const partner = this.#core.getPeer(peerId)
-    const isRelayed = partner && this.#isRelay(peerId, partner.proxy ?? partner)
+  punchAgain(introduction, introduce) {
+    const { requesterPeerId: peerId, natType } = introduction.message
     const canPunch = NAT.connectionStrategy(this.#core.natType, natType) !== NAT.STRATEGY_PROXY
-    const punches = this.#punches.get(peerId) ?? 0
-    const isDue =
-      this.#direct.has(peerId) && punches < FURTHER_PUNCHES && !gate.has(`CONN${peerId}`)
-    if (!isRelayed || !canPunch || !isDue) return introduce()
-    setNewest(this.#punches, peerId, punches + 1, REMEMBERED_MEMBERS)
-    gate.delete(peerId + address + port) // it would skip this one if another has come lately
+    const mayRetry = this.#direct.has(peerId) && (this.#punches.get(peerId) ?? 0) < FURTHER_PUNCHES
+    const isTrying = this.#core.gate.has(`CONN${peerId}`)
+    const isDue = canPunch && mayRetry && !isTrying && this.#findRelayed(peerId)
+    return isDue ? this.punchNow(introduction, introduce) : introduce()
+  }
+
+  /**
+   * Lets the peer act on an introduction, although it lists the member or has lately got another.
+   * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
+   */
+  punchNow({ message }, introduce) {
+    const { requesterPeerId: peerId, address, port } = message
+    const { gate } = this.#core
+    setNewest(this.#punches, peerId, (this.#punches.get(peerId) ?? 0) + 1, REMEMBERED_MEMBERS)
+    gate.delete(peerId + address + port)
+    gate.delete(`CONN${peerId}`)
     Object.assign(this.#core, { bdpCache: [] }) // it would guess the same ports as last time
-    partner.connected = false
+    const partner = this.#findRelayed(peerId)
+    if (partner) partner.connected = false
     const attempt = introduce()
-    partner.connected = true
+    if (partner) partner.connected = true
     return attempt
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} if the peer lists the member with a relay */
+  #findRelayed(peerId) {
+    const partner = this.#core.getPeer(peerId)
+    return partner && this.#isRelay(peerId, partner.proxy ?? partner) ? partner : undefined
   }
 
   /** @type {(peerId: string, at: Endpoint) => void} the peer has connected to the member there */
@@ -4684,9 +4803,17 @@ class Ways {
     return ways.filter(way => way && !this.#isInUse(peerId, way))
   }
 
+  /** @type {(at: Endpoint) => boolean} */
+  isServer(at) {
+    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    /** @type {Partner} */
+    const listed = findAt(this.#core.peers, at)
+    return Boolean(listed?.indexed) // by addIndexedPeer()
+  }
+
   /** @type {(peerId: string, at: Endpoint) => boolean} a server or another member */
   #isRelay(peerId, at) {
-    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    if (this.isServer(at)) return true
     /** @type {Partner} */
     const listed = findAt(this.#core.peers, at)
     return Boolean(listed) && listed.peerId !== peerId
@@ -6416,7 +6543,7 @@ function readToken(text) {
 
 const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
 const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
-const PULLS_FRAGMENTS = 1 // in `previousId`: we fetch the rest of a large event at our own pace
+const POSTPONES_PUNCHES = 2 // in `previousId`: we read the marks of direct/postponed.js
 
 /**
  * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
@@ -6464,7 +6591,7 @@ class Prover {
     if (!pong?.message?.pingId) return undefined
     pong.usr2 = Buffer.from([HAS_OUTBOX])
     pong.nextId = Buffer.from([REQUESTS_PAGES])
-    pong.previousId = Buffer.from([PULLS_FRAGMENTS])
+    pong.previousId = Buffer.from([POSTPONES_PUNCHES])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     pong.message.cacheSize = countCurrent(this.#core)
     const entry = findAt(this.#entries, to)

@@ -6,6 +6,8 @@ from tests.support.lab.model.populations import PORT, Member
 
 HOME = Member(PORT)
 FOR_EVER_S = 10_000
+# Introductions lose the mark that postpones a punch, as if the partner's module were older.
+PUNCH_AT_ONCE = "peer.on('#data', packet => packet.type === 3 && (packet.usr4 = Buffer.alloc(1)))\n"
 NO_EVENTS = "room.emit = () => {}\n"
 # In its first start, the first member runs each action of `at()` with its partner's object.
 # `tell()` emits and notes the outcome of sent(). All note what they hear, and each `#error`.

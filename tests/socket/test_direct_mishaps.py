@@ -9,6 +9,7 @@ from tests.socket.cases import combine
 from tests.socket.conversations import (
     HOME,
     NO_EVENTS,
+    PUNCH_AT_ONCE,
     SCRIPT,
     assert_promise,
     cut_direct_paths,
@@ -158,7 +159,7 @@ def test_a_dead_direct_path_delays_messages_by_under_three_seconds(model):
 )
 def test_a_pair_returns_to_its_direct_path(model, members, mishap):
     scene = {"members": members, "every_s": 0.5, "length_s": 70, "habit": ""} | mishap
-    scene["habit"] += NO_EVENTS + NOTE_WAYS
+    scene["habit"] += PUNCH_AT_ONCE + NO_EVENTS + NOTE_WAYS
 
     run = play(model, seed=3, **scene)
 

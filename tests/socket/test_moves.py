@@ -6,6 +6,7 @@ import pytest
 
 from srpnode.core.access_settings import AccessSettings
 from tests.socket.cases import combine, mark_long
+from tests.socket.conversations import PUNCH_AT_ONCE
 from tests.socket.scenes import (
     ANN,
     BOB,
@@ -33,6 +34,8 @@ from tests.support.lab.model.runner import Model
 from tests.support.lab.nat import NAT_TYPE, NatKind
 
 pytestmark = pytest.mark.full
+
+BOTH_PUNCHES = pytest.mark.parametrize("punches", ["", PUNCH_AT_ONCE], ids=["postponed", "at once"])
 
 KINDS = NatKind.FULL_CONE, ADDRESS, PORT, SYMMETRIC
 HOME = Member(PORT)
@@ -258,30 +261,33 @@ def test_relayed_members_do_not_hide_a_symmetric_nat(model, seed):
     assert run.journals[0].nat_type == NAT_TYPE[SYMMETRIC]
 
 
-def test_a_pair_whose_punches_fail_repeats_them_seldom_and_stays_connected(model):
+@BOTH_PUNCHES
+def test_a_pair_whose_punches_fail_repeats_them_seldom_and_stays_connected(model, punches):
     habit = """
     const send = device.send.bind(device)
     device.send = (data, ownPort, port, address) => {
       send(data, ownPort, port, address.startsWith('198.18.') ? '203.0.113.9' : address)
     }"""
 
-    run = play(model, habit, members=[HOME, PHONE], every_s=200, length_s=1200)
+    run = play(model, punches + habit, members=[HOME, PHONE], every_s=200, length_s=1200)
 
     assert_no_loss(run)
     assert max(member.sent_datagrams for member in run.journals) < 4000  # a punch takes 1024
 
 
 @pytest.mark.one_version
-def test_an_idle_home_stops_punching_towards_a_nat_with_an_address_for_each_flow(model):
+@BOTH_PUNCHES
+def test_an_idle_home_stops_punching_towards_a_nat_with_an_address_for_each_flow(model, punches):
     members = [HOME, Member(ADDRESS_PER_FLOW)]
 
-    run = play(model, members=members, is_idle=True, length_s=10, rest_s=1500)
+    run = play(model, punches, members=members, is_idle=True, length_s=10, rest_s=1500)
 
     assert run.journals[0].sent_datagrams < 400  # in twelve minutes; a punch takes 1024
 
 
 @pytest.mark.parametrize("mover", [0, 1], ids=["the home", "the phone"])
-def test_a_pair_that_has_paused_its_punches_tries_again_after_a_move(mover):
+@BOTH_PUNCHES
+def test_a_pair_that_has_paused_its_punches_tries_again_after_a_move(mover, punches):
     """Only 0.5.4 removes an idle relayed partner, and punches at its next introduction."""
     habit = """
     const send = device.send.bind(device)
@@ -295,7 +301,9 @@ def test_a_pair_that_has_paused_its_punches_tries_again_after_a_move(mover):
     moves = [move([PORT, SYMMETRIC][mover], 500, mover)]
 
     model = Model("0.5.4")
-    run = play(model, habit, members=[HOME, PHONE], disruptions=moves, is_idle=True, length_s=600)
+    run = play(
+        model, punches + habit, members=[HOME, PHONE], disruptions=moves, is_idle=True, length_s=600
+    )
 
     for member in run.journals:
         seconds = [(at_ms - run.start_ms) / 1000 for at_ms, _ in member.notes]

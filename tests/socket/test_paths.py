@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.socket.conversations import PUNCH_AT_ONCE
 from tests.socket.scenes import (
     ANN,
     BOB,
@@ -49,7 +50,9 @@ REMOVE_PARTNERS = "core.peers = core.peers.filter(other => other.indexed)"
 def test_a_punch_that_succeeds_after_the_fallback_loses_nothing_on_a_private_server(model):
     members = [replace(PHONE, token=ANN), replace(HOME, token=BOB)]
 
-    run = play(model, DELAY_THE_PUNCH, members=members, cores=Servers(), length_s=100)
+    run = play(
+        model, PUNCH_AT_ONCE + DELAY_THE_PUNCH, members=members, cores=Servers(), length_s=100
+    )
 
     assert_no_loss(run)
     assert [len(member.direct) for member in run.journals] == [1, 1]
@@ -66,7 +69,7 @@ def test_a_late_reply_to_another_punch_does_not_become_a_members_endpoint(model)
     }
     room.on('#join', member => note(member.address))"""
 
-    run = play(model, habit, members=[PHONE, HOME])
+    run = play(model, PUNCH_AT_ONCE + habit, members=[PHONE, HOME])
 
     server = "198.51.100.1"  # it relays if the punch takes too long
     assert set(list_notes(run.journals[0])) - {server} == {"198.18.101.100"}
@@ -75,7 +78,14 @@ def test_a_late_reply_to_another_punch_does_not_become_a_members_endpoint(model)
 
 def test_a_phone_and_a_home_keep_their_direct_path_between_rare_messages(model):
     """With some seeds, the first punch is too late, and the pair is relayed from the start."""
-    run = play(model, NOTE_RELAYED, members=[PHONE, HOME], every_s=200, length_s=1000, seed=5)
+    run = play(
+        model,
+        PUNCH_AT_ONCE + NOTE_RELAYED,
+        members=[PHONE, HOME],
+        every_s=200,
+        length_s=1000,
+        seed=5,
+    )
 
     assert_no_loss(run)
     for member in run.journals:
@@ -97,7 +107,7 @@ def test_a_direct_path_that_dies_gives_way_to_the_relay(model):
     }, 15_000)"""
     scene = {"members": [PHONE, HOME], "every_s": 3, "length_s": 120}
 
-    runs = [play(model, habit, seed=seed, **scene) for seed in range(3)]
+    runs = [play(model, PUNCH_AT_ONCE + habit, seed=seed, **scene) for seed in range(3)]
 
     copies = [
         list_prompt_copies(*run.journals) + list_prompt_copies(*run.journals[::-1]) for run in runs
@@ -246,6 +256,6 @@ def test_a_closed_peer_receives_nothing_through_a_punched_hole(model):
       peer.on('#data', () => note('received'))
     }, 10_000)"""
 
-    run = play(model, habit, members=[PHONE, HOME], length_s=15)
+    run = play(model, PUNCH_AT_ONCE + habit, members=[PHONE, HOME], length_s=15)
 
     assert list_notes(run.journals[0]) == [True]

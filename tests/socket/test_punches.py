@@ -3,6 +3,7 @@
 import pytest
 
 from tests.socket.cases import mark_long
+from tests.socket.conversations import PUNCH_AT_ONCE
 from tests.socket.scenes import PHONE, disrupt, list_notes, measure_gap_s, play
 from tests.support.lab.model.populations import PORT, Member
 from tests.support.lab.model.runner import Model
@@ -47,7 +48,7 @@ def test_a_link_that_drops_during_a_punch_causes_no_unhandled_rejection(model):
       note('dropped')
     }"""
 
-    run = play(model, habit, members=[PHONE, HOME], length_s=90)
+    run = play(model, PUNCH_AT_ONCE + habit, members=[PHONE, HOME], length_s=90)
 
     assert (list_notes(run.journals[0]), run.errors) == (["dropped"], [])
     assert measure_gap_s(run, from_s=70) == 0
@@ -66,7 +67,12 @@ def test_only_eight_sockets_of_partners_that_have_left_stay_open(model):
     }"""
 
     run = play(
-        model, habit, members=[PHONE] + [HOME] * 12, arrival_s=10, is_idle=True, length_s=450
+        model,
+        PUNCH_AT_ONCE + habit,
+        members=[PHONE] + [HOME] * 12,
+        arrival_s=10,
+        is_idle=True,
+        length_s=450,
     )
 
     early, late = list_notes(run.journals[0])
@@ -97,7 +103,7 @@ def test_a_partner_that_has_slept_for_ten_minutes_returns_on_its_old_path(jump_s
     scene = {"members": [PHONE, HOME], "disruptions": jumps, "mapping_s": 900, "length_s": 640}
 
     model = Model("0.5.4")
-    runs = [play(model, habit, seed=seed, **scene) for seed in range(2)]
+    runs = [play(model, PUNCH_AT_ONCE + habit, seed=seed, **scene) for seed in range(2)]
 
     # One pair in eight is relayed from the start.
     assert any(ms > run.start_ms + 630_000 for run in runs for ms, _ in run.journals[1].notes)
@@ -107,7 +113,7 @@ def test_a_partner_that_has_slept_for_ten_minutes_returns_on_its_old_path(jump_s
 def test_a_closed_peer_leaves_no_socket_of_a_punch_open(model):
     habit = "if (device.nat === 'symmetric') setTimeout(() => core.close(), 10_000)"
 
-    run = play(model, habit, members=[PHONE, HOME], length_s=15)
+    run = play(model, PUNCH_AT_ONCE + habit, members=[PHONE, HOME], length_s=15)
 
     assert run.journals[0].open_sockets <= 1  # 0.5.4 does not close its probe socket
     assert run.errors == []

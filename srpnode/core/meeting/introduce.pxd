@@ -8,7 +8,7 @@ from srpnode.core cimport choices, counters, membership, output, selection, srp,
 from srpnode.core.access cimport rate, verdicts
 from srpnode.core.contact cimport validation
 from srpnode.core.meeting cimport echoes, faults, lookup, pairs, policy, presence, renewal
-from srpnode.core.meeting cimport whole_room
+from srpnode.core.meeting cimport punch_marks, whole_room
 from srpnode.core.meeting.faults cimport has_fault
 from srpnode.core.state cimport Choice, Packet, State
 
@@ -52,7 +52,8 @@ cdef inline void describe_hidden(State *s, output.Writer *w, const srp.Peer *p) 
                     srp.ipv4_endpoint(s.me.address, s.me.probe_port))
 
 cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w, const srp.Peer *to,
-                             const srp.Peer *about, bint is_listed_at_once) noexcept nogil:
+                             const srp.Peer *about, bint is_listed_at_once,
+                             uint8_t punch_mark) noexcept nogil:
     """Writes an introduction that describes a peer by its validated endpoint.
 
     is_listed_at_once: claims a hard NAT, so a hard receiver lists the peer as a member before it
@@ -68,7 +69,9 @@ cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w, const 
     if x.hides_private and pairs.is_private(s, about):
         describe_hidden(s, w, about)
     presence.set_claim(w, presence.claim_of(s, about, x.join))
-    if x.is_whole:
+    if punch_mark != punch_marks.NONE:
+        punch_marks.set_mark(w, punch_mark)
+    elif x.is_whole:
         whole_room.set_mark(w)
     w.message.has |= srp.RESPONDER_PEER_ID | srp.IS_RENDEZVOUS
     w.message.truth = srp.IS_RENDEZVOUS if x.is_rendezvous else 0
@@ -108,21 +111,25 @@ cdef inline void introduce(State *s, Introduction *x, srp.Peer *joiner,
     """
     cdef output.Writer w
     cdef bint has_time = needs_time(other)
+    cdef bint is_listed_at_once = would_miss_room(x, other, joiner)
+    cdef uint8_t mark = punch_marks.NONE
+    if not x.hides_private:
+        mark = punch_marks.choose(x.join, joiner, other)
     if s.out.count + 2 > s.out.capacity \
             or s.out.slab_used + 2 * srp.DATAGRAM_MAX > s.out.slab_size:
         state.drop(s, counters.DROP_QUEUE_FULL)
         return
     if x.about[has_time] == NULL:
-        if not write_intro(s, x, &w, other, joiner, False):
+        if not write_intro(s, x, &w, other, joiner, False, punch_marks.NONE):
             return
         x.about[has_time] = w.data
         x.size[has_time] = w.size
         output.keep(s, w.size)  # for the next introductions
-    if not would_miss_room(x, other, joiner):
+    if not is_listed_at_once and mark == punch_marks.NONE:
         send_intro(s, other, joiner, x.about[has_time], x.size[has_time])
-    elif write_intro(s, x, &w, other, joiner, True):
+    elif write_intro(s, x, &w, other, joiner, is_listed_at_once, mark):
         send_intro(s, other, joiner, w.data, w.size)
-    if write_intro(s, x, &w, joiner, other, would_miss_room(x, joiner, other)):
+    if write_intro(s, x, &w, joiner, other, would_miss_room(x, joiner, other), mark):
         send_intro(s, joiner, other, w.data, w.size)
         s.counter[counters.INTRODUCTIONS] += 1
         s.counter[counters.RENDEZVOUS] += x.is_rendezvous

@@ -7,7 +7,7 @@ import { KEEPS_TO_ROOMS } from '../members/gossip.js'
 
 const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
 const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
-const PULLS_FRAGMENTS = 1 // in `previousId`: we fetch the rest of a large event at our own pace
+const POSTPONES_PUNCHES = 2 // in `previousId`: we read the marks of direct/postponed.js
 
 /**
  * Changes each response to a server's ping. All of them say that we keep to our rooms, because a
@@ -55,7 +55,7 @@ export class Prover {
     if (!pong?.message?.pingId) return undefined
     pong.usr2 = Buffer.from([HAS_OUTBOX])
     pong.nextId = Buffer.from([REQUESTS_PAGES])
-    pong.previousId = Buffer.from([PULLS_FRAGMENTS])
+    pong.previousId = Buffer.from([POSTPONES_PUNCHES])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     pong.message.cacheSize = countCurrent(this.#core)
     const entry = findAt(this.#entries, to)

@@ -8,6 +8,8 @@ import { Packet } from 'socket:network'
 import { REMEMBERED_MEMBERS, TICK_MS, setNewest, steadyMs, warnOnce } from '../base/base.js'
 import { Channel } from './channel.js'
 import { takeTurn } from './order.js'
+import { FALLBACK_ATTEMPTS } from '../paths/retries.js'
+import { PUNCH_MARK, PostponedPunches, WAIT_MARK } from './postponed.js'
 import { limitQueues } from './queues.js'
 import { isStamped } from './stamps.js'
 import { liftRateLimit } from '../messages/reassembly.js'
@@ -35,6 +37,7 @@ export class DirectMessages {
   #budget
   #partners
   #ways
+  #postponed
   #eventsAhead
   #unconfirmed
   /** @type {Map<string, Channel>} by peer ID, for the members that are there */
@@ -53,6 +56,7 @@ export class DirectMessages {
     this.#budget = parts.budget
     this.#partners = parts.partners
     this.#ways = new Ways(parts)
+    this.#postponed = new PostponedPunches(parts.core, peerId => this.#ways.isDirect(peerId))
     this.#eventsAhead = parts.eventsAhead
     this.#unconfirmed = new UnconfirmedMembers(parts.core)
     this.#untold = new Set(this.#unconfirmed.takeFormer())
@@ -64,6 +68,7 @@ export class DirectMessages {
     const former = this.#channels.get(peerId) ?? this.#unopened.get(peerId)
     this.#unopened.delete(peerId)
     former?.end('undelivered')
+    this.#postponed.restart(peerId)
     const [usr3, usr4] = [peerId, core.peerId].map(id => Buffer.from(id, 'hex'))
     let delivery = Promise.resolve()
     const hooks = {
@@ -93,6 +98,7 @@ export class DirectMessages {
     channel?.end('undelivered')
     if (wasAbsent) this.noteAbsent(peerId)
     this.#channels.delete(peerId)
+    this.#postponed.remove(peerId)
   }
 
   /** @param {string} peerId of a member that has not been there since we met it */
@@ -121,6 +127,7 @@ export class DirectMessages {
   /** Runs once a tick. */
   check() {
     for (const channel of this.#channels.values()) channel.tick()
+    this.#postponed.check()
   }
 
   /** Call this while the program listens to `#error`. It has a tick to add further listeners. */
@@ -180,13 +187,20 @@ export class DirectMessages {
     liftRateLimit(this.#core, from) // the window is limit enough
   }
 
-  /** @type {Wrapper} for `_onIntro`; only a member with a channel does the same at its end */
+  /** @type {Wrapper} for `_onIntro`; the peer passes its `progress` when it repeats the call */
   punchAgain = (onIntro, ...values) => {
-    const [packet, , , , progress] = values
-    const introduce = () => onIntro(...values)
+    const [packet, port, address, data, progress] = values
+    const introduce = (given = progress) => onIntro(packet, port, address, data, given)
+    if (progress) return introduce()
+    const mark = this.#ways.isServer({ address, port }) && packet.usr4[0]
+    if (mark === PUNCH_MARK) return this.#ways.punchNow(packet, () => introduce({ attempts: 0 }))
+    if (mark === WAIT_MARK) {
+      this.#postponed.add(packet, { address, port })
+      return introduce({ attempts: FALLBACK_ATTEMPTS })
+    }
+    // Only a member with a channel does the same at its end.
     const hasChannel = this.sendsReceipts(packet.message.requesterPeerId)
-    const isRepeatedCall = Boolean(progress) // by the peer itself, during its attempt
-    return hasChannel && !isRepeatedCall ? this.#ways.punchAgain(packet, introduce) : introduce()
+    return hasChannel ? this.#ways.punchAgain(packet, introduce) : introduce()
   }
 
   /** @type {Wrapper} for `_onConnection` */

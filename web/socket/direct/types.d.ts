@@ -13,6 +13,14 @@ type Paths = {
     findUnusedDirect(): Way | undefined
     take(way: Way): void
 }
+/** See postponed.js. */
+type PostponedPunch = {
+    introduction: Decoded // the latest one
+    server: Endpoint // which has sent it
+    addresses: Map<string, true> // of both ends
+    attempts: number
+    leftTicks: number
+}
 /** See docs/internals/socket-channel.md. */
 type Stamp = { kind: number; seq?: number; floor?: number; serial: number; timeMs?: number }
 /** `rejected` is for a message whose emit() has rejected. */

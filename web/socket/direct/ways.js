@@ -53,26 +53,40 @@ export class Ways {
   }
 
   /**
-   * Lets the peer act on an introduction although it lists the member. Both ends get the same one.
+   * Punches if the pair has lost its direct path. Both ends get the same introduction.
    * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
    */
-  punchAgain({ message }, introduce) {
-    const { requesterPeerId: peerId, natType, address, port } = message
-    const { gate } = this.#core
-    const partner = this.#core.getPeer(peerId)
-    const isRelayed = partner && this.#isRelay(peerId, partner.proxy ?? partner)
+  punchAgain(introduction, introduce) {
+    const { requesterPeerId: peerId, natType } = introduction.message
     const canPunch = NAT.connectionStrategy(this.#core.natType, natType) !== NAT.STRATEGY_PROXY
-    const punches = this.#punches.get(peerId) ?? 0
-    const isDue =
-      this.#direct.has(peerId) && punches < FURTHER_PUNCHES && !gate.has(`CONN${peerId}`)
-    if (!isRelayed || !canPunch || !isDue) return introduce()
-    setNewest(this.#punches, peerId, punches + 1, REMEMBERED_MEMBERS)
-    gate.delete(peerId + address + port) // it would skip this one if another has come lately
+    const mayRetry = this.#direct.has(peerId) && (this.#punches.get(peerId) ?? 0) < FURTHER_PUNCHES
+    const isTrying = this.#core.gate.has(`CONN${peerId}`)
+    const isDue = canPunch && mayRetry && !isTrying && this.#findRelayed(peerId)
+    return isDue ? this.punchNow(introduction, introduce) : introduce()
+  }
+
+  /**
+   * Lets the peer act on an introduction, although it lists the member or has lately got another.
+   * @type {(introduction: Decoded, introduce: () => unknown) => unknown}
+   */
+  punchNow({ message }, introduce) {
+    const { requesterPeerId: peerId, address, port } = message
+    const { gate } = this.#core
+    setNewest(this.#punches, peerId, (this.#punches.get(peerId) ?? 0) + 1, REMEMBERED_MEMBERS)
+    gate.delete(peerId + address + port)
+    gate.delete(`CONN${peerId}`)
     Object.assign(this.#core, { bdpCache: [] }) // it would guess the same ports as last time
-    partner.connected = false
+    const partner = this.#findRelayed(peerId)
+    if (partner) partner.connected = false
     const attempt = introduce()
-    partner.connected = true
+    if (partner) partner.connected = true
     return attempt
+  }
+
+  /** @type {(peerId: string) => Partner | undefined} if the peer lists the member with a relay */
+  #findRelayed(peerId) {
+    const partner = this.#core.getPeer(peerId)
+    return partner && this.#isRelay(peerId, partner.proxy ?? partner) ? partner : undefined
   }
 
   /** @type {(peerId: string, at: Endpoint) => void} the peer has connected to the member there */
@@ -138,9 +152,17 @@ export class Ways {
     return ways.filter(way => way && !this.#isInUse(peerId, way))
   }
 
+  /** @type {(at: Endpoint) => boolean} */
+  isServer(at) {
+    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    /** @type {Partner} */
+    const listed = findAt(this.#core.peers, at)
+    return Boolean(listed?.indexed) // by addIndexedPeer()
+  }
+
   /** @type {(peerId: string, at: Endpoint) => boolean} a server or another member */
   #isRelay(peerId, at) {
-    if (this.#relays.findLinked(at) || this.#entries.some(each => each.hasBeenAt(at))) return true
+    if (this.isServer(at)) return true
     /** @type {Partner} */
     const listed = findAt(this.#core.peers, at)
     return Boolean(listed) && listed.peerId !== peerId

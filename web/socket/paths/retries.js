@@ -1,10 +1,11 @@
-// Keeps a pair whose punches fail from repeating them every minute.
+// Keeps a pair whose punches fail from repeating them every minute. It serves the pairs
+// whose introductions have no mark for direct/postponed.js.
 
 import { NAT } from 'socket:network'
 import { findAt } from '../base/base.js'
 
 const PUNCHING = [NAT.STRATEGY_TRAVERSAL_OPEN, NAT.STRATEGY_TRAVERSAL_CONNECT]
-const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
+export const FALLBACK_ATTEMPTS = 2 // with this count, the peer takes the introducer as its relay
 const FALLBACK_MS = 3000 // by then the peer has taken the relay
 const PAUSE_HEARTBEATS = 60
 
