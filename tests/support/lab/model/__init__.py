@@ -19,6 +19,8 @@ servers.mjs   the two kinds of server
 network.mjs   hosts, NATs and sockets
 names.mjs     the DNS
 clock.mjs     virtual time
+tasks.mjs     the running program, and a hash that takes a task
+storage.mjs   localStorage, and an IndexedDB whose commits take 10 ms
 standins.mjs  seeded random numbers, ciphers that cost nothing, and faster built-ins
 pipe.mjs      the connection to the runner
 """

@@ -19,6 +19,12 @@ const MEMBERS_PER_BLOCK = 150 // of addresses, each in a network of its own
 const errors = new Set()
 const warnings = []
 
+/** A program's calls need the clock to go on, so nothing here awaits them. */
+function abort(error) {
+  console.error(error)
+  process.exit(1)
+}
+
 async function arrive(world, population, settings) {
   const members = []
   for (const { nat, rooms, mistakes, token, start, module } of population.members) {
@@ -39,7 +45,7 @@ async function arrive(world, population, settings) {
     while (modules.length < starts) modules.unshift(await importModule(releaseAt(modules.length)))
     const member = new Member(host, rooms, own, mistakes, modules)
     members.push(member)
-    await member.start()
+    member.start().catch(abort)
     await world.clock.pass(uniform(ARRIVAL_MIN_MS, 1000 * population.arrival_s))
   }
   return members
@@ -119,14 +125,18 @@ function planTurns({ length_s, every_s, longest_turn_s }) {
   return turns
 }
 
+async function takeTurn(member, publishes) {
+  for (const room of member.journal.rooms) {
+    await member.say('send', room)
+    if (publishes) await member.say('publish', room)
+  }
+}
+
 async function talk(clock, turns, members, turnsPerPublish) {
   for (const [turn, seconds] of turns.entries()) {
     for (const [index, member] of members.entries()) {
       const publishes = (turn - index) % turnsPerPublish === 0
-      for (const room of member.journal.rooms) {
-        await member.say('send', room)
-        if (publishes) await member.say('publish', room)
-      }
+      takeTurn(member, publishes).catch(abort)
       await clock.pass((1000 * seconds) / members.length)
     }
   }
@@ -199,6 +209,5 @@ try {
   let request = ask('result', null)
   for (;;) request = ask('result', await run(request))
 } catch (error) {
-  console.error(error)
-  process.exit(1)
+  abort(error)
 }

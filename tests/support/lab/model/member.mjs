@@ -64,8 +64,13 @@ export class Member {
   }
 
   async start() {
-    this.#module = this.#modules.pop()
-    Object.assign(Encryption, idMakers.get(this.#module))
+    const module = (this.#module = this.#modules.pop())
+    const isFirstStart = !this.#program
+    this.#program = new Program(this.host, Boolean(this.#settings.module))
+    this.#program.window = this.#window
+    this.#program.onEnter = () => Object.assign(Encryption, idMakers.get(module))
+    this.#program.enter()
+    this.#rooms.clear()
     const { entries, entryCount, cluster, peerId } = { ...this.#settings, ...this.#mistakes }
     const options = {
       peerId: peerId ?? this.journal.peer_id,
@@ -74,10 +79,6 @@ export class Member {
         : sha256('population', { bytes: true })),
       signingKeys: await Encryption.createKeyPair()
     }
-    const isFirstStart = !this.#program
-    this.#program = new Program(this.host, Boolean(this.#settings.module))
-    this.#program.window = this.#window
-    this.#program.enter()
     const peer = await this.#open(options, entries.slice(0, entryCount))
     this.#peer = peer
     if (isFirstStart) peer.once('#ready', () => (this.journal.ready_ms = this.clock.ms))
@@ -87,7 +88,6 @@ export class Member {
     const onForgotten = ([other]) => this.journal.forgotten.push([this.clock.ms, other?.peerId])
     peer.on('#disconnection', onForgotten)
     this.#program.peer.onDisconnect = onForgotten // 0.5.4 fires no event
-    this.#rooms.clear()
     for (const [rank, name] of this.journal.rooms.entries()) {
       const join = () => this.#join(name, peer, options)
       await this.#delay(rank > 0 && this.host.delays?.room_s, join)

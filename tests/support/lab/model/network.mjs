@@ -10,6 +10,7 @@ import { EventEmitter } from 'node:events'
 import { RELEASE } from '../../../reference/load.mjs'
 import { uniform } from './standins.mjs'
 import { Storage } from './storage.mjs'
+import { running, setRunning } from './tasks.mjs'
 
 // This import needs the hooks that load.mjs has registered.
 const { enterPage, makePage } = await import('../../../reference/shims/page.mjs')
@@ -25,8 +26,6 @@ const PORT_STEP = 101 // between the old and the new ports of a NAT that keeps p
 
 const drawPort = range => Math.floor(uniform(...range))
 
-// The program whose code runs. Its promises settle before the clock calls another program.
-let running = null
 Object.defineProperty(navigator, 'onLine', { get: () => running.host.seemsOnline })
 Object.defineProperty(globalThis, 'localStorage', { get: () => running?.host.storage })
 Object.defineProperty(globalThis, '__args', { get: () => running && { index: running.window } })
@@ -62,6 +61,7 @@ export class Host {
   receivedBytes = 0
   bytesPerDay = 0 // in both directions; main.mjs measures it
   wakesMs = 0
+  hashMs = 0.02 // with a few milliseconds, a timer of 0 ms passes a hash, as on a busy device
   clockErrorMs = 0 // of its wall clock; its timers are not affected
   stallsUntilMs = 0 // its downlink holds all datagrams back until then
   isOffline = false // its line is cut, and the device does not know
@@ -306,6 +306,7 @@ export class Program {
   isAlive = true
   window = 0 // its index in the application
   peer = null
+  onEnter = () => {}
   openSockets = new Set() // those that have a port
   runningTimers = new Set()
   timers = {
@@ -324,8 +325,23 @@ export class Program {
 
   /** Call this before any code of the program. */
   enter() {
-    running = this
+    if (running === this) return
+    setRunning(this)
     enterPage(this.#page)
+    this.onEnter()
+  }
+
+  /** Runs a task after `ms`, unless the program has ended by then. */
+  runLater(ms, action) {
+    const { host } = this
+    const run = () => {
+      if (!this.isAlive) return false
+      if (host.isAsleep) return host.clock.at(host.wakesMs, run)
+      this.enter()
+      action()
+      return true
+    }
+    host.clock.at(host.clock.ms + ms, run)
   }
 
   /** The peer's constructor calls this. Its timers are methods that tests may replace. */

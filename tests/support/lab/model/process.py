@@ -17,6 +17,7 @@ from tools.node import node, reference_dir
 
 NODE_OPTIONS = "--min-semi-space-size=16", "--single-threaded"  # for less CPU time
 MAIN = Path(__file__).with_name("main.mjs")
+TASKS = MAIN.with_name("tasks.mjs")
 
 
 class Process:
@@ -26,7 +27,7 @@ class Process:
         with ours, theirs:
             self._pipe = ours.makefile("rwb")
             self._process = subprocess.Popen(
-                [node(), *NODE_OPTIONS, MAIN, str(theirs.fileno())],
+                [node(), *NODE_OPTIONS, "--import", TASKS, MAIN, str(theirs.fileno())],
                 pass_fds=[theirs.fileno()],
                 env=os.environ | {"SRPNODE_REFERENCE": version, "SRPNODE_CIPHERS": ciphers},
             )

@@ -81,7 +81,8 @@ export async function reference(world, count) {
     const peer = new Peer({ ...entries[index] }, program)
     peer.peers = entries.toSpliced(index, 1).map(entry => new RemotePeer({ ...entry }, peer))
     peer.onConnection = () => {} // without it an introducer never starts a sync
-    await peer.init()
+    peer.init()
+    await world.clock.pass(0)
   }
   return { hosts, entries }
 }

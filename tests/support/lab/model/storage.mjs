@@ -1,5 +1,9 @@
 /** A device's `localStorage` and `indexedDB`, which all its windows share, and which outlast them. */
 
+import { running } from './tasks.mjs'
+
+const COMMIT_MS = 10
+const READ_MS = 1
 const QUOTA_CHARACTERS = 5 * 2 ** 20 // as in WebKit
 
 Object.defineProperty(globalThis, 'indexedDB', { get: () => globalThis.localStorage?.indexedDB })
@@ -17,9 +21,10 @@ class IndexedDB {
   isStalled = false // no transaction ends
   hasLostFiles = false // it lists records that it cannot read, as Chromium after a disk cleaner
   tables = new Map()
-  /** Returns a promise for the time that a commit takes. A program that ends before it loses it. */
+  /** If it is set, each transaction takes the time of the promise that it returns. */
   awaitDisk
   #databases = new Set()
+  #busyUntilMs = new Map() // by table
   #connections = new Set()
 
   /** As WebKit does when it suspends the application. */
@@ -36,8 +41,8 @@ class IndexedDB {
     const result = {
       createObjectStore: name => this.tables.set(name, this.tables.get(name) ?? new Map()),
       close: () => this.#connections.delete(result),
-      transaction: (_name, mode) => {
-        if (this.#connections.has(result)) return this.#begin(mode)
+      transaction: (name, mode) => {
+        if (this.#connections.has(result)) return this.#begin(name, mode)
         throw new DOMException('The connection is closing.', 'InvalidStateError')
       }
     }
@@ -51,12 +56,12 @@ class IndexedDB {
     return request
   }
 
-  /** A transaction takes effect as a whole, or not at all. */
-  #begin(mode) {
+  /** A transaction takes effect as a whole, or not at all. A program that ends before loses it. */
+  #begin(name, mode) {
     const transaction = {}
     const steps = []
     const changes = new Map() // by key; `undefined` deletes it
-    let table
+    const table = this.tables.get(name)
     const ask = (isWrite, action) => {
       if (isWrite && mode !== 'readwrite') throw new DOMException('It only reads.', 'ReadOnlyError')
       const request = {}
@@ -67,8 +72,7 @@ class IndexedDB {
       if (!this.hasLostFiles || !table.has(key)) return structuredClone(table.get(key))
       transaction.error = new DOMException('The file is missing.', 'NotReadableError')
     }
-    transaction.objectStore = name => {
-      table = this.tables.get(name)
+    transaction.objectStore = () => {
       return {
         getAllKeys: () => ask(false, () => [...table.keys()].sort()),
         get: key => ask(false, () => read(key)),
@@ -86,8 +90,17 @@ class IndexedDB {
       transaction[transaction.error ? 'onabort' : 'oncomplete']?.()
     }
     if (this.awaitDisk) this.awaitDisk().then(end)
-    else later(end)
+    else running.runLater(this.#takeTurn(name, mode), end)
     return transaction
+  }
+
+  /** Returns when a transaction ends, from now. Those of one table run one after the other. */
+  #takeTurn(name, mode) {
+    const nowMs = running.host.clock.ms
+    const waitMs = Math.max((this.#busyUntilMs.get(name) ?? 0) - nowMs, 0)
+    const ms = waitMs + (mode === 'readwrite' ? COMMIT_MS : READ_MS)
+    this.#busyUntilMs.set(name, nowMs + ms)
+    return ms
   }
 
   #commit(table, changes) {
