@@ -4843,30 +4843,20 @@ class Arrival {
   /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
   introductions = new Map()
   hasShownItself = false // with a hello or a message in this room
-  #member
   #fire
   #isHeard
   #ticks = 0
   #isEchoed = false
   #isInDoubt = false
   #hasFired = false
-  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
-  #listening = Promise.resolve()
 
   /**
-   * @param {Bus} member
    * @param {(event: string) => void} fire calls the room's listeners
    * @param {() => boolean} isHeard whether the room has a listener for `#join`
    */
-  constructor(member, fire, isHeard) {
-    this.#member = member
+  constructor(fire, isHeard) {
     this.#fire = fire
     this.#isHeard = isHeard
-    wrap(this.#member, 'on', (on, ...values) => {
-      const added = on(...values)
-      this.#listening = Promise.allSettled([this.#listening, added])
-      return added
-    })
   }
 
   get needsHello() {
@@ -4890,9 +4880,8 @@ class Arrival {
   }
 
   /** @param {() => unknown} callHandlers of a message from the member */
-  async deliver(callHandlers) {
+  deliver(callHandlers) {
     this.#announce()
-    await this.#listening
     return callHandlers()
   }
 
@@ -5304,6 +5293,7 @@ const ABSENT_TICKS_PER_MEMBER = 5
 const UNASKED_TICKS_PER_MEMBER = 30
 const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
 const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
+const EARLY_HELLO_MS = 100 // a hello can overtake the pong that makes its sender our partner
 const ECHO_HOPS = 16 // of a join that a server writes about a member
 const DISOWNED = 'nobody' // in `streamFrom`, which the peer prefers to a packet's own claim
 
@@ -5364,7 +5354,7 @@ class Members {
       fire(event)
     }
     const isHeard = () => room.listenerCount('#join') > 0
-    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
+    if (presence) presence.arrivals.set(room, new Arrival(fireSafely, isHeard))
     else room.peers.delete(peerId)
     if (presence) wrap(member, 'emit', convertPayload, this.#direct.makeEmitter(peerId))
     if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
@@ -5422,8 +5412,10 @@ class Members {
   /** @type {Wrapper} */
   takeHellos = async (onStream, packet, port, address, ...rest) => {
     const isForUs = packet.usr3.toString('hex') === this.#core.peerId
-    if (isForUs && isHello(packet)) return this.#takeHello(packet, { address, port })
-    await onStream(packet, port, address, ...rest)
+    if (!isForUs || !isHello(packet)) return void (await onStream(packet, port, address, ...rest))
+    const take = () => this.#takeHello(packet, { address, port })
+    if (this.#core.getPeer(packet.usr4.toString('hex'))) take()
+    else this.#core._setTimeout(take, EARLY_HELLO_MS)
   }
 
   /** @type {(packet: Decoded, from: Endpoint) => void} */

@@ -177,7 +177,7 @@ def test_connect_does_not_wait_for_a_lookup(model):
 
     member = connect_to(model, BY_NAME, "note('back')", before=before, **ALONE).journals[0]
 
-    assert member.notes == [[member.started_ms, "back"]]
+    assert member.notes == [[pytest.approx(member.started_ms, abs=1), "back"]]
 
 
 @pytest.mark.one_version

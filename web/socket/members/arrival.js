@@ -7,8 +7,6 @@
 // A server also introduces a member in the rooms that it had before a restart. So one that sends
 // hellos in other rooms must show itself in this room, or its arrival ends without any event.
 
-import { wrap } from '../base/base.js'
-
 const ECHO_TICKS = 3
 const DOUBT_TICKS = 10
 
@@ -16,30 +14,20 @@ export class Arrival {
   /** @type {Map<Entry, Endpoint & {atMs: number}>} the last one of each, for members.js */
   introductions = new Map()
   hasShownItself = false // with a hello or a message in this room
-  #member
   #fire
   #isHeard
   #ticks = 0
   #isEchoed = false
   #isInDoubt = false
   #hasFired = false
-  /** @type {Promise<unknown>} member.on() adds its listener only after it has hashed the name */
-  #listening = Promise.resolve()
 
   /**
-   * @param {Bus} member
    * @param {(event: string) => void} fire calls the room's listeners
    * @param {() => boolean} isHeard whether the room has a listener for `#join`
    */
-  constructor(member, fire, isHeard) {
-    this.#member = member
+  constructor(fire, isHeard) {
     this.#fire = fire
     this.#isHeard = isHeard
-    wrap(this.#member, 'on', (on, ...values) => {
-      const added = on(...values)
-      this.#listening = Promise.allSettled([this.#listening, added])
-      return added
-    })
   }
 
   get needsHello() {
@@ -63,9 +51,8 @@ export class Arrival {
   }
 
   /** @param {() => unknown} callHandlers of a message from the member */
-  async deliver(callHandlers) {
+  deliver(callHandlers) {
     this.#announce()
-    await this.#listening
     return callHandlers()
   }
 

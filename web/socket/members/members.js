@@ -46,6 +46,7 @@ const ABSENT_TICKS_PER_MEMBER = 5
 const UNASKED_TICKS_PER_MEMBER = 30
 const OWN_JOIN_MS = 2000 // an introduction within this time probably responds to our own join
 const REPEATED_JOIN_MS = 35_000 // a server takes only one of our joins in this time
+const EARLY_HELLO_MS = 100 // a hello can overtake the pong that makes its sender our partner
 const ECHO_HOPS = 16 // of a join that a server writes about a member
 const DISOWNED = 'nobody' // in `streamFrom`, which the peer prefers to a packet's own claim
 
@@ -106,7 +107,7 @@ export class Members {
       fire(event)
     }
     const isHeard = () => room.listenerCount('#join') > 0
-    if (presence) presence.arrivals.set(room, new Arrival(member, fireSafely, isHeard))
+    if (presence) presence.arrivals.set(room, new Arrival(fireSafely, isHeard))
     else room.peers.delete(peerId)
     if (presence) wrap(member, 'emit', convertPayload, this.#direct.makeEmitter(peerId))
     if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
@@ -164,8 +165,10 @@ export class Members {
   /** @type {Wrapper} */
   takeHellos = async (onStream, packet, port, address, ...rest) => {
     const isForUs = packet.usr3.toString('hex') === this.#core.peerId
-    if (isForUs && isHello(packet)) return this.#takeHello(packet, { address, port })
-    await onStream(packet, port, address, ...rest)
+    if (!isForUs || !isHello(packet)) return void (await onStream(packet, port, address, ...rest))
+    const take = () => this.#takeHello(packet, { address, port })
+    if (this.#core.getPeer(packet.usr4.toString('hex'))) take()
+    else this.#core._setTimeout(take, EARLY_HELLO_MS)
   }
 
   /** @type {(packet: Decoded, from: Endpoint) => void} */
