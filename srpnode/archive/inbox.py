@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from srpnode.archive import packets, purges
+from srpnode.archive import losses, packets, purges
 from srpnode.archive.cores import Question
 from srpnode.archive.purges import Purge
 from srpnode.archive.store import Store
@@ -13,7 +13,6 @@ from srpnode.archive.store import Store
 LINK_MAIL_MAX = 4096  # a link asks again for what is lost
 BAD_ROWS_MAX = 4096  # the reader finds further ones again
 PURGED_AT_ONCE = 2048
-ANY_SLOT = -1
 
 
 @dataclass(eq=False)
@@ -43,7 +42,7 @@ class Inbox:
         self.bad_serials: deque[int] = deque(maxlen=BAD_ROWS_MAX)  # whose checksum is wrong
         self.purges: list[PurgeRequest] = []
         self.jobs: deque[Callable[[Store], object]] = deque()  # each runs within a transaction
-        # By slot, and whether it had a ttl: the uptime of the newest dropped packet, and its ttl.
+        # By key and whether it had a ttl: the uptime of the newest dropped packet, and its ttl.
         self._dropped: dict[tuple[int, bool], tuple[int, int]] = {}
         self._lock = threading.Lock()  # for `_dropped`
         self._saved: list[Purge] = []  # as of the last transaction's beginning
@@ -68,12 +67,12 @@ class Inbox:
         """For the reader, which must withhold what they have yet to delete."""
         return [request.date(now_s, now_ms) for request in self.purges.copy()] + self._saved
 
-    def note_dropped(self, slot: int, arrived_uptime_s: int, ttl_ms: int) -> None:
+    def note_dropped(self, key: int, arrived_uptime_s: int, ttl_ms: int) -> None:
         """A cache has evicted a packet that the archive had not taken yet."""
-        key = slot, packets.is_own_ttl(ttl_ms)
         with self._lock:
-            last_s, last_ttl_ms = self._dropped.get(key, (arrived_uptime_s, ttl_ms))
-            self._dropped[key] = max(last_s, arrived_uptime_s), max(last_ttl_ms, ttl_ms)
+            kind = losses.fit_key(key, len(self._dropped)), packets.is_own_ttl(ttl_ms)
+            last_s, last_ttl_ms = self._dropped.get(kind, (arrived_uptime_s, ttl_ms))
+            self._dropped[kind] = max(last_s, arrived_uptime_s), max(last_ttl_ms, ttl_ms)
 
     def take_link_mail(self) -> Iterator[Question]:
         for _ in range(len(self.link_mail)):
@@ -97,13 +96,13 @@ class Inbox:
 
     def _note_losses(self, store: Store, now_ms: int) -> None:
         self._noted = self._dropped.copy()
-        for (slot, _), (uptime_s, ttl_ms) in self._noted.items():
+        for (key, _), (uptime_s, ttl_ms) in self._noted.items():
             arrived_s = store.clock.now_s() - (now_ms // 1000 - uptime_s)
-            if slot == ANY_SLOT:
+            if key == losses.ALL_ROOMS:
                 store.note_loss_anywhere(arrived_s)
             else:
                 deadline_s = packets.find_deadline_s(arrived_s, ttl_ms)
-                store.note_loss(slot, arrived_s, deadline_s, is_fetched=False)
+                store.note_loss(key, arrived_s, deadline_s, is_fetched=False)
 
     def _remove_bad_rows(self, store: Store) -> None:
         """If the damage has reached an indexed column, SQLite raises, and a salvage follows."""

@@ -52,12 +52,11 @@ class Merger:
         """
         if ours := self._find(item.name, nonce):
             return _has_lost_its_age(ours, arrived_s)
-        if arrived_s < read_s and self._has_evicted(item.slot, arrived_s):
-            return False
+        is_evicted = arrived_s < read_s and self._has_evicted(item.slot, arrived_s)
         retained_s = self.now_s() - self._find_longest_retention_s()
         is_crowded_out = is_outnumbered and self._find_lost_s(item.slot) >= retained_s
-        if arrived_s < retained_s or is_crowded_out:
-            self._store.note_loss(item.slot, max(arrived_s, 0), 0, is_fetched=True)
+        if is_evicted or arrived_s < retained_s or is_crowded_out:
+            self._note_loss(item.slot, max(arrived_s, 0), 0)
             return False
         return True
 
@@ -75,7 +74,7 @@ class Merger:
         return max(map(settings.keep_s, [b"", *settings.own_retention_s]))
 
     def _has_evicted(self, slot: int, arrived_s: int) -> bool:
-        """Whether its room has lost a packet that is no older, so that readers get the notice."""
+        """Whether its slot has lost a packet that is no older. That may be another room's."""
         arrived_s -= SAME_AGE_S
         return arrived_s <= self._store.meta.evicted_s and arrived_s <= self._find_lost_s(slot)
 
@@ -101,9 +100,14 @@ class Merger:
         lasting_s = now_s - max(loss.lasting_age_s, 0)
         brief_s = now_s - max(loss.brief_age_s, 0)
         if lasting_s > parted_s:
-            self._store.note_loss(loss.slot, lasting_s, 0, is_fetched=True)
+            self._note_loss(loss.slot, lasting_s, 0)
         if brief_s > parted_s and loss.deadline_age_s < 0:
-            self._store.note_loss(loss.slot, brief_s, now_s - loss.deadline_age_s, is_fetched=True)
+            self._note_loss(loss.slot, brief_s, now_s - loss.deadline_age_s)
+
+    def _note_loss(self, slot: int, arrived_s: int, deadline_s: int) -> None:
+        """A link names no room. Its news ends the cursors, so that idle readers list again."""
+        if self._store.note_loss(slot, arrived_s, deadline_s, is_fetched=True):
+            self._store.late_kinds.add(True)
 
 
 def _has_lost_its_age(ours: Stored, arrived_s: int) -> bool:

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from srpnode.archive import packets
-from srpnode.archive.inbox import ANY_SLOT, Inbox
+from srpnode.archive import losses, packets
+from srpnode.archive.inbox import Inbox
 from srpnode.archive.packets import SECOND
 from srpnode.archive.progress import Progress
 from srpnode.archive.purges import Purge
@@ -66,7 +66,7 @@ class View:
     is_provisional: bool  # older packets may come soon
     is_failing: bool  # newer packets are only in memory
     purges: Sequence[Purge]  # that are not finished, as on a read-only disk
-    drops: Mapping[int, int]  # by slot: the uptime at which the newest dropped packet has arrived
+    drops: Mapping[int, int]  # by key: the uptime at which the newest dropped packet has arrived
 
     def knows(self, run: bytes, serial: int) -> bool:
         """Whether a serial has meant the same packet in that run of the archive as it does now."""
@@ -243,9 +243,8 @@ class View:
 
     def find_loss_s(self, room: Room) -> int:
         """The newest arrival among the packets that a room misses, also if they are still here."""
-        sql = "SELECT max(max(lasting, iif(deadline > ?, brief, 0))) FROM losses WHERE slot = ?"
-        slot = packets.find_slot(room.name) if room.slot is None else room.slot
-        (lost_s,) = self.db.execute(sql, (self.now_s, slot)).fetchone()
+        key = losses.find_key(room.name, room.slot)
+        lost_s = losses.find_newest_s(self.db, key, self.now_s)
         ended_s = 0
         if 0 < room.oldest_s < self.now_s - room.keep_s:
             (ended_s,) = self.db.execute(
@@ -253,13 +252,14 @@ class View:
                 " AND deadline NOT BETWEEN 1 AND ?",
                 (room.number, (self.now_s - room.keep_s) * SECOND, self.now_s),
             ).fetchone()
-        return max(lost_s or 0, ended_s or 0, self._find_dropped_s(slot), self.store.meta.lost_s)
+        return max(lost_s, ended_s or 0, self._find_dropped_s(key), self.store.meta.lost_s)
 
-    def _find_dropped_s(self, slot: int) -> int:
+    def _find_dropped_s(self, key: int) -> int:
         """A reader judges only its first listing, which may come before the commit of a loss."""
         if not self.drops:
             return 0
-        uptimes_s = [self.drops[each] for each in (slot, ANY_SLOT) if each in self.drops]
+        keys = key, key % losses.SLOTS, losses.ALL_ROOMS
+        uptimes_s = [self.drops[each] for each in keys if each in self.drops]
         return self.now_s - (self.uptime_s - max(uptimes_s)) if uptimes_s else 0
 
 
