@@ -1,5 +1,6 @@
 """A pair that would have to guess ports punches only if both stay, in virtual time."""
 
+import itertools
 from dataclasses import replace
 
 import pytest
@@ -130,3 +131,22 @@ def test_each_visit_of_a_phone_has_its_own_wait(model):
     (punch_s,) = list_punches_s(run, 1)
     assert 90 + 40 < punch_s < 90 + 60
     assert len(run.journals[1].direct) == 1
+
+
+@pytest.mark.one_version
+def test_a_lost_request_and_a_failed_punch_are_repeated_at_growing_intervals(model):
+    habit = """
+    const send = device.send.bind(device)
+    let requests = 0
+    device.send = (data, ownPort, port, address) => {
+      const isRequest = data.includes('rendezvousRequesterPeerId')
+      if (isRequest) note(++requests)
+      const isLost = (isRequest && requests === 1) || (data.length === 1 && requests === 2)
+      if (!isLost) send(data, ownPort, port, address)
+    }"""
+
+    run = play(model, habit, members=[HOME, PHONE], is_idle=True, length_s=800)
+
+    first_s, second_s = (b - a for a, b in itertools.pairwise(list_punches_s(run, 0)))
+    assert 2 * 60 <= first_s < second_s / 2
+    assert [len(each.direct) for each in run.journals] == [1, 1]
