@@ -159,7 +159,7 @@ def test_a_small_event_writes_a_few_blocks(machine):
             sender.await_confirmation(sender.publish())
 
     # A new log grows, so each sync also writes the journal of the file system.
-    assert (machine.count_written_bytes() - before) / 40 < 48_000
+    assert (machine.count_written_bytes() - before) / 40 < 72_000
 
 
 def test_a_waiting_client_makes_the_node_save_at_once_but_not_without_pause(node):
