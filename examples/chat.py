@@ -25,6 +25,7 @@ class Room:
         self.room = room
         self.name = name
         self.people: dict[str, Peer] = {}
+        self.known_names: set[str] = set()  # also of those who have left
         self.started_s = time.time()
         self.unshown: list[Message] = []
         room.on("#undelivered", lambda failure: self.show(f"* {failure}"))
@@ -48,6 +49,7 @@ class Room:
                 if message.verified:
                     said = message.json()
                     self.show(f"{said['name']}: {said['text']}")
+                    self.known_names.add(str(said["name"]))
 
     async def joined(self, peer: Peer) -> None:
         peer.on("name", lambda message: self.named(peer, message))
@@ -59,6 +61,7 @@ class Room:
         if name not in self.people:
             self.show(f"* {name} is here")
         self.people[name] = peer
+        self.known_names.add(name)
 
     def left(self, peer: Peer) -> None:
         for name in [name for name, known in self.people.items() if known is peer]:
@@ -70,6 +73,11 @@ class Room:
             (name for name, known in self.people.items() if known is peer), peer.peer_id[:8]
         )
 
+    def find_name(self, line: str) -> str:
+        """The name after the slash. "Ann Lee" comes before "Ann", even if she has left."""
+        names = (name for name in self.known_names if f"{line} ".startswith(f"/{name} "))
+        return max(names, key=len, default=line[1:].partition(" ")[0])
+
     async def say(self, line: str) -> None:
         if line == "/history":
             self.show_lines(self.room.history("said"))
@@ -77,7 +85,8 @@ class Room:
         if not line.startswith("/"):
             await self.room.emit("said", {"name": self.name, "text": line})
             return
-        name, _, text = line[1:].partition(" ")
+        name = self.find_name(line)
+        text = line[len(f"/{name} ") :]
         if name not in self.people:
             self.show(f"* nobody here is called {name}")
             return

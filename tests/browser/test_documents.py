@@ -433,11 +433,14 @@ def test_the_team_chat_has_names_typing_older_lines_and_photos(internet, pages, 
     sees(alice, "will be gone for everybody")
     alice.request("click", selector="#agree")
     sees(alice, "This photo was removed")
-    bob.request("reload")
-    press(bob, "alice", "Show photo (0.1 MB)")
-    sees(bob, "has expired or was removed")
-    sees(bob, "<i>Lake trip")
+    sees(bob, "This photo was removed")
+    assert not bob.request("has", selector="#talk img")
     poll(lambda: "typing" not in alice.request("text"), "the end of the typing")
+    for page in pages:
+        page.request("reload")
+        sees(page, "This photo was removed")
+        assert not page.request("has", selector="#talk button")
+    sees(bob, "<i>Lake trip")
 
 
 def test_a_view_only_link_follows_the_editor_and_changes_nothing(internet, pages, monkeypatch):
@@ -517,10 +520,10 @@ def test_the_messenger_reaches_an_offline_person_and_removes_it(
     alice.request("click", selector="#agree")
     sees(alice, "was erased")
     open_messenger(bob, f"person={title}", "bob")
-    sees(bob, "alice added cleo")
+    sees(bob, "alice erased a photo")
     bob.request("click", selector="#chats button")
-    press(bob, "lake.png", "Show")
     sees(bob, "was erased")
+    assert not bob.request("has", selector="#talk button")
     alice.request("click", selector="#details summary")
     alice.request("doubleClick", selector="#members button")
     poll(lambda: wait_for(alice, "#title", "textContent") == "cleo", "the removal of only bob")

@@ -358,6 +358,55 @@ def test_a_removed_person_does_not_learn_who_is_added_next(internet, pages, key)
     assert (read(bob, "#title"), read(bob, "#talk")) == ("alice", "")
 
 
+def remove_and_add_again(pages, links):
+    alice, bob = pages
+    remove(alice, "bob")
+    shows(alice, "#title", "Only you")
+    assert "bob will be able to read everything" in add(alice, links[1])
+    shows(bob, "#talk", "alice added you")
+
+
+def open_third(page, key):
+    """Bob's browser becomes Cleo's. Returns her link."""
+    return open_messenger(page, f"{key}3", "cleo")
+
+
+def test_a_third_person_reads_everything_after_a_removal(internet, pages, key):
+    alice, bob = pages
+    links = invite(internet, pages, key)
+    bob.request("type", selector="#say input", text="good morning")
+    shows(alice, "#talk", "good morning")
+    remove_and_add_again(pages, links)
+
+    question = add(alice, open_third(bob, key))
+
+    assert "cleo will be able to read everything" in question
+    press(bob, "invites you", "Accept")
+    for text in ("good morning", "alice added bob", "alice added you"):
+        shows(bob, "#talk", text)
+
+
+def test_a_merged_conversation_has_one_row_and_promises_a_third_person_nothing(
+    internet, pages, key
+):
+    alice, bob = pages
+    remove_and_add_again(pages, invite_each_other(internet, pages, key))
+
+    visit(bob, f"/examples/messenger.html?person={key}", "bob")
+    rows = bob.request("countMost", selector="#chats li:not([hidden])", until="alice added you")
+    question = add(alice, open_third(bob, key))
+
+    assert (rows["most"], question) == (
+        1,
+        "This starts a new conversation with bob and cleo, without the earlier messages.",
+    )
+    press(bob, "invites you", "Accept")
+    shows(bob, "#title", "alice, ")
+    bob.request("type", selector="#say input", text="thank you")
+    shows(alice, "#talk", "thank you")
+    assert "good morning" not in read(alice, "#talk")
+
+
 def test_the_first_page_explains_a_short_secret(pages):
     visit(pages[0], "/examples/first.html#lobby")
 
@@ -420,6 +469,21 @@ def test_a_title_from_an_outage_outlasts_its_tab(internet, pages, key):
     sees(bob, "“notes.jpg” is not an image")
 
 
+def test_an_error_leaves_the_warning_about_a_guessable_name(pages):
+    page = pages[0]
+    visit(page, "/examples/team.html#lobby", "alice")
+    sees(page, "online")
+
+    for name in ("notes.txt", "plan.txt"):
+        page.request("choose", selector="#photo", file=name, size=100)
+        text = sees(page, f"“{name}” is not an image")
+
+    assert "Anybody who guesses “lobby”" in text
+    assert "notes.txt" not in text
+    page.request("click", selector="#notices button")
+    assert "plan.txt" not in sees(page, "Anybody who guesses “lobby”")
+
+
 def test_a_photo_from_a_long_outage_is_sent(internet, pages, key):
     page = pages[0]
     photo = base64.b64encode((web_dir().parent / "docs/pictures/page.png").read_bytes()).decode()
@@ -464,6 +528,28 @@ def test_the_chat_tells_a_path_from_a_whisper(pages, key):
 
     sees(bob, "to you alone")
     assert "secret" not in sees(bob, "/usr/bin is where it lives")
+
+
+def test_a_whisper_to_a_person_who_has_left_reaches_no_namesake(pages, key):
+    alice, other = pages
+    link = f"/examples/chat.html#{key}"
+    visit(alice, link, "alice")
+    visit(other, link, "Ann Lee")
+    sees(alice, "Ann Lee is here")
+    visit(other, link, "Ann")
+    sees(alice, "Ann Lee left")
+    sees(alice, "Ann is here")
+
+    alice.request("type", selector="#say input", text="/Ann Lee a secret")
+
+    sees(alice, "nobody here is called Ann Lee")
+    alice.request("type", selector="#say input", text='/Ann "Lee has left"')
+    assert "secret" not in sees(other, "Lee has left")
+
+    other.request("readSecondTab")
+    poll(lambda: read(alice, "#people").count("Ann") == 2, "a second Ann")
+    alice.request("type", selector="#say input", text="/Ann a secret")
+    sees(alice, "2 people here are called Ann")
 
 
 @pytest.mark.long
@@ -524,6 +610,18 @@ def test_equal_files_are_all_offered_and_a_folder_is_explained(pages, key):
     keeps_focus(bob, "one.txt")
 
 
+def test_a_file_that_is_dropped_beside_the_box_is_offered(pages, key):
+    alice, bob = pages
+    open_file_drop(pages, key)
+
+    assert alice.request("dropFile", selector="footer", file="map.txt")
+
+    press(bob, "map.txt", "Get")
+    sees(bob, "Save")
+    sees(alice, "bob has the file")
+    assert [page.request("asksToStay") for page in pages] == [False, False]
+
+
 def test_a_changed_file_is_withdrawn_and_both_sides_are_told(pages, key):
     alice, bob = pages
     open_file_drop(pages, key)
@@ -581,10 +679,12 @@ def test_an_interrupted_transfer_says_so(pages, key):
     alice.request("choose", selector="#drop input", file="film.mp4", size=50_000_000)
     press(bob, "film.mp4", "Get")
     poll(lambda: read(bob, "progress", "value"), "the first bytes")
+    assert [page.request("asksToStay") for page in pages] == [True, True]
 
     leave(alice)
 
     sees(bob, "The transfer from alice failed: it was interrupted")
+    assert not bob.request("asksToStay")
 
 
 @pytest.mark.long

@@ -184,6 +184,30 @@ def test_chat_carries_public_and_private_messages(
 
 
 @pytest.mark.full
+def test_a_whisper_goes_to_the_longest_name_even_if_that_person_has_left(
+    programs: list[Program], peers: list[str]
+) -> None:
+    alice, bob, room = alice_and_bob("chat.py", programs, peers)
+    lee = Program("chat.py", room, "bob lee", *peers)
+    programs.append(lee)
+    alice.says("* bob is here")
+    alice.says("* bob lee is here")
+    lee.says("* alice is here")
+    bob.says("* alice is here")
+
+    alice.type("/bob lee a secret")
+    lee.says("(alice): a secret")
+    lee.end_of_input()
+    alice.says("* bob lee left")
+    alice.type("/bob lee another secret")
+    alice.type("/bob psst")
+
+    alice.says("* nobody here is called bob lee")
+    bob.says("(alice): psst")
+    assert "secret" not in str(bob.said)
+
+
+@pytest.mark.full
 def test_a_file_arrives_unchanged(
     programs: list[Program], peers: list[str], tmp_path: Path
 ) -> None:

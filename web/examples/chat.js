@@ -16,6 +16,7 @@ const scroller = talk.closest('main')
 const say = /** @type {HTMLFormElement} */ (document.getElementById('say'))
 const { room, nameOf } = await enter(CLUSTER, PAGE_MESSAGES)
 const announced = new Set() // members
+const knownNames = new Set() // also of those who have left or changed their name
 const shown = [] // {message, said, line}, in the order that every member sees
 const pending = new Set() // {event, value, line}: our lines that nobody has confirmed yet
 const unsent = new Unsent(`chat ${room.id}`)
@@ -51,6 +52,7 @@ function showSaid(message) {
     const kind = said.visitor === visitor.id ? 'mine' : ''
     const line = show(kind, said.name, said.text, message.sentMs, shown[at + 1]?.line)
     shown.splice(at + 1, 0, { message, said, line })
+    knownNames.add(String(said.name))
   } catch (error) {
     console.warn('ignoring a malformed message:', error)
   }
@@ -83,6 +85,7 @@ room.on('#join', peer => {
   peer.on('name', message => {
     if (!announced.has(peer)) show('news', '', `${message} is here`)
     announced.add(peer)
+    knownNames.add(String(message))
   })
 })
 
@@ -125,19 +128,29 @@ async function publish({ id, name, text }) {
   await track(findShown(value).line, 'said', JSON.stringify(value))
 }
 
-/** The member whose name follows the line's first slash. “Ann Lee” comes before “Ann”. */
-function findRecipient(text) {
-  const named = [...announced].filter(peer => `${text} `.startsWith(`/${nameOf(peer)} `))
-  return named.sort((one, other) => nameOf(one).length - nameOf(other).length).at(-1)
+/** The name after the line's first slash. “Ann Lee” comes before “Ann”, even if she has left. */
+function findName(text) {
+  const names = [...knownNames].filter(name => `${text} `.startsWith(`/${name} `))
+  return names.sort((one, other) => one.length - other.length).at(-1) ?? text.match(WHISPER)?.[1]
+}
+
+function findRecipient(name) {
+  const named = [...announced].filter(peer => nameOf(peer) === name)
+  if (named.length > 1) {
+    throw new Error(`${named.length} people here are called ${name}. Ask one to change the name.`)
+  }
+  if (!named.length) {
+    const remedy = name.includes(' ')
+      ? 'If you mean a shorter name, put only the text after that name in quotes.'
+      : 'To send it to everybody, put it in quotes.'
+    throw new Error(`nobody here is called ${name}. ${remedy}`)
+  }
+  return named[0]
 }
 
 async function whisper(line) {
-  const peer = findRecipient(line)
-  if (!peer) {
-    const remedy = 'To send it to everybody, put it in quotes.'
-    throw new Error(`nobody here is called ${line.match(WHISPER)[1]}. ${remedy}`)
-  }
-  const to = nameOf(peer)
+  const to = findName(line)
+  const peer = findRecipient(to)
   const text = line.slice(`/${to} `.length).trim()
   if (!text) throw new Error(`type your message for ${to} after the name`)
   await peer.emit('whisper', text)
@@ -169,6 +182,6 @@ say.onsubmit = () => {
   say.reset()
   if (!text) return
   scroller.scrollTop = scroller.scrollHeight
-  const isWhisper = WHISPER.test(text) || Boolean(findRecipient(text))
+  const isWhisper = Boolean(findName(text))
   send({ ...createLine(text), name: visitor.name, isWhisper })
 }

@@ -6,6 +6,9 @@ import { enter, showNotice, visitor } from './room.js'
 
 const list = document.getElementById('files')
 const drop = document.getElementById('drop')
+// The browser would open a dropped file in place of this page, also while it connects.
+onFileDrag('dragover', event => event.preventDefault())
+onFileDrag('drop', event => event.preventDefault())
 const { room, nameOf } = await enter('srpnode files')
 const ours = new Map() // {offer, file, row}, by idOf()
 const theirs = new Map() // rows with their `senders`, by idOf()
@@ -17,6 +20,11 @@ const idOf = ({ sha256, name }) => `${sha256} ${name}`
 
 const sizeOf = bytes =>
   bytes < 1e6 ? `${Math.ceil(bytes / 1e3)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
+
+/** Listens on the whole page, because a drop easily misses the box. */
+function onFileDrag(type, listener) {
+  addEventListener(type, event => event.dataTransfer.types.includes('Files') && listener(event))
+}
 
 /** Files with one name and different contents get numbers, so that their lines differ. */
 function chooseVersion({ name, sha256 }) {
@@ -60,6 +68,8 @@ async function withProgress({ text }, size, readable, consume) {
   }
 }
 
+addEventListener('beforeunload', event => list.querySelector('progress') && event.preventDefault())
+
 // --- giving ---
 
 const listCopies = sha256 => [...ours.values()].filter(({ offer }) => offer.sha256 === sha256)
@@ -72,8 +82,10 @@ async function serve(sha256, { readable, writable, peer }) {
   const { file, row } = copies.at(-1)
   let isTaken = false
   try {
-    await withProgress(row, file.size, file.stream(), bytes => bytes.pipeTo(writable))
-    isTaken = (await new Response(readable).text()) === 'ok'
+    isTaken = await withProgress(row, file.size, file.stream(), async bytes => {
+      await bytes.pipeTo(writable)
+      return (await new Response(readable).text()) === 'ok'
+    })
   } finally {
     const name = nameOf(peer)
     const news = isTaken ? `${name} has the file` : `the transfer to ${name} was interrupted`
@@ -240,17 +252,11 @@ drop.querySelector('input').onchange = ({ target }) => {
   for (const file of target.files) choose(file)
   target.value = ''
 }
-drop.ondragover = event => {
-  event.preventDefault()
-  drop.className = 'over'
-}
-drop.ondragleave = () => {
-  drop.className = ''
-}
-drop.ondrop = event => {
-  event.preventDefault()
-  drop.className = ''
-  for (const item of event.dataTransfer.items) {
+onFileDrag('dragover', () => drop.classList.add('over'))
+onFileDrag('dragleave', () => drop.classList.remove('over'))
+onFileDrag('drop', ({ dataTransfer }) => {
+  drop.classList.remove('over')
+  for (const item of dataTransfer.items) {
     if (item.kind === 'file') choose(item.getAsFile(), item.webkitGetAsEntry()?.isDirectory)
   }
-}
+})

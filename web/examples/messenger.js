@@ -206,20 +206,21 @@ async function offerLink() {
   if (await ask(question, 'Write')) await attempt(() => writeTo(link))
 }
 
-/** Twins are two groups, and only the other person can add a member to the second one. */
+/** Only the other person can add a member to a twin, even after it was merged into our group. */
 async function addMember(conversation, { person, name }) {
   const newcomer = nameOf(person, name)
   const delay = `Adding ${newcomer} waits for the server: keep this page open.`
   await explainDelay(delay, () => Promise.all(conversation.removals))
-  const { liveTwins, others, title } = conversation
+  const { twins, liveTwins, others, title } = conversation
   const [{ group }] = liveTwins
   if (group.members.includes(person)) {
     const ours = liveTwins.find(each => each.group.address.admin === me)
     return ours && explainDelay(delay, () => sendInvitation(ours.group, person))
   }
-  const isApart = liveTwins.length > 1
+  const isApart = twins.some(each => each.group !== group && !each.group.members.includes(person))
+  const names = others.length ? `${title} and ${newcomer}` : newcomer
   const question = isApart
-    ? `This starts a new conversation with ${title} and ${newcomer}, without the earlier messages.`
+    ? `This starts a new conversation with ${names}, without the earlier messages.`
     : `${newcomer} will be able to read everything that was written here.`
   if (!(await ask(question, 'Add'))) return
   people.learnName(person, name)

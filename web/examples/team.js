@@ -28,6 +28,7 @@ const NEAR_PX = 100
 const TYPING_MS = 3000
 const NAME_LETTERS = 40
 const TITLE_LETTERS = 80
+const REMOVED = 'This photo was removed.'
 const PATIENT = { timeoutMs: Infinity } // the call outlasts an outage
 
 // A state is one person in this browser, with an ID and unsent lines.
@@ -148,19 +149,31 @@ room.onMembers(members => {
 
 // --- lines ---
 
-let shown = new Map() // the element of each event, by its ID
+let shown = new Map() // the element of each line, by its ID
 let mayHaveOlder = true
 
-function createLine({ author, data, time }) {
+function createLine({ id, author, data, time }) {
   const dateStyle = time.toDateString() === new Date().toDateString() ? undefined : 'medium'
   return element(
     'li',
     { className: author === room.client.id ? 'mine' : '' },
     element('b', {}, nameOf(data)),
-    data?.photo ? createPhoto(data.photo) : textOf(data?.text),
+    data?.photo ? createPhoto(data.photo, id) : textOf(data?.text),
     element('time', {}, time.toLocaleString([], { dateStyle, timeStyle: 'short' })),
     element('small', {}, 'not sent yet')
   )
+}
+
+/** An event `removed` follows the line that it names, and counts only from that line's author. */
+function markRemovedPhotos(events) {
+  const byId = new Map(events.map(event => [event.id, event]))
+  for (const { author, data } of events.filter(({ name }) => name === 'removed')) {
+    if (byId.get(data?.line)?.author !== author) continue
+    shown
+      .get(data.line)
+      ?.querySelector('.photo')
+      ?.replaceWith(element('div', {}, REMOVED))
+  }
 }
 
 /** The view follows new lines only at the end, and stays in place when older lines arrive. */
@@ -168,15 +181,17 @@ function showLines(events) {
   const scroller = $('scroller')
   const belowPx = scroller.scrollHeight - scroller.scrollTop
   const isAtEnd = belowPx < scroller.clientHeight + NEAR_PX
-  const hasGrownAbove = !shown.has(events[0]?.id)
-  shown = new Map(events.map(event => [event.id, shown.get(event.id) ?? createLine(event)]))
-  for (const { id, pending } of events) shown.get(id).classList.toggle('unsent', pending)
+  const said = events.filter(({ name }) => name === 'said')
+  const hasGrownAbove = !shown.has(said[0]?.id)
+  shown = new Map(said.map(event => [event.id, shown.get(event.id) ?? createLine(event)]))
+  for (const { id, pending } of said) shown.get(id).classList.toggle('unsent', pending)
+  markRemovedPhotos(events)
   arrange($('talk'), [...shown.values()])
   $('older').hidden = !mayHaveOlder || events.length < PAGE_LINES
   if (isAtEnd || hasGrownAbove) scroller.scrollTop = scroller.scrollHeight - belowPx
 }
 
-const lines = room.watch('said', showLines, { latest: PAGE_LINES })
+const lines = room.watch(['said', 'removed'], showLines, { latest: PAGE_LINES })
 
 async function showOlder() {
   const older = await lines.older(PAGE_LINES, PATIENT)
@@ -233,7 +248,7 @@ async function sendPhoto(file) {
 }
 
 /** Only those who ask download a photo. */
-function createPhoto(reference) {
+function createPhoto(reference, lineId) {
   async function show() {
     const hasMovedOn = watchUser()
     const { bar, onProgress } = createProgress()
@@ -254,13 +269,18 @@ function createPhoto(reference) {
     if (!(await askToErase('Remove'))) return
     const delay = 'Removing the photo waits for the server: keep this page open.'
     await explainDelay(delay, () => room.removeUpload(reference, PATIENT))
-    frame.replaceChildren('This photo was removed.')
+    await room.queue('removed', { line: lineId })
   }
 
   const sizeMb = Number.isFinite(reference.size) ? Math.ceil(reference.size / 1e5) / 10 : '?'
   const showButton = button(`Show photo (${sizeMb} MB)`, show)
   const isOurs = reference.author === room.client.id
-  const frame = element('div', {}, showButton, isOurs ? button('Remove', remove) : '')
+  const frame = element(
+    'div',
+    { className: 'photo' },
+    showButton,
+    isOurs ? button('Remove', remove) : ''
+  )
   return frame
 }
 

@@ -64,7 +64,29 @@ export function makeActions(findPage) {
     dropFolder({ selector, folder }) {
       const getAsFile = () => new File([], folder)
       const items = [{ kind: 'file', getAsFile, webkitGetAsEntry: () => ({ isDirectory: true }) }]
-      find(selector).dispatchEvent(Object.assign(new Event('drop'), { dataTransfer: { items } }))
+      const drop = new Event('drop', { bubbles: true })
+      const dataTransfer = { items, types: ['Files'] }
+      find(selector).dispatchEvent(Object.assign(drop, { dataTransfer }))
+    },
+    /** Drags a file here. Returns whether the page has kept the browser from opening it. */
+    dropFile({ selector, file }) {
+      const dataTransfer = new DataTransfer()
+      dataTransfer.items.add(new File([file], file))
+      const how = { dataTransfer, bubbles: true, cancelable: true }
+      const isTaken = type => !find(selector).dispatchEvent(new DragEvent(type, how))
+      return isTaken('dragover') && isTaken('drop')
+    },
+    /** Whether the browser would ask before a reload. */
+    asksToStay: () =>
+      !findPage().defaultView.dispatchEvent(new Event('beforeunload', { cancelable: true })),
+    /** The most elements that were there at once, until the page shows this text. */
+    async countMost({ selector, until }) {
+      let most = 0
+      for (;;) {
+        most = Math.max(most, findPage()?.querySelectorAll(selector).length ?? 0)
+        if (findPage()?.body?.innerText.includes(until)) return { most }
+        await new Promise(resolve => setTimeout(resolve, 10))
+      }
     },
     store: ({ item, value }) => localStorage.setItem(item, value),
     scrollToTop({ selector }) {

@@ -13,7 +13,7 @@ import { Group, positionOf, toHex } from '../group.js'
 import { Unsent, createLine } from '../unsent.js'
 import { $, arrange, attempt, button, element, explainDelay } from './dom.js'
 import { isKey, item, learnName, me, myName, nameOf } from './people.js'
-import { createFrame } from './photos.js'
+import { createFrame, showErased } from './photos.js'
 
 const LATEST_LINES = 50
 const DRAW_MS = 50 // lines that arrive together are drawn together
@@ -63,6 +63,13 @@ function dropRepeats(lines) {
   return [...first.values()]
 }
 
+function markErasedPhotos(lines) {
+  const erasures = new Set(lines.map(({ erased }) => erased))
+  for (const { author, photo, bubble } of lines) {
+    if (isKey(photo) && erasures.has(author + photo)) showErased(bubble.querySelector('.photo'))
+  }
+}
+
 export class Conversation {
   /** @type {Conversation | undefined} */
   static current
@@ -71,6 +78,7 @@ export class Conversation {
   /** @type {Conversation[]} */
   #drawnTwins = []
   #isRead = false
+  #isRevealed = false // its row no longer waits for the first read
   #row = element('li')
   #draft = ''
   /** @type {Map<string, HTMLElement>} by ID, our lines that the server has not confirmed */
@@ -114,6 +122,7 @@ export class Conversation {
     this.#row.append(this.#opener)
     $('chats').prepend(this.#row)
     group.addEventListener('change', () => (this.#timer ??= setTimeout(() => this.draw(), DRAW_MS)))
+    group.addEventListener('error', () => this.#reveal())
     this.draw()
   }
 
@@ -127,6 +136,7 @@ export class Conversation {
     else if (state) history.pushState(state, '')
     else if (history.state) history.back()
     Conversation.show(conversation)
+    conversation?.#reveal()
   }
 
   /** @param {Conversation} [conversation] */
@@ -144,6 +154,16 @@ export class Conversation {
     conversation?.draw()
     const focused = conversation ? $('say').line : before?.#opener
     focused?.focus()
+  }
+
+  #reveal() {
+    this.#isRevealed = true
+    this.draw()
+  }
+
+  /** An unread group may turn out to be a twin, unless its members have changed. */
+  get #mayHaveRow() {
+    return this.#isRevealed || this.group.number > 1
   }
 
   leave() {
@@ -343,8 +363,9 @@ export class Conversation {
   #drawWithTwins() {
     const { twins } = this
     this.#drawnTwins = twins
-    this.#row.hidden = twins[0] !== this
-    if (this.#row.hidden) return
+    const isFirst = twins[0] === this
+    this.#row.hidden = !isFirst || !twins.some(each => each.#mayHaveRow)
+    if (!isFirst) return
     const lines = twins.flatMap(each => each.#listEntries())
     if (twins.length > 1) lines.sort((one, other) => one.line.sentMs - other.line.sentMs)
     const outgoing = twins.flatMap(each => [...each.#outgoing.values()])
@@ -370,16 +391,28 @@ export class Conversation {
 
   /** @param {import('srpnode').Message} line */
   #take(line) {
-    const { id, name, text, photo, added, addedName, mergedInto } = read(line)
+    const { id, name, text, photo, erased, added, addedName, mergedInto } = read(line)
     const author = toHex(line.author)
     const key = typeof id === 'string' ? author + id : line
-    const entry = { key, line, author, photo, text: typeof text === 'string' ? text : '' }
+    const entry = {
+      key,
+      line,
+      author,
+      photo,
+      from: this,
+      text: typeof text === 'string' ? text : ''
+    }
     learnName(author, name, line.sentMs)
     if (author === me) this.#forget(id)
     if (isKey(added) && author === this.group.address.admin) {
       learnName(added, addedName)
       const [who, whom] = [author, added].map(each => (each === me ? '' : nameOf(each)))
       entry.text = `${who || 'You'} added ${whom || 'you'}`
+      entry.bubble = element('li', { className: 'news' }, entry.text)
+    }
+    if (isKey(erased)) {
+      entry.erased = author + erased // so that it counts only for the author's own photo
+      entry.text = `${author === me ? 'You' : nameOf(author)} erased a photo`
       entry.bubble = element('li', { className: 'news' }, entry.text)
     }
     entry.isMerger = typeof mergedInto === 'string' && mergedInto.startsWith(author)
@@ -408,11 +441,11 @@ export class Conversation {
     try {
       await this.group.catchUp()
     } catch {
-      return // the conversation was left, or one of its rooms cannot be joined
+      return this.#reveal() // the conversation was left, or one of its rooms cannot be joined
     }
     this.#isRead = true
     if (countItem(this.group.address) in localStorage) this.#convertCount()
-    this.draw()
+    this.#reveal()
   }
 
   #convertCount() {
@@ -450,13 +483,14 @@ export class Conversation {
     const isAtEnd = belowPx < scroller.clientHeight + NEAR_PX
     const first = $('talk').firstChild
     for (const entry of lines) entry.bubble ??= this.#createBubble(entry)
+    markErasedPhotos(lines)
     arrange($('talk'), [...lines.map(({ bubble }) => bubble), ...outgoing])
     $('older').hidden = !this.twins.some(({ group }) => group.hasOlder)
     if (isAtEnd || !first) scroller.scrollTop = scroller.scrollHeight
     else if (first !== $('talk').firstChild) scroller.scrollTop = scroller.scrollHeight - belowPx
   }
 
-  #createBubble({ line, author, text, photo }) {
+  #createBubble({ line, author, text, photo, from }) {
     const sent = new Date(line.sentMs)
     const isToday = sent.toDateString() === new Date().toDateString()
     const time = sent.toLocaleString([], {
@@ -465,7 +499,14 @@ export class Conversation {
     })
     const bubble = element('li', { className: author === me ? 'mine' : '' })
     bubble.append(element('b', {}, nameOf(author)), text, element('time', {}, time))
-    if (isKey(photo)) bubble.append(createFrame(this.group.net, photo, line.author))
+    const announce = () => from.#announceErasure(photo)
+    if (isKey(photo)) bubble.append(createFrame(this.group.net, photo, line.author, announce))
     return bubble
+  }
+
+  /** Otherwise every page would offer the photo again at its next load. */
+  async #announceErasure(photo) {
+    const { group, isWritable } = this.#home
+    if (isWritable) await group.say({ name: myName(), text: 'erased a photo', erased: photo })
   }
 }

@@ -19,12 +19,13 @@ export function button(text, action, className = '') {
   return element('button', { className, onclick }, text)
 }
 
-const clearNotices = () => $('notices').replaceChildren()
+let problem
+const dismissProblem = () => problem?.remove()
 
-/** @param {Error} error  It replaces the previous one. */
+/** @param {Error} error  It replaces the previous one, and leaves all other notices. */
 export function showProblem({ message }) {
-  clearNotices()
-  showNotice(`${message} `, button('Dismiss', clearNotices, 'link'))
+  dismissProblem()
+  problem = showNotice(`${message} `, button('Dismiss', dismissProblem, 'link'))
 }
 
 /**

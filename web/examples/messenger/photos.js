@@ -29,8 +29,13 @@ export async function uploadPhoto(net, file) {
   return key
 }
 
-/** The place of a photo in a line, with its buttons. */
-export function createFrame(net, key, author) {
+/** @param {Element | null} frame  null if it is already replaced */
+export function showErased(frame) {
+  frame?.replaceWith(element('div', {}, element('i', {}, 'This photo was erased.')))
+}
+
+/** The place of a photo in a line, with its buttons. `announce` tells the others of an erasure. */
+export function createFrame(net, key, author, announce) {
   async function visit(erases) {
     const hasMovedOn = watchUser()
     const share = await joinPhoto(net, key, author, erases ? { latest: 0 } : {})
@@ -43,18 +48,21 @@ export function createFrame(net, key, author) {
     } finally {
       share.leave()
     }
-    if (photo && !erases) frame.replaceChildren(await toImage(photo), erase)
-    else frame.replaceChildren(element('i', {}, 'This photo was erased.'))
+    if (!photo || erases) return showErased(frame)
+    frame.replaceChildren(await toImage(photo), erase)
     if (!hasMovedOn()) frame.scrollIntoView({ block: 'nearest' })
   }
 
   async function offerErasure() {
     if (!(await askToErase('Erase'))) return
-    await explainDelay('Erasing waits for the server: keep this page open.', () => visit(true))
+    await explainDelay('Erasing waits for the server: keep this page open.', async () => {
+      await visit(true)
+      await announce()
+    })
   }
 
   const show = button('Show', () => explainDelay('The photo is loading …', () => visit(false)))
   const erase = toHex(author) === me ? button('Erase', offerErasure) : ''
-  const frame = element('div', {}, show, erase)
+  const frame = element('div', { className: 'photo' }, show, erase)
   return frame
 }
