@@ -33,7 +33,7 @@ main().catch(error => console.log(`has failed: ${error}`))
 """
 EMIT = """
   for (let number = 0; number < 10; number++) await room.emit('line', `${number}`)
-  for (const name of ['reload', 'quit', 'kill']) await room.emit(name, 'now', { ttl: 3_600_000 })
+  for (const name of ['reload', 'quit', 'kill']) await room.emit(name, 'now', { ttl: 600_000 })
   await sent(peer)
   console.log('is confirmed')"""
 LISTEN_TO_ALL = """
@@ -60,30 +60,75 @@ RELOAD_AND_QUIT = """
 AWAIT_KILL = """
   room.on('kill', () => console.log('got kill'))"""
 
+NAMES = [f"{number}" for number in range(20)]
+EMIT_EDITS = f"""
+  for (const name of {NAMES}) {{
+    await room.emit(`create ${{name}}`, 'created')
+    await room.emit(`edit ${{name}}`, 'edited')
+  }}
+  for (const text of ['first', 'second', 'third']) await room.emit('line', text)
+  await sent(peer)
+  console.log('is confirmed')"""
+OPEN_VIEWS = f"""
+  const stale = () => console.log('got a line in a closed view')
+  await room.on('line', stale)
+  room.off('line', stale)
+  room.addListener('line', stale)
+  room.removeListener('line', stale)
+  room.prependListener('line', stale)
+  room.removeAllListeners('line')
+  await caughtUp(room)
+  for (const name of {NAMES}) {{
+    for (const [view, verb] of ['edit', 'edit', 'create'].entries()) {{
+      const show = value => console.log(`got ${{name}} ${{value}} ${{view}}`)
+      await room.on(`${{verb}} ${{name}}`, show)
+    }}
+    await sleep(50)
+  }}
+  console.log(`got ${{await new Promise(resolve => room.once('line', resolve))}} once`)
+  await sleep(50)
+  room.prependListener('line', value => console.log(`got ${{value}}`))
+  await sleep(500)
+  console.log('has opened all views')"""
+
 
 def list_events(device):
     return [line[line.index("got ") :] for line in device.output.splitlines() if "got " in line]
+
+
+async def run(server, device, action, last_words, version=RUNTIME):
+    source = substitute(PROGRAM, {"SERVER": server.address, "ACTION": action})
+    if version != RUNTIME:
+        source = source.replace("import application from 'socket:application'", "")
+    await device.run(version, source).wait_for(last_words)
+    device.stop()
+    return list_events(device)
 
 
 @asynchronous
 async def test_lines_wait_for_their_handler_and_each_command_runs_once(laboratory):
     async with Scene() as scene:
         server = await scene.server()
-
-        async def run(device, action, last_words, version=RUNTIME):
-            source = substitute(PROGRAM, {"SERVER": server.address, "ACTION": action})
-            if version != RUNTIME:
-                source = source.replace("import application from 'socket:application'", "")
-            await device.run(version, source).wait_for(last_words)
-            device.stop()
-            return list_events(device)
-
-        await run(Device(scene), EMIT, "is confirmed", "0.5.4")
+        await run(server, Device(scene), EMIT, "is confirmed", "0.5.4")
         bob = Device(scene)
 
-        first = await run(bob, RELOAD_AND_QUIT, "Exiting Window")
-        second = await run(bob, AWAIT_KILL, "got kill")
-        third = await run(bob, LISTEN_TO_ALL, "has caught up")
+        first = await run(server, bob, RELOAD_AND_QUIT, "Exiting Window")
+        second = await run(server, bob, AWAIT_KILL, "got kill")
+        third = await run(server, bob, LISTEN_TO_ALL, "has caught up")
 
     assert first == [f"got line {number}" for number in range(10)]
     assert (second, third) == (["got kill"], [])
+
+
+@asynchronous
+async def test_a_removed_handler_gets_nothing_and_those_of_a_late_view_get_all(laboratory):
+    async with Scene() as scene:
+        server = await scene.server()
+        await run(server, Device(scene), EMIT_EDITS, "is confirmed", "0.5.4")
+
+        events = await run(server, Device(scene), OPEN_VIEWS, "has opened all views")
+
+    views = [
+        f"got {name} {text}" for name in NAMES for text in ("created 2", "edited 0", "edited 1")
+    ]
+    assert events == [*views, "got first once", "got second", "got third"]

@@ -20,6 +20,7 @@ export async function importModule(release) {
 
 const EVENT = 'said'
 const PROMPT_EVENT = 'told' // its handler is never late
+const PAUSES_AT_S = [1, 30] // amid the catch-up, and amid the talk
 const RESTART_MS = 1500
 const SLEEP_MS = 90_000
 const AsyncFunction = (async () => {}).constructor
@@ -149,7 +150,7 @@ export class Member {
       journal.received_ms.push(clock.ms)
     }
     if (this.host.delays) await room.on(PROMPT_EVENT, hear)
-    await this.#delay(this.host.delays?.handler_s, () => room.on(EVENT, hear))
+    await this.#delay(this.host.delays?.handler_s, () => this.#listen(room, hear))
 
     const names = { peer, core: this.#program.peer, room, roomName: name, sharedKey, options }
     this.#rooms.set(name, {
@@ -164,6 +165,20 @@ export class Member {
       },
       ...(await this.#evaluate(this.#settings.habit, names))
     })
+  }
+
+  /** `device.delays` may also make the handler fail, or remove it for a while. */
+  #listen(room, hear) {
+    const { fails, pause_s: pauseS } = this.host.delays ?? {}
+    const fail = async value => {
+      this.journal.notes.push([this.clock.ms, ['failed', String(value).split(',')[0]]])
+      throw new Error('the store is full')
+    }
+    for (const atS of pauseS ? PAUSES_AT_S : []) {
+      this.#delay(atS, () => room.off(EVENT, hear))
+      this.#delay(atS + pauseS, () => room.addListener(EVENT, hear))
+    }
+    return room.on(EVENT, fails ? fail : hear)
   }
 
   /** Caches events of age.mjs as if they had arrived in their time. */
