@@ -10,7 +10,6 @@ from tests.compat.recorded import releases_with
 from tests.compat.stored import stage
 from tests.compat.stored.record_readers import (
     LANGUAGES,
-    MEMORIES,
     MISSED,
     RECENT,
     run_client,
@@ -35,6 +34,12 @@ def upgraded(request, tmp_path):
         yield node
 
 
+def resume(node, folder, version, memory):
+    """Returns what a Socket program gets that has only its `state` or its `storage`."""
+    saved = {memory: json.loads((folder / f"{version}.json").read_text())[memory]}
+    return sorted(run_socket_program(node, TODAY, version, RETURN_S, saved)["delivered"])
+
+
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_a_client_gets_exactly_the_events_that_it_has_missed(upgraded, tmp_path, language):
     application = stage.Application(language, TODAY, tmp_path)
@@ -46,11 +51,17 @@ def test_a_client_gets_exactly_the_events_that_it_has_missed(upgraded, tmp_path,
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize("memory", MEMORIES)
-def test_a_socket_program_gets_the_events_that_it_has_missed(upgraded, tmp_path, memory, version):
-    """In localStorage, 0.20.0 has kept only a time, which is six hours before its visit."""
-    saved = {memory: json.loads((tmp_path / f"{version}.json").read_text())[memory]}
+def test_a_socket_program_with_a_state_gets_the_events_that_it_has_missed(
+    upgraded, tmp_path, version
+):
+    assert resume(upgraded, tmp_path, version, "state") == sorted(MISSED)
 
-    result = run_socket_program(upgraded, TODAY, version, RETURN_S, saved)
 
-    assert sorted(result["delivered"]) == sorted(MISSED if memory == "state" else RECENT + MISSED)
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("upgraded", ["291aece7"], indirect=True)
+def test_a_socket_program_continues_from_a_time_in_local_storage(upgraded, tmp_path, version):
+    """0.20.0 has kept only that time, which is six hours before its visit.
+
+    Later releases also need IndexedDB, so test_stored_memory.py has their storage.
+    """
+    assert resume(upgraded, tmp_path, version, "storage") == sorted(RECENT + MISSED)

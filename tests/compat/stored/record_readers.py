@@ -1,4 +1,4 @@
-"""Records readers in the middle of their week, together with the cache files of their server.
+"""Records readers in the middle of their week, together with the files of their server.
 
 day 0   OLD is sent
 day 1   RECENT is sent, and an hour later each reader visits and saves its place
@@ -19,7 +19,6 @@ from tests.support.clients.socket_runtime import make_command
 from tests.support.wire.reference import VERSIONS
 
 LANGUAGES = "python", "nodejs"
-MEMORIES = "state", "storage"  # of a Socket program
 OLD, RECENT, MISSED = ["old"], ["recent"], ["missed", "photo", "last"]
 SIZES = {"photo": 3000}
 SOCKET_PROGRAM = """
