@@ -12,6 +12,8 @@ from tests.support.lab.link import REALISTIC
 from tools.node import installed, node, web_dir
 
 TIMEOUT_S = 900
+# It would mix two prereleases of Yjs 14, and lose all updates, so package.json gives it Yjs 13.
+RIVAL = "node_modules/@y/websocket-server/src/server.js"
 
 
 def main(names: list[str]) -> None:
@@ -22,7 +24,7 @@ def main(names: list[str]) -> None:
         urls = [url, f"ws://{server.address}:{PORT}"]
         settings = ["env", f"HOST={server.address}", f"PORT={PORT}"]
         rival = subprocess.Popen(
-            server.namespace.enter([*settings, node(), "node_modules/y-websocket/bin/server.cjs"]),
+            server.namespace.enter([*settings, node(), RIVAL]),
             cwd=installed(SOURCES),
             stdout=subprocess.PIPE,
         )
