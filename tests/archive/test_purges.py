@@ -136,6 +136,20 @@ def test_a_purge_that_a_kill_has_interrupted_brings_nothing_back_to_the_cache(se
     assert list(inside.packets(server.node)) == server.list_stored() == kept
 
 
+def test_a_purge_that_waits_for_another_outlasts_a_kill(server, monkeypatch):
+    monkeypatch.setattr(inbox, "PURGED_AT_ONCE", 2)
+    server.publish(10)
+    server.publish(1, OTHER)
+    server.save()
+    for room in SUB, OTHER:
+        server.archive.purge(CLUSTER, room, 0, lambda _: None)
+    server.archive.write()
+
+    server.restart(is_killed=True)
+
+    assert server.list_stored() == []
+
+
 def test_no_reader_gets_the_rest_of_a_purge_that_a_kill_has_interrupted(server, monkeypatch):
     monkeypatch.setattr(inbox, "PURGED_AT_ONCE", 2)
     server.publish(10)
