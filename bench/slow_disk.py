@@ -6,7 +6,7 @@ and one user writes 20 lines a second throughout. The figure is the longest wait
 
     lines     nothing else; the first minute after the start counts apart
     readers   20 members download whole rooms
-    upload    somebody uploads 8 MB at 20 Mbit/s
+    upload    somebody uploads 8 MB, as fast as the node lets it
     users     a full archive takes the lines and photos of a busy hour; the figures are the disk's
     full      the archive is 3 % too large, and evicts
     rooms     one address has filled the archive with 470 000 rooms; on a fast disk
@@ -30,7 +30,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from bench.support import filling
-from bench.support.disk_users import Reader, User, Writer
+from bench.support.disk_users import Reader, Uploader, User, Writer
 from bench.support.limited_disk import LimitedDisk, make_disk
 from bench.support.servers import cpu_s_of
 from srpnode.archive import files
@@ -46,7 +46,7 @@ START_S = 60
 CASE_S = 180  # 0.21.0 makes a checkpoint about every two minutes
 PATIENCE_S = 400
 READERS = 20
-UPLOAD_PACKETS, UPLOAD_PACKETS_PER_TICK = 8000, 90
+UPLOAD_PACKETS = 8000
 LINES_PER_PHOTO, TICKS_PER_LINE = 50, 5  # in the case `users`; a user sends so much in a day
 FLOODED_ROOMS = 470_000
 
@@ -133,18 +133,12 @@ def measure_readers(run: Run) -> str:
 
 def measure_upload(run: Run) -> str:
     run.chat(START_S)
-    uploader = run.add(Writer("127.9.1.1", run.entry))
-    *fragments, last = filling.make_fragments(run.chance, run.choose_room(), UPLOAD_PACKETS)
-    unsent, began_s = iter(fragments), time.monotonic()
+    fragments = filling.make_fragments(run.chance, run.choose_room(), UPLOAD_PACKETS)
+    uploader = run.add(Uploader("127.9.1.1", run.entry, fragments))
+    began_s = time.monotonic()
     outcome = f"unfinished after {CASE_S} s"
     for _ in run.tick(CASE_S):
-        burst = list(itertools.islice(unsent, UPLOAD_PACKETS_PER_TICK))
-        for fragment in burst:
-            uploader.send(fragment, run.entry)
-        if not burst and last:  # the node saves in order, so its confirmation covers all
-            uploader.publish(last)
-            last = b""
-        if not last and not uploader.unconfirmed:
+        if uploader.is_done:
             outcome = f"{time.monotonic() - began_s:.0f} s"
             break
     return f"{outcome}; others wait {run.chat(START_S / 2)}"

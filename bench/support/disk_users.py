@@ -1,10 +1,13 @@
 """The users of bench/slow_disk.py: they send the requests of socket-relay.js to a real node."""
 
+import itertools
 import os
 import random
 import struct
 import time
 from collections import deque
+from collections.abc import Iterator
+from typing import Any
 
 from bench.support import filling
 from srpnode.archive import packets
@@ -14,8 +17,10 @@ from tests.support.wire.reference import Entry
 from tests.support.wire.sending import CONFIRMED, LACKING, LIST, LISTING, PAGE, STATES
 
 ID_BYTES = 6  # of an item in an outbox's list; its state follows
-LISTED_MAX = 64
+LISTED_MAX = 128
+BATCH_PACKETS, BATCHES_MAX = 32, 4  # of an upload, without a response
 RETRY_S = 2.0
+HAS_MODULE = b"\x01"
 WHOLE_PAGE = 2**64 - 1
 
 
@@ -54,16 +59,25 @@ class Writer(User):
         self.unconfirmed: dict[bytes, tuple[float, bytes]] = {}  # the time and the datagram
         self._longest_s = 0.0
 
-    def publish(self, data: bytes) -> None:
-        self.unconfirmed[packets.read_packet_id(data)[:ID_BYTES]] = time.monotonic(), data
+    def publish(self, data: bytes) -> bytes:
+        """Returns the packet's ID in a list."""
+        short_id = packets.read_packet_id(data)[:ID_BYTES]
+        self.unconfirmed[short_id] = time.monotonic(), data
         self.send(data, self._entry)
+        return short_id
 
     def step(self) -> None:
+        self._read_states()
+        if oldest := list(itertools.islice(self.unconfirmed, LISTED_MAX)):
+            self._ask(oldest)
+
+    def _ask(self, short_ids: list[bytes]) -> None:
+        self._request(LIST, b"".join(each + b"\0" for each in short_ids), filling.name_room(0))
+
+    def _read_states(self) -> None:
         for message in self._take_responses(STATES):
             for at in range(0, len(message) - ID_BYTES, ID_BYTES + 1):
                 self._note_state(message[at : at + ID_BYTES], message[at + ID_BYTES])
-        if oldest := list(self.unconfirmed)[:LISTED_MAX]:
-            self._request(LIST, b"".join(each + b"\0" for each in oldest), filling.name_room(0))
 
     def _note_state(self, short_id: bytes, state: int) -> None:
         if short_id not in self.unconfirmed:
@@ -80,6 +94,40 @@ class Writer(User):
         waits_s = [time.monotonic() - sent_s for sent_s, _ in self.unconfirmed.values()]
         longest_s, self._longest_s = max([self._longest_s, *waits_s]), 0.0
         return longest_s
+
+
+class Uploader(Writer):
+    """Sends batches with a list behind each, so that the node can slow it down by its responses."""
+
+    def __init__(self, address: str, entry: Entry, fragments: Iterator[bytes]) -> None:
+        super().__init__(address, entry)
+        self._unsent = deque(fragments)
+        self._batches: dict[bytes, float] = {}  # when each was sent, by its first ID
+
+    def make_pong(self, message: dict[str, Any]) -> datagram.Packet:
+        """The node slows only peers with the module."""
+        return datagram.Packet(datagram.PONG, json=message, next_id=HAS_MODULE)
+
+    @property
+    def is_done(self) -> bool:
+        return not self._unsent and not self.unconfirmed
+
+    def step(self) -> None:
+        if not self._unsent:
+            super().step()
+            return
+        self._read_states()
+        now_s = time.monotonic()
+        self._batches = {key: at_s for key, at_s in self._batches.items() if now_s < at_s + RETRY_S}
+        while self._unsent and len(self._batches) < BATCHES_MAX:
+            count = min(BATCH_PACKETS, len(self._unsent))
+            batch = [self.publish(self._unsent.popleft()) for _ in range(count)]
+            self._batches[batch[0]] = now_s
+            self._ask(batch)
+
+    def _note_state(self, short_id: bytes, state: int) -> None:
+        self._batches.pop(short_id, None)
+        super()._note_state(short_id, state)
 
 
 class Reader(User):

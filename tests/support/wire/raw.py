@@ -101,7 +101,10 @@ class RawPeer:
         for key in ("isProbe", "reflectionId", "pingId"):
             if key in ping:
                 message[key] = ping[key]
-        self._socket.sendto(Packet(datagram.PONG, json=message).encode(), source)
+        self._socket.sendto(self.make_pong(message).encode(), source)
+
+    def make_pong(self, message: dict[str, Any]) -> Packet:
+        return Packet(datagram.PONG, json=message)
 
     def send(self, packet: Packet | bytes, to: Entry) -> None:
         data = packet.encode() if isinstance(packet, Packet) else packet
