@@ -8791,6 +8791,103 @@ function isTooLate(event) {
   return ttlMs !== Packet.ttl && measureAgeMs(event, addedMs) > Math.max(ttlMs, OVERDUE_MS)
 }
 
+// --- memory/bookmarks.js ---
+// Keeps the visits of a program without a saved state in localStorage.
+//
+// A bookmark's key is `srpVisits LABEL`; see readers.js. It serves all clusters. Its value has:
+//
+//   rooms        the times of visits.js
+//   lastS        the newest of them
+//   order        higher than that of all earlier bookmarks
+//   isInherited  whether they continue those of a start with another drawn key
+//
+// If a drawn key or ID comes back, inherited times were those of another user. The reader then
+// begins with a first visit.
+
+const BOOKMARK_KEY = 'srpVisits '
+// Up to 0.21.0, a key had a peer ID or a window, the signer unless it was drawn, and the user.
+const OLD_BOOKMARK_KEY = /^srpVisits (?:window (\d+)|(\S+))(?: ([\da-f]{64}))?(?: (\S+))?$/
+
+class Bookmark {
+  isInherited = false
+  #reader
+  #key
+  #order = 0
+
+  /** @param {Reader} reader */
+  constructor(reader) {
+    this.#reader = reader
+    this.#key = BOOKMARK_KEY + JSON.stringify({ ...reader, cluster: undefined })
+  }
+
+  /**
+   * Returns the rooms. Those of a predecessor are stored again only after its marks are ours.
+   * @type {(predecessor?: Reader) => Record<string, Times> | undefined}
+   */
+  load(predecessor) {
+    const reader = predecessor ?? this.#reader
+    const all = listKeys(BOOKMARK_KEY).map(key => readBookmark(key, reader))
+    this.#order = Math.max(0, ...all.map(each => each.order)) + 1
+    const own = dropStaleBookmarks(all, reader).filter(each => isSameReader(each.label, reader))
+    own.sort((one, other) => other.order - one.order || other.lastS - one.lastS)
+    const hasReturned = ({ label }) =>
+      label.isSignerDrawn && (!reader.isSignerDrawn || label.isIdDrawn !== reader.isIdDrawn)
+    const isOfOther = each => !hasReturned(each) && each.label.signer !== reader.signer
+    const found = own.find(each => each.rooms && !(each.isInherited && hasReturned(each)))
+    // The other user's key may yet come back.
+    for (const each of own) if (each.isInherited || !isOfOther(each)) removeItem(each.key)
+    if (!found) return undefined
+    this.isInherited =
+      reader.isSignerDrawn && (found.isInherited || found.label.signer !== reader.signer)
+    if (!predecessor) this.store(found)
+    return found.rooms
+  }
+
+  /**
+   * If the storage is full, the next start lists more events again.
+   * @param {Pick<StoredBookmark, 'lastS' | 'rooms'>} visits
+   */
+  store({ lastS, rooms }) {
+    const { isInherited } = this
+    writeItem(this.#key, JSON.stringify({ rooms, lastS, order: this.#order, isInherited }))
+  }
+}
+
+/** @type {(key: string, reader: Reader) => StoredBookmark} a damaged one makes a first visit */
+function readBookmark(key, reader) {
+  const value = parseItem(key) ?? {}
+  const label = parseJson(key.slice(BOOKMARK_KEY.length)) ?? readOldLabel(key, value, reader)
+  const { rooms, lastS, order, isInherited } = value
+  return { key, label, rooms, lastS: Number(lastS) || 0, order: Number(order) || 0, isInherited }
+}
+
+/** @type {(key: string, value: any, reader: Reader) => Reader} 0.19.0 names no signer */
+function readOldLabel(key, { owner, signer }, reader) {
+  const [, index, peerId, lastingSigner, user = ''] = OLD_BOOKMARK_KEY.exec(key) ?? []
+  return {
+    user,
+    window: index && Number(index),
+    peerId: peerId ?? String(owner).split(' ')[1],
+    isIdDrawn: Boolean(index),
+    signer: lastingSigner ?? signer ?? reader.signer,
+    isSignerDrawn: !lastingSigner
+  }
+}
+
+/**
+ * Deletes those of an earlier era, and of other readers that are too old or too many.
+ * @type {(all: StoredBookmark[], reader: Reader) => StoredBookmark[]} the others
+ */
+function dropStaleBookmarks(all, reader) {
+  all.sort((one, other) => other.lastS - one.lastS)
+  const isStale = ({ label, lastS }, rank) => {
+    const isOld = rank >= READERS_MAX - 1 || lastS < all[0].lastS - KEPT_S
+    return isOfEarlierEra(label, reader) || (isOld && !isSameReader(label, reader))
+  }
+  for (const { key } of all.filter(isStale)) removeItem(key)
+  return all.filter((each, rank) => !isStale(each, rank))
+}
+
 // --- memory/journal.js ---
 // A bounded table that is stored as a log, so that each change costs constant time.
 //
@@ -9202,7 +9299,6 @@ class Ledger {
 // * What this start has delivered counts for each of its users, because they share the handlers.
 //   Until a token function has responded, we take the user for the device's last one.
 
-const STATE_JOURNALS = ['events', 'packets']
 const COMMIT_DELAY_MS = 100 // one transaction for a burst
 const STORAGE_WAIT_MS = 2000 // for a live event
 const LOAD_WAIT_MS = 5000 // for a walk, which would bring hours of events again
@@ -9224,7 +9320,7 @@ class Memory {
   #outbox
   #signingKey
   #shelf
-  /** @type {Writer | undefined} */
+  /** @type {Reader | undefined} */
   #writer
   #isUserGuessed = false
   #isRetained = false
@@ -9236,6 +9332,8 @@ class Memory {
   #nextCommit
   #isCommitPlanned = false
   #isStalled = false
+  /** @type {{store(): void} | undefined} they wait for a commit, or for the end of all debts */
+  #unstoredVisits
   /** @type {Set<{call: Call, dueMs: number}>} the events that the program may be storing */
   #storing = new Set()
   #backlogEndMs = 0
@@ -9297,34 +9395,43 @@ class Memory {
       }
     }
     this.ledger.reindex()
-    this.#writer = nameWriter(core, this.#signingKey, user)
-    this.visits.load(nameReader(core.peerId, this.#signingKey, user))
+    const writer = describeReader(core, this.#signingKey, user)
+    this.#writer = writer
     this.#isRetained = false
-    this.epoch += 1
-    if (this.replayMs === Infinity) this.#reopenAll()
-    this.#load = { done: this.#loadJournals(this.#writer), beganMs: steadyMs() }
+    this.#loadVisits()
+    // A commit amid the load could give the segments other keys.
+    const done = this.#lastCommit.then(() => this.#loadJournals(writer))
+    this.#lastCommit = done
+    this.#load = { done, beganMs: steadyMs() }
   }
 
-  /** @param {Writer} writer */
+  /** @param {Reader} [predecessor] */
+  #loadVisits(predecessor) {
+    this.visits.load(this.#writer, predecessor)
+    this.#unstoredVisits = undefined
+    this.epoch += 1
+    if (this.replayMs === Infinity || this.#isRetained) this.#reopenAll()
+  }
+
+  /** @param {Reader} writer */
   async #loadJournals(writer) {
     const ownMarks = writer.user && this.#loadUnsent(writer)
-    const found = (await this.#shelf.load(writer)) ?? []
+    const { found = [], predecessor } = (await this.#shelf.load(writer)) ?? {}
     const adopted = (await ownMarks) || []
     if (writer !== this.#writer) return
+    if (predecessor) this.#loadVisits(predecessor)
     for (const [name, journal] of this.#listJournals()) {
       const ourKeys = new Set(journal.listOurs().map(each => each.key))
       const own = found.filter(
         each => each.label.journal === name && !ourKeys.has(each.segment.key)
       )
-      const claimed = own.filter(({ label, segment }) => this.#shelf.claim(label, segment, writer))
+      const claimed = own.filter(each => this.#shelf.claim(each, writer))
       journal.setEarlier(own.map(each => each.segment))
       for (const { segment } of claimed) journal.markUnsaved(segment)
       for (const [of, id, mark] of adopted)
         if (of === name && !journal.get(id)) journal.set(id, mark)
     }
-    const isOfOther = ({ label }) =>
-      label.peerId !== writer.peerId || label.signer !== writer.signer
-    if (found.some(isOfOther)) this.visits.noteInherited()
+    if (found.some(({ label }) => label.signer !== writer.signer)) this.visits.noteInherited()
     this.ledger.reindex()
     if (this.replayMs === Infinity || this.#isRetained) this.ledger.reopenAll()
     this.#load = undefined
@@ -9335,11 +9442,11 @@ class Memory {
   /**
    * The outbox gives the unsent events of a start without a token to the next user. Their marks
    * follow them.
-   * @type {(writer: Writer) => Promise<[string, string, Mark][]>} the journal, the ID and the mark
+   * @type {(writer: Reader) => Promise<[string, string, Mark][]>} the journal, the ID and the mark
    */
   async #loadUnsent(writer) {
     const ids = new Set(this.#outbox.list().flatMap(event => [...event.packets.keys()]))
-    const found = (await this.#shelf.load({ ...writer, user: '' })) ?? []
+    const { found = [] } = (await this.#shelf.load({ ...writer, user: '' })) ?? {}
     const entries = found.flatMap(({ label, segment }) =>
       [...segment.marks].map(([id, mark]) => [label.journal, id, mark])
     )
@@ -9437,11 +9544,14 @@ class Memory {
   }
 
   async #save() {
-    const visits = !this.#isUserGuessed && !this.#load && this.visits.takeChanges()
+    const changes = !this.#isUserGuessed && !this.#load && this.visits.takeChanges()
+    const visits = changes || this.#unstoredVisits
     const { hasDebts } = this.ledger
     const isSaved = await this.#shelf.save(this.#writer, this.#listJournals())
     if (isSaved) this.#isStalled = false
-    if (visits && (isSaved || !hasDebts)) visits.store()
+    const mayStore = isSaved || !hasDebts
+    this.#unstoredVisits = mayStore || this.#load ? undefined : visits
+    if (mayStore) visits?.store()
   }
 }
 
@@ -9465,29 +9575,27 @@ function convertOldState({ srpEvicted = [] }, { data }) {
 }
 
 // --- memory/readers.js ---
-// Keeps the visits of a program without a saved state in localStorage.
+// Decides which stored marks and visits belong to a start, because all windows and users share the
+// device's storage, and each must get the whole week.
 //
-// All windows and users share that storage, but each must get the whole week. So each reader has a
-// key of its own, with the user of its token if it has one:
+// Whatever a start stores has a label that describes that start. A later start is the same reader
+// if it has the same token's user, and
 //
-//   srpVisits PEER_ID SIGNER USER       if the program has kept its peer ID and its signing keys
-//   srpVisits PEER_ID USER              if it has drawn one of them in this start
-//   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
-//   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
+// * with a lasting signing key: the same key and the same window, whatever its peer ID is;
+// * with a key that it has just drawn: the same peer ID, or it has drawn that too, in the same
+//   window. The earlier start must have drawn the same things. Socket's sample is such a program.
 //
-// The value is {rooms, lastS, owner, signer, isInherited}: the times of visits.js, the newest of
-// them, the second of these keys, the public signing key, and whether the times continue those of a
-// start with another ID or key.
+// If a drawn key or ID comes back, the program stores it. Its start then puts its own label on what
+// it has found, which so no longer serves the next user who draws one.
 //
-// Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
-// ID or key comes back, the program stores it. The copy must then serve no other user, and
-// inherited times were those of another user, so the reader begins with a first visit.
+// A label also has the era, which ends when the program clears localStorage. That program has
+// usually emptied its own store too, so only the commands of an earlier era count.
 
 const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
-const READER_KEY = 'srpVisits '
-const COPY_KEY = `${READER_KEY}window `
 const READERS_MAX = 32
 const DRAWN_IDS_MAX = 1024
+const ERA_KEY = 'srpVisitsEra'
+const ERA_BYTES = 4
 
 /** @type {Map<string, boolean>} peer IDs and public signing keys */
 const drawnIds = new Map()
@@ -9511,109 +9619,80 @@ function nameSigner(publicKey) {
   return Buffer.from(publicKey).toString('hex')
 }
 
-/** @type {(peerId: string) => number | undefined} its index, if the peer ID tells nothing */
-function findWindow(peerId) {
-  const index = globalThis.__args?.index
-  return drawnIds.has(peerId) && index >= 0 ? index : undefined
-}
-
-/** @type {(core: Core, signingKey: Uint8Array, user: string) => Writer} for shelf.js */
-function nameWriter({ clusterId, peerId }, signingKey, user) {
+/** @type {(core: Core, signingKey: Uint8Array, user: string) => Reader} */
+function describeReader({ clusterId, peerId }, signingKey, user) {
   const cluster = Buffer.from(clusterId ?? '').toString('hex')
+  const index = globalThis.__args?.index
+  const window = index >= 0 ? index : undefined
   const signer = nameSigner(signingKey)
   const isSignerDrawn = drawnIds.has(signer)
-  return { cluster, user, window: findWindow(peerId), peerId, signer, isSignerDrawn }
+  const isIdDrawn = isSignerDrawn && drawnIds.has(peerId) && window !== undefined
+  return { cluster, user, window, peerId, isIdDrawn, signer, isSignerDrawn, era: openEra() }
+}
+
+/** @returns {string | undefined} nothing if localStorage fails */
+function openEra() {
+  if (!readItem(ERA_KEY)) writeItem(ERA_KEY, randomBytes(ERA_BYTES).toString('hex'))
+  return readItem(ERA_KEY)
+}
+
+/** @type {(label: Reader, reader: Reader) => boolean} */
+function isSameReader(label, reader) {
+  if (label.user !== reader.user) return false
+  const hasId = label.peerId === reader.peerId
+  const hasWindow = label.window === undefined ? hasId : label.window === reader.window
+  if (!reader.isSignerDrawn) return label.signer === reader.signer && hasWindow
+  return label.isSignerDrawn && (reader.isIdDrawn ? label.isIdDrawn && hasWindow : hasId)
+}
+
+/** @type {(label: Reader, reader: Reader) => boolean} */
+function isOfEarlierEra(label, { era }) {
+  return Boolean(label.era && era) && label.era !== era
 }
 
 /**
- * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
- * place of the last one in the start that drew the signing keys, and that start has also written
- * `laterKey`, in case another user draws keys before these come back.
- * @type {(peerId: string, signingKey: Uint8Array, user: string) => Reader}
+ * A new reader with a lasting key may continue another one. The key's first token continues the
+ * starts without a token. 0.21.0 noted no window beside a lasting peer ID, so the first window
+ * continues such an ID, if it is the only one.
+ * @type {(labels: Reader[], reader: Reader) => Reader | undefined}
  */
-function nameReader(peerId, signingKey, user) {
-  const index = findWindow(peerId)
-  const signer = nameSigner(signingKey)
-  const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
-  const owner = makeKey(peerId)
-  const needsCopy = index !== undefined
-  const lasting = needsCopy ? `window ${index}` : peerId
-  const keys = needsCopy ? [owner] : []
-  const ofSigner = makeKey(`${lasting} ${signer}`)
-  if (drawnIds.has(signer)) {
-    return { signer, owner, keys: [...keys, makeKey(lasting)], laterKey: ofSigner }
-  }
-  return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
+function findPredecessor(labels, reader) {
+  if (reader.isSignerDrawn || labels.some(each => isSameReader(each, reader))) return undefined
+  const isHere = each => each.window === undefined || each.window === reader.window
+  const ofKey = labels.filter(each => each.signer === reader.signer && isHere(each))
+  const user = ofKey.some(each => each.user) ? reader.user : ''
+  const ids = new Set(ofKey.filter(each => each.user === user).map(each => each.peerId))
+  const peerId = reader.window === 0 && ids.size === 1 ? [...ids][0] : reader.peerId
+  const former = { ...reader, user, peerId }
+  return ofKey.some(each => isSameReader(each, former)) ? former : undefined
 }
 
-/**
- * Also deletes the other readers that have not come for a long time, or are too many.
- * @type {(reader: Reader) => Record<string, Times> | undefined}
- */
-function loadReader(reader) {
-  const { keys } = reader
-  claimFirstVisits(reader)
-  const readers = listKeys(READER_KEY).map(parseReader)
-  readers.sort((one, other) => other.lastS - one.lastS)
-  for (const [rank, { key, lastS, owner }] of readers.entries()) {
-    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
-    const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
-    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
-  }
-  const found = keys.map(key => readers.find(each => each.key === key)).find(Boolean)
-  const isOfOther =
-    found?.owner !== reader.owner || (found.signer ?? reader.signer) !== reader.signer
-  reader.isInherited = Boolean(found?.rooms) && isOfOther
-  return found?.rooms
+/** @type {<T extends Reader>(label: T, reader: Reader) => T} the label of what we have found */
+function claimLabel(label, { user, window, isIdDrawn, isSignerDrawn, era }) {
+  return { ...label, user, window, isIdDrawn, isSignerDrawn, era: era ?? label.era }
 }
 
-/**
- * Moves the visits under `firstKey` to the signer that has written them. 0.19.0 names no signer.
- * @param {Reader} reader
- */
-function claimFirstVisits({ keys, signer, firstKey }) {
-  const text = firstKey && readItem(firstKey)
-  const first = text && parseReader(firstKey)
-  if (!first || (first.signer ?? signer) !== signer) return
-  removeItem(firstKey)
-  if (!first.isInherited && !readItem(keys.at(-1))) writeItem(keys.at(-1), text)
-}
-
-/** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
-function parseReader(key) {
-  try {
-    const { lastS, owner, signer, isInherited, rooms } = JSON.parse(readItem(key))
-    return { key, lastS: Number(lastS) || 0, owner, signer, isInherited, rooms }
-  } catch {
-    return { key, lastS: 0 } // a damaged value makes a first visit
-  }
-}
-
-/** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-function storeReader({ keys, laterKey, owner, signer, isInherited }, visits) {
-  const text = JSON.stringify({ ...visits, owner, signer, isInherited })
-  const written = isInherited ? keys.slice(-1) : [...keys, laterKey].filter(Boolean)
-  // If the storage is full, the next start gets more events again.
-  for (const key of written) writeItem(key, text)
+/** @type {(label: Reader) => string} the same for all starts of one reader */
+function nameReader({ cluster, user, window, peerId, isIdDrawn, signer, isSignerDrawn }) {
+  const place = isSignerDrawn && !isIdDrawn ? peerId : (window ?? peerId)
+  return [cluster, user, place, isSignerDrawn || signer].join()
 }
 
 // --- memory/shelf.js ---
 // Keeps the segments of the journals in IndexedDB, which all windows and users share.
 //
-// A segment's key names the start that has written it. A later start is the same reader if it has
-// the same cluster and user, and
-//
-// * the same peer ID, or has drawn its ID in the same window, as that start did;
-// * the same signing key, or has drawn its key, as that start did.
-//
-// If a drawn ID or key comes back, the program stores it. Its start then claims the segments that
-// have it, so that they no longer serve the next user who draws one.
+// A segment's key is the label of its reader (readers.js), with its journal and its order.
+
+/** A saved state has these in place of the device. The others have the commands. */
+const STATE_JOURNALS = ['events', 'packets']
 
 class Shelf {
   #database
   #order = 0 // of the newest segment; it follows the clock, in case the keys cannot be read
   /** @type {string[]} */
   #obsolete = []
+  /** @type {Set<string>} the keys of this start's segments */
+  #made = new Set()
 
   /** @param {Core} core */
   constructor(core) {
@@ -9621,8 +9700,8 @@ class Shelf {
   }
 
   /**
-   * Returns the segments of a reader, oldest first, or nothing if the storage fails.
-   * @type {(reader: Writer) => Promise<{label: Label, segment: Segment}[] | undefined>}
+   * Returns the earlier segments of a reader, oldest first, or nothing if the storage fails.
+   * @type {(reader: Reader) => Promise<{found: Shelved[], predecessor?: Reader} | undefined>}
    */
   async load(reader) {
     const keys = await this.#database.listKeys()
@@ -9631,21 +9710,28 @@ class Shelf {
     all.sort((one, other) => one.label.order - other.label.order)
     this.#order = Math.max(this.#order, all.at(-1)?.label.order ?? 0)
     const stale = findStale(all.map(each => each.label))
-    this.#obsolete.push(...all.filter(each => stale.has(each.label)).map(each => each.key))
+    const isVoid = ({ label }) =>
+      stale.has(label) || (STATE_JOURNALS.includes(label.journal) && isOfEarlierEra(label, reader))
+    this.#obsolete.push(...all.filter(isVoid).map(each => each.key))
 
-    const own = all.filter(({ label }) => !stale.has(label) && isSameReader(label, reader))
+    const valid = all.filter(each => !isVoid(each) && each.label.cluster === reader.cluster)
+    const earlier = valid.filter(each => !this.#made.has(each.key)).map(each => each.label)
+    const predecessor = findPredecessor(earlier, reader)
+    const own = valid.filter(each => isSameReader(each.label, predecessor ?? reader))
     const values = own.length > 0 ? await this.#database.readAll(own.map(each => each.key)) : []
-    return values?.map((value, at) => {
+    const found = values?.map((value, at) => {
       const { key, label } = own[at]
       return { label, segment: { ...readSegment(value), key } }
     })
+    return found && { found, predecessor }
   }
 
-  /** @type {(label: Label, segment: Segment, reader: Writer) => boolean} whether its key changes */
-  claim(label, segment, { window, isSignerDrawn }) {
-    if (label.window === window && label.isSignerDrawn === isSignerDrawn) return false
+  /** @type {(shelved: Shelved, reader: Reader) => boolean} whether its key changes */
+  claim({ label, segment }, reader) {
+    const key = JSON.stringify(claimLabel(label, reader))
+    if (key === JSON.stringify(label)) return false
     this.discard(segment)
-    segment.key = JSON.stringify({ ...label, window, isSignerDrawn })
+    segment.key = key
     return true
   }
 
@@ -9656,7 +9742,7 @@ class Shelf {
 
   /**
    * Stores all changes in one transaction. Returns whether that has worked.
-   * @type {(writer: Writer, journals: [string, Journal][]) => Promise<boolean>}
+   * @type {(writer: Reader, journals: [string, Journal][]) => Promise<boolean>}
    */
   async save(writer, journals) {
     const changes = journals.flatMap(([name, journal]) => {
@@ -9677,10 +9763,12 @@ class Shelf {
     return false
   }
 
-  /** @type {(writer: Writer, journal: string) => string} */
+  /** @type {(writer: Reader, journal: string) => string} */
   #makeKey(writer, journal) {
     this.#order = Math.max(this.#order + 1, Date.now())
-    return JSON.stringify({ ...writer, journal, order: this.#order })
+    const key = JSON.stringify({ ...writer, journal, order: this.#order })
+    this.#made.add(key)
+    return key
   }
 }
 
@@ -9688,28 +9776,19 @@ class Shelf {
 function readLabel(key) {
   try {
     const label = JSON.parse(key)
+    label.isIdDrawn ??= label.window !== undefined // 0.21.0 named the window only then
     return { ...label, order: Number(label.order) || 0 }
   } catch {
     return /** @type {Label} */ ({ order: 0 })
   }
 }
 
-/** @type {(label: Label, reader: Writer) => boolean} */
-function isSameReader(label, { cluster, user, window, peerId, signer, isSignerDrawn }) {
-  const hasId = window === undefined ? label.peerId === peerId : label.window === window
-  const hasKey = isSignerDrawn ? label.isSignerDrawn : label.signer === signer
-  return label.cluster === cluster && label.user === user && hasId && hasKey
-}
-
 /** @type {(labels: Label[]) => Set<Label>} those that are too old, or of too many readers */
 function findStale(labels) {
-  /** @param {Label} label */
-  const name = ({ cluster, user, window, peerId, signer, isSignerDrawn }) =>
-    [cluster, user, window ?? peerId, isSignerDrawn || signer].join()
-  const readers = [...new Set(labels.map(name).reverse())]
+  const readers = [...new Set(labels.map(nameReader).reverse())]
   const kept = new Set(readers.slice(0, READERS_MAX))
   const oldestMs = Math.min(labels.at(-1)?.order, Date.now()) - 1000 * KEPT_S
-  return new Set(labels.filter(each => each.order < oldestMs || !kept.has(name(each))))
+  return new Set(labels.filter(each => each.order < oldestMs || !kept.has(nameReader(each))))
 }
 
 // --- memory/visits.js ---
@@ -9728,7 +9807,7 @@ function findStale(labels) {
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
 // back by as much as this has fallen. If the device's clock was set instead, we only read more.
 //
-// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
+// The saved state has them as `config.srpVisits`, by room. Without one, see bookmarks.js.
 
 const ROOMS_MAX = 256
 const TIME_MAX = 2 ** 32 - 1
@@ -9737,8 +9816,8 @@ const SKEW_SLACK_S = 60 // a smaller change may be a delay, and `sinceS` covers 
 class Visits {
   hasState
   #cluster
-  /** @type {Reader | undefined} */
-  #reader
+  /** @type {Bookmark | undefined} */
+  #bookmark
   /** @type {Record<string, Times>} */
   #rooms = {}
   #hasChanged = false
@@ -9754,16 +9833,20 @@ class Visits {
     addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
   }
 
-  /** @param {Reader} reader whose times apply from now on, unless a saved state has brought them */
-  load(reader) {
+  /**
+   * The reader's times apply from now on, unless a saved state has brought them.
+   * @type {(reader: Reader, predecessor?: Reader) => void}
+   */
+  load(reader, predecessor) {
     if (this.hasState) return
-    this.#reader = reader
-    this.#rooms = selectRecent(loadReader(reader))
+    this.#bookmark = new Bookmark(reader)
+    this.#rooms = selectRecent(this.#bookmark.load(predecessor))
+    this.#hasChanged = Boolean(predecessor)
   }
 
-  /** We have skipped events that a start with another peer ID or signing key has had. */
+  /** We have skipped events that a start with another drawn key has had. */
   noteInherited() {
-    if (this.#reader) this.#reader.isInherited = true
+    if (this.#bookmark) this.#bookmark.isInherited = true
   }
 
   /** @type {(room: {subclusterId: Uint8Array}) => Times} it follows the later changes */
@@ -9804,11 +9887,11 @@ class Visits {
 
   /** @returns {{store(): void} | undefined} it stores the times as they are now */
   takeChanges() {
-    const reader = this.#reader
-    const rooms = this.#hasChanged && reader ? selectRecent(this.#rooms) : {}
+    const bookmark = this.#bookmark
+    const rooms = this.#hasChanged && bookmark ? selectRecent(this.#rooms) : {}
     const [newest] = Object.values(rooms)
     this.#hasChanged = false
-    return newest && { store: () => storeReader(reader, { lastS: newest.completeS, rooms }) }
+    return newest && { store: () => bookmark.store({ lastS: newest.completeS, rooms }) }
   }
 }
 

@@ -36,7 +36,7 @@ EMIT = """peer.once('#ready', async () => {
     console.log('is confirmed')
   })"""
 LISTEN = """room.on('said', value => console.log(`got ${value.length} bytes`))
-  const hasVisit = () => Object.keys(localStorage).some(key => key.startsWith('srpVisits window 0'))
+  const hasVisit = () => Object.keys(localStorage).some(key => key.startsWith('srpVisits '))
   setInterval(() => hasVisit() && console.log('has noted its visit'), 500)"""
 
 

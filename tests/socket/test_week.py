@@ -263,7 +263,7 @@ def test_the_storage_keeps_few_readers_and_none_for_long(model):
     habit = """
     room.emit('said', 'hello')
     const keys = () => Array.from({ length: localStorage.length }, (_, at) => localStorage.key(at))
-    const visits = () => keys().filter(key => key.startsWith('srpVisits'))
+    const visits = () => keys().filter(key => key.startsWith('srpVisits '))
     setTimeout(() => note([visits().length, indexedDB.tables.get('segments').size]), 3500)"""
     starts = [disrupt("restart", at_s, 0) for at_s in range(5, 200, 5)]
     population = Population([replace(PHONE, start=start)], starts, is_idle=True, length_s=200)
@@ -276,7 +276,7 @@ def test_the_storage_keeps_few_readers_and_none_for_long(model):
     run = model.run(population, 1, module=MODULE, habit=habit, cores=Frozen({}))
 
     counts = list_notes(run.journals[0])
-    assert (max(counts), counts[-1]) == ([33, 33], [4, 2])
+    assert (max(counts), counts[-1]) == ([32, 33], [2, 2])
 
 
 @pytest.mark.parametrize(

@@ -18,11 +18,10 @@ import { nameHead } from '../messages/assembly.js'
 import { readLastUser } from '../sending/storage.js'
 import { readSegment } from './journal.js'
 import { Ledger, VERIFIED } from './ledger.js'
-import { KEPT_S, nameReader, nameWriter } from './readers.js'
-import { Shelf } from './shelf.js'
+import { KEPT_S, describeReader } from './readers.js'
+import { STATE_JOURNALS, Shelf } from './shelf.js'
 import { Visits } from './visits.js'
 
-const STATE_JOURNALS = ['events', 'packets']
 const COMMIT_DELAY_MS = 100 // one transaction for a burst
 const STORAGE_WAIT_MS = 2000 // for a live event
 const LOAD_WAIT_MS = 5000 // for a walk, which would bring hours of events again
@@ -44,7 +43,7 @@ export class Memory {
   #outbox
   #signingKey
   #shelf
-  /** @type {Writer | undefined} */
+  /** @type {Reader | undefined} */
   #writer
   #isUserGuessed = false
   #isRetained = false
@@ -56,6 +55,8 @@ export class Memory {
   #nextCommit
   #isCommitPlanned = false
   #isStalled = false
+  /** @type {{store(): void} | undefined} they wait for a commit, or for the end of all debts */
+  #unstoredVisits
   /** @type {Set<{call: Call, dueMs: number}>} the events that the program may be storing */
   #storing = new Set()
   #backlogEndMs = 0
@@ -117,34 +118,43 @@ export class Memory {
       }
     }
     this.ledger.reindex()
-    this.#writer = nameWriter(core, this.#signingKey, user)
-    this.visits.load(nameReader(core.peerId, this.#signingKey, user))
+    const writer = describeReader(core, this.#signingKey, user)
+    this.#writer = writer
     this.#isRetained = false
-    this.epoch += 1
-    if (this.replayMs === Infinity) this.#reopenAll()
-    this.#load = { done: this.#loadJournals(this.#writer), beganMs: steadyMs() }
+    this.#loadVisits()
+    // A commit amid the load could give the segments other keys.
+    const done = this.#lastCommit.then(() => this.#loadJournals(writer))
+    this.#lastCommit = done
+    this.#load = { done, beganMs: steadyMs() }
   }
 
-  /** @param {Writer} writer */
+  /** @param {Reader} [predecessor] */
+  #loadVisits(predecessor) {
+    this.visits.load(this.#writer, predecessor)
+    this.#unstoredVisits = undefined
+    this.epoch += 1
+    if (this.replayMs === Infinity || this.#isRetained) this.#reopenAll()
+  }
+
+  /** @param {Reader} writer */
   async #loadJournals(writer) {
     const ownMarks = writer.user && this.#loadUnsent(writer)
-    const found = (await this.#shelf.load(writer)) ?? []
+    const { found = [], predecessor } = (await this.#shelf.load(writer)) ?? {}
     const adopted = (await ownMarks) || []
     if (writer !== this.#writer) return
+    if (predecessor) this.#loadVisits(predecessor)
     for (const [name, journal] of this.#listJournals()) {
       const ourKeys = new Set(journal.listOurs().map(each => each.key))
       const own = found.filter(
         each => each.label.journal === name && !ourKeys.has(each.segment.key)
       )
-      const claimed = own.filter(({ label, segment }) => this.#shelf.claim(label, segment, writer))
+      const claimed = own.filter(each => this.#shelf.claim(each, writer))
       journal.setEarlier(own.map(each => each.segment))
       for (const { segment } of claimed) journal.markUnsaved(segment)
       for (const [of, id, mark] of adopted)
         if (of === name && !journal.get(id)) journal.set(id, mark)
     }
-    const isOfOther = ({ label }) =>
-      label.peerId !== writer.peerId || label.signer !== writer.signer
-    if (found.some(isOfOther)) this.visits.noteInherited()
+    if (found.some(({ label }) => label.signer !== writer.signer)) this.visits.noteInherited()
     this.ledger.reindex()
     if (this.replayMs === Infinity || this.#isRetained) this.ledger.reopenAll()
     this.#load = undefined
@@ -155,11 +165,11 @@ export class Memory {
   /**
    * The outbox gives the unsent events of a start without a token to the next user. Their marks
    * follow them.
-   * @type {(writer: Writer) => Promise<[string, string, Mark][]>} the journal, the ID and the mark
+   * @type {(writer: Reader) => Promise<[string, string, Mark][]>} the journal, the ID and the mark
    */
   async #loadUnsent(writer) {
     const ids = new Set(this.#outbox.list().flatMap(event => [...event.packets.keys()]))
-    const found = (await this.#shelf.load({ ...writer, user: '' })) ?? []
+    const { found = [] } = (await this.#shelf.load({ ...writer, user: '' })) ?? {}
     const entries = found.flatMap(({ label, segment }) =>
       [...segment.marks].map(([id, mark]) => [label.journal, id, mark])
     )
@@ -257,11 +267,14 @@ export class Memory {
   }
 
   async #save() {
-    const visits = !this.#isUserGuessed && !this.#load && this.visits.takeChanges()
+    const changes = !this.#isUserGuessed && !this.#load && this.visits.takeChanges()
+    const visits = changes || this.#unstoredVisits
     const { hasDebts } = this.ledger
     const isSaved = await this.#shelf.save(this.#writer, this.#listJournals())
     if (isSaved) this.#isStalled = false
-    if (visits && (isSaved || !hasDebts)) visits.store()
+    const mayStore = isSaved || !hasDebts
+    this.#unstoredVisits = mayStore || this.#load ? undefined : visits
+    if (mayStore) visits?.store()
   }
 }
 

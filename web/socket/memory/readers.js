@@ -1,31 +1,30 @@
-// Keeps the visits of a program without a saved state in localStorage.
+// Decides which stored marks and visits belong to a start, because all windows and users share the
+// device's storage, and each must get the whole week.
 //
-// All windows and users share that storage, but each must get the whole week. So each reader has a
-// key of its own, with the user of its token if it has one:
+// Whatever a start stores has a label that describes that start. A later start is the same reader
+// if it has the same token's user, and
 //
-//   srpVisits PEER_ID SIGNER USER       if the program has kept its peer ID and its signing keys
-//   srpVisits PEER_ID USER              if it has drawn one of them in this start
-//   srpVisits window INDEX SIGNER USER  a copy, if it has drawn its peer ID
-//   srpVisits window INDEX USER         the copy, if it has also drawn its signing keys
+// * with a lasting signing key: the same key and the same window, whatever its peer ID is;
+// * with a key that it has just drawn: the same peer ID, or it has drawn that too, in the same
+//   window. The earlier start must have drawn the same things. Socket's sample is such a program.
 //
-// The value is {rooms, lastS, owner, signer, isInherited}: the times of visits.js, the newest of
-// them, the second of these keys, the public signing key, and whether the times continue those of a
-// start with another ID or key.
+// If a drawn key or ID comes back, the program stores it. Its start then puts its own label on what
+// it has found, which so no longer serves the next user who draws one.
 //
-// Socket's sample draws both at each start, so only its window tells who has returned. If a drawn
-// ID or key comes back, the program stores it. The copy must then serve no other user, and
-// inherited times were those of another user, so the reader begins with a first visit.
+// A label also has the era, which ends when the program clears localStorage. That program has
+// usually emptied its own store too, so only the commands of an earlier era count.
 
 import { Buffer } from 'socket:buffer'
+import { randomBytes } from 'socket:crypto'
 import { Encryption } from 'socket:network'
 import { setNewest, wrap } from '../base/base.js'
-import { listKeys, readItem, removeItem, writeItem } from '../base/items.js'
+import { readItem, writeItem } from '../base/items.js'
 
 export const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
-const READER_KEY = 'srpVisits '
-const COPY_KEY = `${READER_KEY}window `
 export const READERS_MAX = 32
 const DRAWN_IDS_MAX = 1024
+const ERA_KEY = 'srpVisitsEra'
+const ERA_BYTES = 4
 
 /** @type {Map<string, boolean>} peer IDs and public signing keys */
 const drawnIds = new Map()
@@ -49,88 +48,61 @@ function nameSigner(publicKey) {
   return Buffer.from(publicKey).toString('hex')
 }
 
-/** @type {(peerId: string) => number | undefined} its index, if the peer ID tells nothing */
-function findWindow(peerId) {
-  const index = globalThis.__args?.index
-  return drawnIds.has(peerId) && index >= 0 ? index : undefined
-}
-
-/** @type {(core: Core, signingKey: Uint8Array, user: string) => Writer} for shelf.js */
-export function nameWriter({ clusterId, peerId }, signingKey, user) {
+/** @type {(core: Core, signingKey: Uint8Array, user: string) => Reader} */
+export function describeReader({ clusterId, peerId }, signingKey, user) {
   const cluster = Buffer.from(clusterId ?? '').toString('hex')
+  const index = globalThis.__args?.index
+  const window = index >= 0 ? index : undefined
   const signer = nameSigner(signingKey)
   const isSignerDrawn = drawnIds.has(signer)
-  return { cluster, user, window: findWindow(peerId), peerId, signer, isSignerDrawn }
+  const isIdDrawn = isSignerDrawn && drawnIds.has(peerId) && window !== undefined
+  return { cluster, user, window, peerId, isIdDrawn, signer, isSignerDrawn, era: openEra() }
+}
+
+/** @returns {string | undefined} nothing if localStorage fails */
+function openEra() {
+  if (!readItem(ERA_KEY)) writeItem(ERA_KEY, randomBytes(ERA_BYTES).toString('hex'))
+  return readItem(ERA_KEY)
+}
+
+/** @type {(label: Reader, reader: Reader) => boolean} */
+export function isSameReader(label, reader) {
+  if (label.user !== reader.user) return false
+  const hasId = label.peerId === reader.peerId
+  const hasWindow = label.window === undefined ? hasId : label.window === reader.window
+  if (!reader.isSignerDrawn) return label.signer === reader.signer && hasWindow
+  return label.isSignerDrawn && (reader.isIdDrawn ? label.isIdDrawn && hasWindow : hasId)
+}
+
+/** @type {(label: Reader, reader: Reader) => boolean} */
+export function isOfEarlierEra(label, { era }) {
+  return Boolean(label.era && era) && label.era !== era
 }
 
 /**
- * The first of the reader's `keys` that has a value tells where to continue. `firstKey` took the
- * place of the last one in the start that drew the signing keys, and that start has also written
- * `laterKey`, in case another user draws keys before these come back.
- * @type {(peerId: string, signingKey: Uint8Array, user: string) => Reader}
+ * A new reader with a lasting key may continue another one. The key's first token continues the
+ * starts without a token. 0.21.0 noted no window beside a lasting peer ID, so the first window
+ * continues such an ID, if it is the only one.
+ * @type {(labels: Reader[], reader: Reader) => Reader | undefined}
  */
-export function nameReader(peerId, signingKey, user) {
-  const index = findWindow(peerId)
-  const signer = nameSigner(signingKey)
-  const makeKey = name => `${READER_KEY}${name} ${user}`.trim()
-  const owner = makeKey(peerId)
-  const needsCopy = index !== undefined
-  const lasting = needsCopy ? `window ${index}` : peerId
-  const keys = needsCopy ? [owner] : []
-  const ofSigner = makeKey(`${lasting} ${signer}`)
-  if (drawnIds.has(signer)) {
-    return { signer, owner, keys: [...keys, makeKey(lasting)], laterKey: ofSigner }
-  }
-  return { signer, owner, keys: [...keys, ofSigner], firstKey: makeKey(lasting) }
+export function findPredecessor(labels, reader) {
+  if (reader.isSignerDrawn || labels.some(each => isSameReader(each, reader))) return undefined
+  const isHere = each => each.window === undefined || each.window === reader.window
+  const ofKey = labels.filter(each => each.signer === reader.signer && isHere(each))
+  const user = ofKey.some(each => each.user) ? reader.user : ''
+  const ids = new Set(ofKey.filter(each => each.user === user).map(each => each.peerId))
+  const peerId = reader.window === 0 && ids.size === 1 ? [...ids][0] : reader.peerId
+  const former = { ...reader, user, peerId }
+  return ofKey.some(each => isSameReader(each, former)) ? former : undefined
 }
 
-/**
- * Also deletes the other readers that have not come for a long time, or are too many.
- * @type {(reader: Reader) => Record<string, Times> | undefined}
- */
-export function loadReader(reader) {
-  const { keys } = reader
-  claimFirstVisits(reader)
-  const readers = listKeys(READER_KEY).map(parseReader)
-  readers.sort((one, other) => other.lastS - one.lastS)
-  for (const [rank, { key, lastS, owner }] of readers.entries()) {
-    const isStale = rank >= READERS_MAX - keys.length || lastS < readers[0].lastS - KEPT_S
-    const isOurCopy = owner === reader.owner && key.startsWith(COPY_KEY)
-    if ((isStale || isOurCopy) && !keys.includes(key)) removeItem(key)
-  }
-  const found = keys.map(key => readers.find(each => each.key === key)).find(Boolean)
-  const isOfOther =
-    found?.owner !== reader.owner || (found.signer ?? reader.signer) !== reader.signer
-  reader.isInherited = Boolean(found?.rooms) && isOfOther
-  return found?.rooms
+/** @type {<T extends Reader>(label: T, reader: Reader) => T} the label of what we have found */
+export function claimLabel(label, { user, window, isIdDrawn, isSignerDrawn, era }) {
+  return { ...label, user, window, isIdDrawn, isSignerDrawn, era: era ?? label.era }
 }
 
-/**
- * Moves the visits under `firstKey` to the signer that has written them. 0.19.0 names no signer.
- * @param {Reader} reader
- */
-function claimFirstVisits({ keys, signer, firstKey }) {
-  const text = firstKey && readItem(firstKey)
-  const first = text && parseReader(firstKey)
-  if (!first || (first.signer ?? signer) !== signer) return
-  removeItem(firstKey)
-  if (!first.isInherited && !readItem(keys.at(-1))) writeItem(keys.at(-1), text)
-}
-
-/** @type {(key: string) => {key: string, lastS: number, [field: string]: any}} */
-function parseReader(key) {
-  try {
-    const { lastS, owner, signer, isInherited, rooms } = JSON.parse(readItem(key))
-    return { key, lastS: Number(lastS) || 0, owner, signer, isInherited, rooms }
-  } catch {
-    return { key, lastS: 0 } // a damaged value makes a first visit
-  }
-}
-
-/** @type {(reader: Reader, visits: {lastS: number, rooms: Record<string, Times>}) => void} */
-export function storeReader({ keys, laterKey, owner, signer, isInherited }, visits) {
-  const text = JSON.stringify({ ...visits, owner, signer, isInherited })
-  const written = isInherited ? keys.slice(-1) : [...keys, laterKey].filter(Boolean)
-  // If the storage is full, the next start gets more events again.
-  for (const key of written) writeItem(key, text)
+/** @type {(label: Reader) => string} the same for all starts of one reader */
+export function nameReader({ cluster, user, window, peerId, isIdDrawn, signer, isSignerDrawn }) {
+  const place = isSignerDrawn && !isIdDrawn ? peerId : (window ?? peerId)
+  return [cluster, user, place, isSignerDrawn || signer].join()
 }

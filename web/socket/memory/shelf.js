@@ -1,23 +1,29 @@
 // Keeps the segments of the journals in IndexedDB, which all windows and users share.
 //
-// A segment's key names the start that has written it. A later start is the same reader if it has
-// the same cluster and user, and
-//
-// * the same peer ID, or has drawn its ID in the same window, as that start did;
-// * the same signing key, or has drawn its key, as that start did.
-//
-// If a drawn ID or key comes back, the program stores it. Its start then claims the segments that
-// have it, so that they no longer serve the next user who draws one.
+// A segment's key is the label of its reader (readers.js), with its journal and its order.
 
 import { Database } from '../base/database.js'
 import { readSegment } from './journal.js'
-import { KEPT_S, READERS_MAX } from './readers.js'
+import {
+  KEPT_S,
+  READERS_MAX,
+  claimLabel,
+  findPredecessor,
+  isOfEarlierEra,
+  isSameReader,
+  nameReader
+} from './readers.js'
+
+/** A saved state has these in place of the device. The others have the commands. */
+export const STATE_JOURNALS = ['events', 'packets']
 
 export class Shelf {
   #database
   #order = 0 // of the newest segment; it follows the clock, in case the keys cannot be read
   /** @type {string[]} */
   #obsolete = []
+  /** @type {Set<string>} the keys of this start's segments */
+  #made = new Set()
 
   /** @param {Core} core */
   constructor(core) {
@@ -25,8 +31,8 @@ export class Shelf {
   }
 
   /**
-   * Returns the segments of a reader, oldest first, or nothing if the storage fails.
-   * @type {(reader: Writer) => Promise<{label: Label, segment: Segment}[] | undefined>}
+   * Returns the earlier segments of a reader, oldest first, or nothing if the storage fails.
+   * @type {(reader: Reader) => Promise<{found: Shelved[], predecessor?: Reader} | undefined>}
    */
   async load(reader) {
     const keys = await this.#database.listKeys()
@@ -35,21 +41,28 @@ export class Shelf {
     all.sort((one, other) => one.label.order - other.label.order)
     this.#order = Math.max(this.#order, all.at(-1)?.label.order ?? 0)
     const stale = findStale(all.map(each => each.label))
-    this.#obsolete.push(...all.filter(each => stale.has(each.label)).map(each => each.key))
+    const isVoid = ({ label }) =>
+      stale.has(label) || (STATE_JOURNALS.includes(label.journal) && isOfEarlierEra(label, reader))
+    this.#obsolete.push(...all.filter(isVoid).map(each => each.key))
 
-    const own = all.filter(({ label }) => !stale.has(label) && isSameReader(label, reader))
+    const valid = all.filter(each => !isVoid(each) && each.label.cluster === reader.cluster)
+    const earlier = valid.filter(each => !this.#made.has(each.key)).map(each => each.label)
+    const predecessor = findPredecessor(earlier, reader)
+    const own = valid.filter(each => isSameReader(each.label, predecessor ?? reader))
     const values = own.length > 0 ? await this.#database.readAll(own.map(each => each.key)) : []
-    return values?.map((value, at) => {
+    const found = values?.map((value, at) => {
       const { key, label } = own[at]
       return { label, segment: { ...readSegment(value), key } }
     })
+    return found && { found, predecessor }
   }
 
-  /** @type {(label: Label, segment: Segment, reader: Writer) => boolean} whether its key changes */
-  claim(label, segment, { window, isSignerDrawn }) {
-    if (label.window === window && label.isSignerDrawn === isSignerDrawn) return false
+  /** @type {(shelved: Shelved, reader: Reader) => boolean} whether its key changes */
+  claim({ label, segment }, reader) {
+    const key = JSON.stringify(claimLabel(label, reader))
+    if (key === JSON.stringify(label)) return false
     this.discard(segment)
-    segment.key = JSON.stringify({ ...label, window, isSignerDrawn })
+    segment.key = key
     return true
   }
 
@@ -60,7 +73,7 @@ export class Shelf {
 
   /**
    * Stores all changes in one transaction. Returns whether that has worked.
-   * @type {(writer: Writer, journals: [string, Journal][]) => Promise<boolean>}
+   * @type {(writer: Reader, journals: [string, Journal][]) => Promise<boolean>}
    */
   async save(writer, journals) {
     const changes = journals.flatMap(([name, journal]) => {
@@ -81,10 +94,12 @@ export class Shelf {
     return false
   }
 
-  /** @type {(writer: Writer, journal: string) => string} */
+  /** @type {(writer: Reader, journal: string) => string} */
   #makeKey(writer, journal) {
     this.#order = Math.max(this.#order + 1, Date.now())
-    return JSON.stringify({ ...writer, journal, order: this.#order })
+    const key = JSON.stringify({ ...writer, journal, order: this.#order })
+    this.#made.add(key)
+    return key
   }
 }
 
@@ -92,26 +107,17 @@ export class Shelf {
 function readLabel(key) {
   try {
     const label = JSON.parse(key)
+    label.isIdDrawn ??= label.window !== undefined // 0.21.0 named the window only then
     return { ...label, order: Number(label.order) || 0 }
   } catch {
     return /** @type {Label} */ ({ order: 0 })
   }
 }
 
-/** @type {(label: Label, reader: Writer) => boolean} */
-function isSameReader(label, { cluster, user, window, peerId, signer, isSignerDrawn }) {
-  const hasId = window === undefined ? label.peerId === peerId : label.window === window
-  const hasKey = isSignerDrawn ? label.isSignerDrawn : label.signer === signer
-  return label.cluster === cluster && label.user === user && hasId && hasKey
-}
-
 /** @type {(labels: Label[]) => Set<Label>} those that are too old, or of too many readers */
 function findStale(labels) {
-  /** @param {Label} label */
-  const name = ({ cluster, user, window, peerId, signer, isSignerDrawn }) =>
-    [cluster, user, window ?? peerId, isSignerDrawn || signer].join()
-  const readers = [...new Set(labels.map(name).reverse())]
+  const readers = [...new Set(labels.map(nameReader).reverse())]
   const kept = new Set(readers.slice(0, READERS_MAX))
   const oldestMs = Math.min(labels.at(-1)?.order, Date.now()) - 1000 * KEPT_S
-  return new Set(labels.filter(each => each.order < oldestMs || !kept.has(name(each))))
+  return new Set(labels.filter(each => each.order < oldestMs || !kept.has(nameReader(each))))
 }

@@ -13,10 +13,11 @@
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
 // back by as much as this has fallen. If the device's clock was set instead, we only read more.
 //
-// The saved state has them as `config.srpVisits`, by room. Without one, see readers.js.
+// The saved state has them as `config.srpVisits`, by room. Without one, see bookmarks.js.
 
 import { Buffer } from 'socket:buffer'
-import { KEPT_S, loadReader, storeReader } from './readers.js'
+import { Bookmark } from './bookmarks.js'
+import { KEPT_S } from './readers.js'
 import { addToSavedState, shortenRoom } from '../base/saved.js'
 
 const ROOMS_MAX = 256
@@ -26,8 +27,8 @@ const SKEW_SLACK_S = 60 // a smaller change may be a delay, and `sinceS` covers 
 export class Visits {
   hasState
   #cluster
-  /** @type {Reader | undefined} */
-  #reader
+  /** @type {Bookmark | undefined} */
+  #bookmark
   /** @type {Record<string, Times>} */
   #rooms = {}
   #hasChanged = false
@@ -43,16 +44,20 @@ export class Visits {
     addToSavedState(core, 'srpVisits', () => selectRecent(this.#rooms))
   }
 
-  /** @param {Reader} reader whose times apply from now on, unless a saved state has brought them */
-  load(reader) {
+  /**
+   * The reader's times apply from now on, unless a saved state has brought them.
+   * @type {(reader: Reader, predecessor?: Reader) => void}
+   */
+  load(reader, predecessor) {
     if (this.hasState) return
-    this.#reader = reader
-    this.#rooms = selectRecent(loadReader(reader))
+    this.#bookmark = new Bookmark(reader)
+    this.#rooms = selectRecent(this.#bookmark.load(predecessor))
+    this.#hasChanged = Boolean(predecessor)
   }
 
-  /** We have skipped events that a start with another peer ID or signing key has had. */
+  /** We have skipped events that a start with another drawn key has had. */
   noteInherited() {
-    if (this.#reader) this.#reader.isInherited = true
+    if (this.#bookmark) this.#bookmark.isInherited = true
   }
 
   /** @type {(room: {subclusterId: Uint8Array}) => Times} it follows the later changes */
@@ -93,11 +98,11 @@ export class Visits {
 
   /** @returns {{store(): void} | undefined} it stores the times as they are now */
   takeChanges() {
-    const reader = this.#reader
-    const rooms = this.#hasChanged && reader ? selectRecent(this.#rooms) : {}
+    const bookmark = this.#bookmark
+    const rooms = this.#hasChanged && bookmark ? selectRecent(this.#rooms) : {}
     const [newest] = Object.values(rooms)
     this.#hasChanged = false
-    return newest && { store: () => storeReader(reader, { lastS: newest.completeS, rooms }) }
+    return newest && { store: () => bookmark.store({ lastS: newest.completeS, rooms }) }
   }
 }
 
