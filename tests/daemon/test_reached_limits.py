@@ -7,7 +7,7 @@ import typing
 import pytest
 
 from srpnode.config.schema import Config
-from srpnode.daemon.health.reached_limits import RETRIED, SETTINGS, Ceilings
+from srpnode.daemon.health.reached_limits import REFUSED, RETRIED, SETTINGS, Ceilings
 from tests.support.core.socket_users import Users
 from tests.support.core.world import SUB, Peer, World
 
@@ -131,21 +131,32 @@ def follow(counter, totals):
     return [bool(found) for found in observe(counter, totals)]
 
 
-@pytest.mark.parametrize("counter", RETRIED)
+@pytest.mark.parametrize("counter", [*RETRIED, REFUSED])
 def test_the_return_of_the_clients_after_a_start_causes_no_advice(counter):
     assert follow(counter, {1: 500, 31: 9000, 61: 9050, 95: 9100, 130: 9100}) == [False] * 5
 
 
-@pytest.mark.parametrize("counter", RETRIED)
+@pytest.mark.parametrize("counter", [*RETRIED, REFUSED])
 def test_a_burst_each_minute_causes_no_advice(counter):
     assert not any(follow(counter, {60 * minute: 500 * minute for minute in range(1, 20)}))
 
 
-@pytest.mark.parametrize("counter", RETRIED)
+@pytest.mark.parametrize("counter", [*RETRIED, REFUSED])
 def test_an_overload_of_two_minutes_is_reported_for_five_more(counter):
     totals = LASTING | {1419: 1120, 1421: 1120}
 
     assert follow(counter, totals) == [False, False, False, False, True, True, False]
+
+
+def test_a_reader_that_drops_requests_for_minutes_is_reported_with_a_remedy():
+    ceilings = Ceilings()
+
+    for uptime_s, total in LASTING.items():
+        archive = {"counters": {"dropped_questions": total}}
+        found = list(ceilings.observe(RELAY | {"uptime": uptime_s, "archive": archive}))
+
+    ((name, text, remedy),) = found
+    assert (name, "refuses requests" in text, "CPU time" in remedy) == ("limit_reached", True, True)
 
 
 def test_other_limits_are_reported_from_the_start():

@@ -20,6 +20,7 @@ RETRIED = (
     "drop_address_bandwidth",
     "members_postponed",
 )
+REFUSED = "drop_archive_busy"  # is retried too, but has no setting
 LASTING_S = 120  # longer than the keep-alive of any client
 PAUSE_S = 45  # ends an overload; the default keep-alive and the time between two looks are shorter
 
@@ -84,6 +85,11 @@ REMEDIES = {
     "drop_memory_limit": MEMORY_REMEDY,
     "drop_session_memory": MEMORY_REMEDY,
 }
+REFUSALS = "the archive refuses requests, so programs catch up late"
+REFUSALS_REMEDY = (
+    "unless the traffic is unwanted, give the server more CPU time or a faster disk, "
+    "or move an application to another server"
+)
 IN_GATEWAY = {
     "drop_bandwidth": "drop_bandwidth_out",
     "drop_application_bandwidth": "drop_application",
@@ -105,6 +111,13 @@ class Growth:
     began_s: float = -math.inf  # it has grown since then without a pause
     grown_s: float = -math.inf
     reported_until_s: float = -math.inf
+
+
+def _count_refusals(status: Facts) -> int:
+    """The cores refuse some requests, and the archive's reader drops others."""
+    archive = status.get("archive")
+    dropped = archive["counters"].get("dropped_questions", 0) if archive else 0
+    return dropped + sum(item["counters"].get(REFUSED, 0) for item in status["identities"])
 
 
 class Ceilings:
@@ -130,6 +143,8 @@ class Ceilings:
                     yield "limit_reached", text, RESTART_REMEDY
                 else:
                     yield "limit_reached", text
+        if self._note(REFUSED, _count_refusals(status), status["uptime"]):
+            yield "limit_reached", f"{REFUSALS} ({REFUSED})", REFUSALS_REMEDY
         overflows = self._overflows.count(status["uptime"])
         if self._note(conntrack.SETTING, overflows, status["uptime"]):
             effect = "the kernel drops new flows of all programs; see `srpnode doctor`"
@@ -142,7 +157,8 @@ class Ceilings:
             if now_s - growth.grown_s > PAUSE_S:
                 growth.began_s = now_s
             growth.grown_s = now_s
-            if counter not in RETRIED or now_s - growth.began_s >= LASTING_S:
+            is_retried = counter in RETRIED or counter == REFUSED
+            if not is_retried or now_s - growth.began_s >= LASTING_S:
                 growth.reported_until_s = now_s + HOLD_S
         growth.total = total
         return now_s < growth.reported_until_s
