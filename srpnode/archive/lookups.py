@@ -18,7 +18,7 @@ def hastens_commit(question: Question) -> bool:
 
 
 def answer_states(view: View | None, question: Question) -> cores.Answers:
-    """Confirms the packets that are older than the cache, or that a sibling has saved."""
+    """Confirms the saved packets that the cache has forgotten, or evicted before their commit."""
     items = bytearray(question.data)
     # A killed process may have written packets without a sync. Our first commit syncs them.
     if view and view.progress.commits:

@@ -214,6 +214,11 @@ cdef uint8_t judge_head(view, const Request *request, room, bint has_unsaved) ex
     return CANNOT_TELL if has_unsaved or view.is_provisional else LACKS_HEAD
 
 
+def is_listing(question):
+    """Whether the request wants no packets of a page that an earlier one has listed."""
+    return read_request(question.data).wanted == 0
+
+
 def send_to_memory(question):
     """While the archive cannot be read, the cache has the newest packets."""
     cdef Request request = read_request(question.data)

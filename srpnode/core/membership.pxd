@@ -9,6 +9,7 @@ so rules and quotas cannot be evaded. Their subclusters differ, as they do for t
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, srp
+from srpnode.core.cache cimport changes
 from srpnode.core.client cimport routes
 from srpnode.core.control cimport events
 from srpnode.core.state cimport Names, Packet, State, Subscription
@@ -98,7 +99,10 @@ cdef inline void add(State *s, srp.Peer *p, uint64_t key, const uint8_t *id,
     cdef uint32_t cluster = srp.get_cluster(&s.peers, key, id, size)
     if cluster == srp.NONE:
         s.counter[counters.CLUSTER_TABLE_FULL] += 1
-    elif not srp.add_member(&s.peers, p, cluster, s.now.s):
+        return
+    if s.peers.cluster[cluster].members == 0 and not s.is_client:
+        changes.begin_room(s, cluster)
+    if not srp.add_member(&s.peers, p, cluster, s.now.s):
         s.counter[counters.MEMBER_TABLE_FULL] += 1
         srp.release_cluster(&s.peers, cluster)
 

@@ -25,6 +25,7 @@ cdef enum:
 # The part of a bucket that a caller may use, in sixteenths. The rest remains for other callers.
 cdef enum:
     ALL = 16
+    NEARLY_ALL = 14
     MOST = 12
     HALF = 8
     QUARTER = 4

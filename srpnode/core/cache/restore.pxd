@@ -5,7 +5,7 @@ Plain peers get their packets from the cache, and the cache recognises their cop
 from libc.stdint cimport int32_t, uint8_t, uint32_t
 
 from srpnode.core cimport output, selection, srp
-from srpnode.core.cache cimport deadlines, publish, pulls
+from srpnode.core.cache cimport changes, deadlines, publish, pulls
 from srpnode.core.cache.backlog cimport Record
 from srpnode.core.state cimport Choice, Packet, State
 
@@ -33,12 +33,15 @@ cdef inline void backdate(State *s, uint32_t entry, uint32_t age_s, uint32_t ttl
     e.arrived_s = s.now.s - age_s
     e.expires_s = min(e.expires_s, s.now.s + lifetime_s - min(age_s, lifetime_s))
 
-cdef inline uint32_t add_packet(State *s, const Record *record, uint8_t *data) noexcept nogil:
+cdef inline uint32_t add_packet(State *s, const Record *record, uint8_t *data,
+                                bint is_news) noexcept nogil:
     """Returns the new entry, or NONE if the packet is known or no longer current."""
     cdef Packet packet
     cdef uint32_t entry
     if not publish.read_archived(s, &packet, NULL, data, record.size):
         return srp.NONE
+    if is_news:
+        changes.note_arrival(s, &packet)
     entry = publish.find_same(s, &packet)
     if entry != srp.NONE:
         backdate(s, entry, record.age_s, packet.frame.ttl)
@@ -61,7 +64,7 @@ cdef inline int32_t add_records(State *s, uint8_t *data, uint32_t size,
         at += sizeof(record)
         if record.size > size - at:
             return -srp.EINVAL
-        entry = add_packet(s, &record, data + at)
+        entry = add_packet(s, &record, data + at, are_news)
         if are_news and entry != srp.NONE:
             relay_to_members(s, entry)
         at += record.size

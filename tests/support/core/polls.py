@@ -1,6 +1,7 @@
 """Polls one identity for rosters, as web/socket/servers/rosters.js does, for scripted users."""
 
 import struct
+from collections.abc import Iterable
 
 from srpnode.core import codec
 from tests.support.core.world import CLUSTER
@@ -14,10 +15,10 @@ ENTRY_BYTES = 4
 TOO_LARGE, NO_MEMBER = 254, 255
 
 
-def encode_poll(rooms: list[bytes], cookie: int) -> bytes:
+def encode_poll(rooms: list[bytes], cookie: int, cluster: bytes = CLUSTER) -> bytes:
     message = HEAD.pack(b"poll", cookie) + b"".join(rooms)
     return codec.encode(
-        codec.SYNC, packet_id=POLL_LABEL, cluster_id=CLUSTER, usr1=POLL_LABEL, message=message
+        codec.SYNC, packet_id=POLL_LABEL, cluster_id=cluster, usr1=POLL_LABEL, message=message
     )
 
 
@@ -31,3 +32,9 @@ def read_digests(rosters: bytes) -> dict[int, bytes]:
         if code != NO_MEMBER:
             digests[position] = digest
     return digests
+
+
+def add_to_digest(digest: bytes, packet_ids: Iterable[bytes]) -> bytes:
+    """What a room's digest becomes when these packets arrive."""
+    total = int.from_bytes(digest) + sum(int.from_bytes(each[:3] + b"\1") for each in packet_ids)
+    return (total % 2**32).to_bytes(4)

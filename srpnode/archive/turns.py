@@ -1,0 +1,77 @@
+"""Decides which questions the reader serves first, and which it drops when it falls behind.
+
+More demand must not lower the work that gets done. So the reader prefers what is in vain otherwise:
+
+* No address gets a second response before the others have had their first, because a cold disk can
+  make each question slow.
+* A listing begins new work, so it comes after a few of the other questions of each address. Those
+  end the pages that earlier listings have begun.
+* A listing whose sender may have stopped waiting comes later still. It is served only if the reader
+  has nothing better to do.
+
+Dropping the last listings keeps the queue short, so the others get their responses in time.
+"""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from srpnode.archive.cores import Question
+
+TURN_MS = 50  # after which we look for the questions of further addresses
+LATE_MS = 200  # for a listing; socket-relay.js may wait only 400, including the round trip
+STALE_MS = 5000  # any sender has asked again by then
+LISTING_RANK = 4  # so many other questions of each address go before a listing
+LATE_RANK = 8
+LISTINGS_MAX = 256  # that wait for a further turn
+WAITING_MAX = 4096
+
+
+class Waiting(NamedTuple):
+    question: Question
+    asked_ms: int
+    commits: int  # of the writer until then
+    is_listing: bool  # it asks for a page, and for none of its packets
+    needs_commit: bool = False
+
+
+class Turns:
+    def __init__(self, read_ms: Callable[[], int]) -> None:
+        self._read_ms = read_ms
+        self.waiting: list[Waiting] = []
+        self.dropped = 0
+
+    def take_turn(self, serve: Callable[[Waiting, int], None]) -> bool:
+        """Returns whether the time has run out. `serve` gets the time, and may add to `waiting`."""
+        queue = _order(self.waiting, self._read_ms())
+        self.waiting = []
+        began_ms = now_ms = self._read_ms()  # the other threads may have had the core meanwhile
+        for position, waiting in enumerate(queue):
+            if now_ms - began_ms >= TURN_MS:
+                self._keep(queue[position:])
+                return True
+            if now_ms - waiting.asked_ms > STALE_MS:
+                self.dropped += 1
+            else:
+                serve(waiting, now_ms)
+                now_ms = self._read_ms()
+        return False
+
+    def _keep(self, rest: list[Waiting]) -> None:
+        listings = [each for each in rest if each.is_listing][:LISTINGS_MAX]
+        others = [each for each in rest if not each.is_listing][:WAITING_MAX]
+        self.waiting += others + listings
+        self.dropped += len(rest) - len(listings) - len(others)
+
+
+def _order(waiting: list[Waiting], now_ms: int) -> list[Waiting]:
+    """Within a rank, the oldest question is the first."""
+    turns: dict[int, int] = {}
+
+    def find_rank(each: Waiting) -> int:
+        address = each.question.address
+        rank = turns[address] = turns.get(address, 0) + 1
+        if not each.is_listing:
+            return rank
+        return rank + (LATE_RANK if now_ms - each.asked_ms > LATE_MS else LISTING_RANK)
+
+    return sorted(waiting, key=find_rank) if len(waiting) > 1 else waiting
