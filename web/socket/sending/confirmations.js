@@ -1,7 +1,8 @@
 // Asks the servers about each packet of the outbox, until one confirms it.
 //
-// The first question leaves in the next tick, and the further ones after growing pauses. The
-// response (lists.js) says that the packet is
+// The first question follows the event at once, and the server responds when it has saved the event.
+// In a stream of events that nobody awaits, and at a server that cannot wait, it leaves in the next
+// tick. Further ones follow after growing pauses. The response (lists.js) says that the packet is
 //
 //   confirmed   It leaves the outbox.
 //   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
@@ -19,6 +20,7 @@ import {
   LACKING,
   LISTED_IDS,
   WITHHELD,
+  awaitsCommits,
   decodeStates,
   encodeList,
   encodeQuestion,
@@ -31,6 +33,8 @@ import { findLive, isSilent } from '../servers/servers.js'
 const PAUSE_TICKS = [1, 1, 2, 4, 8, 16, 32, 2, 2]
 const LONG_PAUSE_TICKS = 60
 const LONG_BULKY_PAUSE_TICKS = 300
+const EARLY_MS = 20 // after the last packet, so that a run of events shares a question
+const EARLY_PAUSE_TICKS = 2 // the next tick may come before the response
 const QUESTIONS_BEFORE_TURNS = 2 // a sound server has confirmed by then
 const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
 const QUICK_COPIES = 3 // further ones wait for a question
@@ -48,6 +52,8 @@ export class Confirmations {
   #probe
   #servedTicks = 0
   #probeUntilMs = 0
+  #askedMs = -Infinity
+  #earlyTimer
 
   /**
    * @param {Core} core
@@ -66,6 +72,25 @@ export class Confirmations {
   /** The peer has just sent one of our events, perhaps to a dead server. */
   noteSent() {
     this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+    if (this.#earlyTimer) this.#core._clearTimeout(this.#earlyTimer)
+    this.#earlyTimer = this.#core._setTimeout(() => this.#askEarly(), EARLY_MS)
+  }
+
+  async #askEarly() {
+    const core = this.#core
+    this.#earlyTimer = undefined
+    const live = isOnline() && core.natType && !core.closing && findLive(core, this.#entries)
+    const server = live && this.#listServers(live)[0]
+    if (!server || !awaitsCommits(server)) return
+    const events = this.#outbox.list().filter(each => !each.isCarried && !each.isHeld)
+    const waiting = events.flatMap(each => [...each.packets.values()])
+    const asked = waiting.filter(each => isUnasked(each) && this.#isDue(each)).slice(0, LISTED_IDS)
+    const isQuiet = steadyMs() - this.#askedMs > TICK_MS
+    if (!asked.some(each => isQuiet || each.event.isAwaited)) return
+    const dueTick = this.#servedTicks + EARLY_PAUSE_TICKS
+    for (const each of asked) Object.assign(each, { questions: 1, dueTick })
+    this.#askedMs = steadyMs()
+    core.send(await encodeList(asked, true), server.port, server.address)
   }
 
   /** Runs once a tick. */
@@ -109,8 +134,11 @@ export class Confirmations {
     const size = takesLists(server) ? LISTED_IDS : 1
     const asked = due.slice(0, size * QUESTIONS_PER_TICK)
     for (const each of asked) this.#planNextQuestion(each)
+    if (asked.length > 0) this.#askedMs = steadyMs()
+    const isEarly = Boolean(this.#earlyTimer) && awaitsCommits(server) // an event has just left
     for (let at = 0; at < asked.length; at += size) {
-      const question = size > 1 ? encodeList(asked.slice(at, at + size)) : encodeQuestion(asked[at])
+      const listed = asked.slice(at, at + size)
+      const question = size > 1 ? encodeList(listed, isEarly) : encodeQuestion(listed[0])
       this.#core.send(await question, server.port, server.address)
     }
   }
@@ -191,6 +219,11 @@ export class Confirmations {
 /** @type {(event: WaitingEvent) => number} in ticks */
 function chooseLongPause({ isBulky }) {
   return isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+}
+
+/** @type {(packet: WaitingPacket) => boolean} */
+function isUnasked({ questions, misses, copies }) {
+  return questions + misses + copies === 0
 }
 
 /** @type {(packet: WaitingPacket) => boolean} */

@@ -7,7 +7,7 @@ import { Buffer } from 'socket:buffer'
 import { Cache, Packet } from 'socket:network'
 import { SYNC } from '../base/base.js'
 import { SHORT_ID_DIGITS } from '../base/saved.js'
-import { TAKES_LISTS } from '../servers/verdict.js'
+import { AWAITS_COMMITS, TAKES_LISTS } from '../servers/verdict.js'
 
 export const LISTED_IDS = 128
 export const LACKING = 1
@@ -23,9 +23,15 @@ export function takesLists(server) {
   return Boolean(server.verdict.features & TAKES_LISTS)
 }
 
-/** @type {(packets: WaitingPacket[]) => Promise<Uint8Array>} */
-export function encodeList(packets) {
-  const message = Buffer.from(packets.map(({ id }) => `${id}00`).join(''), 'hex')
+/** @type {(server: Entry) => boolean} whether it can hold its response until the commit */
+export function awaitsCommits(server) {
+  return Boolean(server.verdict.features & AWAITS_COMMITS)
+}
+
+/** @type {(packets: WaitingPacket[], awaitsCommit?: boolean) => Promise<Uint8Array>} */
+export function encodeList(packets, awaitsCommit = false) {
+  const spare = awaitsCommit ? '01' : '00'
+  const message = Buffer.from(packets.map(({ id }) => id + spare).join(''), 'hex')
   return Packet.encode(new Packet({ type: SYNC, usr1: [OUTBOX_LIST_LABEL], message }))
 }
 

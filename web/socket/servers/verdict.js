@@ -25,6 +25,7 @@ const MARK_APPLICATION_FULL = 0x40
 const MARK_FEATURES = 0x80 // without it, random bytes are in their place
 export const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
 export const TAKES_POLLS = 4
+export const AWAITS_COMMITS = 8
 
 /**
  * The states are admitted, in doubt and refused.
