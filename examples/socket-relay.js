@@ -1362,6 +1362,7 @@ const MARK_APPLICATION_FULL = 0x40
 const MARK_FEATURES = 0x80 // without it, random bytes are in their place
 const TAKES_LISTS = 1 // a feature; core/access/verdicts.pxd has all
 const TAKES_POLLS = 4
+const AWAITS_COMMITS = 8
 
 /**
  * The states are admitted, in doubt and refused.
@@ -6690,8 +6691,9 @@ class Calendar {
 // --- sending/confirmations.js ---
 // Asks the servers about each packet of the outbox, until one confirms it.
 //
-// The first question leaves in the next tick, and the further ones after growing pauses. The
-// response (lists.js) says that the packet is
+// The first question follows the event at once, and the server responds when it has saved the event.
+// In a stream of events that nobody awaits, and at a server that cannot wait, it leaves in the next
+// tick. Further ones follow after growing pauses. The response (lists.js) says that the packet is
 //
 //   confirmed   It leaves the outbox.
 //   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
@@ -6708,6 +6710,8 @@ class Calendar {
 const PAUSE_TICKS = [1, 1, 2, 4, 8, 16, 32, 2, 2]
 const LONG_PAUSE_TICKS = 60
 const LONG_BULKY_PAUSE_TICKS = 300
+const EARLY_MS = 20 // after the last packet, so that a run of events shares a question
+const EARLY_PAUSE_TICKS = 2 // the next tick may come before the response
 const QUESTIONS_BEFORE_TURNS = 2 // a sound server has confirmed by then
 const QUESTIONS_PER_TICK = 16 // half of the summaries that a server sends to one peer
 const QUICK_COPIES = 3 // further ones wait for a question
@@ -6725,6 +6729,8 @@ class Confirmations {
   #probe
   #servedTicks = 0
   #probeUntilMs = 0
+  #askedMs = -Infinity
+  #earlyTimer
 
   /**
    * @param {Core} core
@@ -6743,6 +6749,25 @@ class Confirmations {
   /** The peer has just sent one of our events, perhaps to a dead server. */
   noteSent() {
     this.#probeUntilMs = steadyMs() + PROBE_WITHIN_MS
+    if (this.#earlyTimer) this.#core._clearTimeout(this.#earlyTimer)
+    this.#earlyTimer = this.#core._setTimeout(() => this.#askEarly(), EARLY_MS)
+  }
+
+  async #askEarly() {
+    const core = this.#core
+    this.#earlyTimer = undefined
+    const live = isOnline() && core.natType && !core.closing && findLive(core, this.#entries)
+    const server = live && this.#listServers(live)[0]
+    if (!server || !awaitsCommits(server)) return
+    const events = this.#outbox.list().filter(each => !each.isCarried && !each.isHeld)
+    const waiting = events.flatMap(each => [...each.packets.values()])
+    const asked = waiting.filter(each => isUnasked(each) && this.#isDue(each)).slice(0, LISTED_IDS)
+    const isQuiet = steadyMs() - this.#askedMs > TICK_MS
+    if (!asked.some(each => isQuiet || each.event.isAwaited)) return
+    const dueTick = this.#servedTicks + EARLY_PAUSE_TICKS
+    for (const each of asked) Object.assign(each, { questions: 1, dueTick })
+    this.#askedMs = steadyMs()
+    core.send(await encodeList(asked, true), server.port, server.address)
   }
 
   /** Runs once a tick. */
@@ -6786,8 +6811,11 @@ class Confirmations {
     const size = takesLists(server) ? LISTED_IDS : 1
     const asked = due.slice(0, size * QUESTIONS_PER_TICK)
     for (const each of asked) this.#planNextQuestion(each)
+    if (asked.length > 0) this.#askedMs = steadyMs()
+    const isEarly = Boolean(this.#earlyTimer) && awaitsCommits(server) // an event has just left
     for (let at = 0; at < asked.length; at += size) {
-      const question = size > 1 ? encodeList(asked.slice(at, at + size)) : encodeQuestion(asked[at])
+      const listed = asked.slice(at, at + size)
+      const question = size > 1 ? encodeList(listed, isEarly) : encodeQuestion(listed[0])
       this.#core.send(await question, server.port, server.address)
     }
   }
@@ -6868,6 +6896,11 @@ class Confirmations {
 /** @type {(event: WaitingEvent) => number} in ticks */
 function chooseLongPause({ isBulky }) {
   return isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+}
+
+/** @type {(packet: WaitingPacket) => boolean} */
+function isUnasked({ questions, misses, copies }) {
+  return questions + misses + copies === 0
 }
 
 /** @type {(packet: WaitingPacket) => boolean} */
@@ -7105,9 +7138,15 @@ function takesLists(server) {
   return Boolean(server.verdict.features & TAKES_LISTS)
 }
 
-/** @type {(packets: WaitingPacket[]) => Promise<Uint8Array>} */
-function encodeList(packets) {
-  const message = Buffer.from(packets.map(({ id }) => `${id}00`).join(''), 'hex')
+/** @type {(server: Entry) => boolean} whether it can hold its response until the commit */
+function awaitsCommits(server) {
+  return Boolean(server.verdict.features & AWAITS_COMMITS)
+}
+
+/** @type {(packets: WaitingPacket[], awaitsCommit?: boolean) => Promise<Uint8Array>} */
+function encodeList(packets, awaitsCommit = false) {
+  const spare = awaitsCommit ? '01' : '00'
+  const message = Buffer.from(packets.map(({ id }) => id + spare).join(''), 'hex')
   return Packet.encode(new Packet({ type: SYNC, usr1: [OUTBOX_LIST_LABEL], message }))
 }
 

@@ -127,9 +127,11 @@ class Srpnode(System):
             self.node.close()
         self.node = None
 
-    def make_user(self, clients: AsyncExitStack, on_event: Callable[[], None]) -> User:
+    def make_user(
+        self, clients: AsyncExitStack, on_event: Callable[[], None], kind: type[User] = User
+    ) -> User:
         assert self.node
-        user = User(next(self._users), self.node.ports[:2], on_event)
+        user = kind(next(self._users), self.node.ports[:2], on_event)
         clients.callback(user.close)
         return user
 

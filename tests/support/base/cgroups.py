@@ -1,10 +1,12 @@
-"""Control groups that limit the memory or the disk of some processes. Needs root."""
+"""Control groups that limit the memory, the disk or the CPU time of some processes. Needs root."""
 
 import re
 import subprocess
 from pathlib import Path
 
 CGROUPS = Path("/sys/fs/cgroup")
+CPU_PERIOD_US = 100_000
+CPU_WEIGHT = 20  # times that of another process, so that the group does get its share
 
 
 def limit_memory(name: str, limit_bytes: int) -> Path:
@@ -35,6 +37,23 @@ def limit_disk(name: str, device: str, operations_per_second: int) -> Path:
     group.mkdir(exist_ok=True)
     for file, value in settings.items():
         (group / file).write_text(f"{device} {value}")
+    return group
+
+
+def limit_cpu(name: str, cores: float) -> Path:
+    """Creates a control group with this share of a core, or changes the share."""
+    quota_us = round(cores * CPU_PERIOD_US)
+    membership = re.search(r":cpu(?:,cpuacct)?:/(.*)", Path("/proc/self/cgroup").read_text())
+    settings: dict[str, object]
+    if membership:
+        group = CGROUPS / "cpu" / membership[1] / name
+        settings = {"cpu.cfs_quota_us": quota_us, "cpu.shares": 1024 * CPU_WEIGHT}
+    else:
+        group = CGROUPS / name
+        settings = {"cpu.max": f"{quota_us} {CPU_PERIOD_US}", "cpu.weight": 100 * CPU_WEIGHT}
+    group.mkdir(exist_ok=True)
+    for file, value in settings.items():
+        (group / file).write_text(str(value))
     return group
 
 

@@ -6,8 +6,9 @@ message, which the node relays if their NATs need that. It caches events, passes
 node, and responds to summaries as the reference peer does.
 
 With the module, a user polls both identities and pings one. It joins only in its first two minutes
-and where a roster does not list it, and walks the pages of rooms that have changed. It sends each
-event to both identities, has it confirmed, and passes on none that has the node's mark.
+and where a roster does not list it. It walks a room now and then, after an own event, and if what it
+has heard does not explain the room's digest. It sends each event to both identities, has it
+confirmed, and passes on none that has the node's mark.
 
 Aged users begin with the events of earlier hours. Like the reference peer, they count all of them
 in their pongs, but summarize and upload only those of the last six hours.
@@ -30,7 +31,7 @@ from srpnode.daemon.state.known_peers import LEAST_PER_SECOND, SPAN_MAX_S
 from srpnode.net.stepper import Stepper
 from tests.support.core.disk import Disk
 from tests.support.core.old_packets import fill_archive
-from tests.support.core.polls import ROSTERS_LABEL, encode_poll, read_digests
+from tests.support.core.polls import ROSTERS_LABEL, add_to_digest, encode_poll, read_digests
 from tests.support.core.walks import LISTING_LABEL, Walk
 from tests.support.core.world import (
     CLUSTER,
@@ -57,6 +58,9 @@ UNSETTLED_HEARTBEATS = 4
 POLL_TIMEOUT_STEPS = 75
 OUTBOX_LIST_LABEL, OUTBOX_STATES_LABEL = b"\x09", b"\x0a"
 SHORT_ID_BYTES = 6  # in such a list
+AWAITS_COMMIT = b"\x01"  # in its spare byte
+QUESTION_STEPS = 2  # after an own event
+OWN_EVENT_WALK_STEPS = 150
 RECEIPT_BYTES = 16
 EVENT_BYTES = 380  # with its frame, an event has 560 bytes
 ROOMS = 3
@@ -88,10 +92,12 @@ class User:
         self.older_packets = 0  # further ones in its cache, which are in no summary
         self.walks: list[Walk] = []
         self.cookies = [0] * len(PORTS)
-        self.heartbeats = index  # its walks take the identities in turn
+        self.heartbeats = index  # its pings take the identities in turn
         self.unsettled_until = index + UNSETTLED_HEARTBEATS
         self.digests: list[dict[int, bytes]] = [{} for _ in PORTS]  # from the last rosters
-        self.walked: dict[Walk, bytes | None] = {}  # the digest at the start of each one
+        # Those digests, with the packets that it has heard since.
+        self.expected: list[dict[int, bytes]] = [{} for _ in PORTS]
+        self.changed: set[int] = set()  # the rooms whose digests differ from those
         self.is_present = False
         self.bytes = 0  # to and from the node
 
@@ -104,6 +110,12 @@ class User:
     def make_heartbeat(self) -> bytes:
         cache = {"cacheSize": self.cache_size, "cacheSummaryHash": OTHER_HASH}
         return self.peer.ping(natType=self.peer.nat_type, **(cache if self.is_stable else {}))
+
+    def hear(self, room: bytes, packet_id: bytes) -> None:
+        position = self.rooms.index(room) if room in self.rooms else None
+        for expected in self.expected:
+            if position is not None and position in expected:
+                expected[position] = add_to_digest(expected[position], [packet_id])
 
     def add_room(self, room: bytes) -> None:
         self.peer.subcluster = room
@@ -389,8 +401,8 @@ class Users:
         user.is_present = True
         if self._marks:
             since_s = self._wall_ms() // 1000 - TTL_S if self._is_aged else 0
-            identities = range(len(PORTS))
-            user.walks = [Walk(room, each, since_s) for room in user.rooms for each in identities]
+            identity = self.random.randrange(len(PORTS))
+            user.walks = [Walk(room, identity, since_s) for room in user.rooms]
         for walk in user.walks:
             self._request_page(walk, user)
 
@@ -428,14 +440,15 @@ class Users:
         is_joining = user.heartbeats <= user.unsettled_until
         if is_joining:
             self._send_to_both(user, user.joins)
-        for walk in user.walks:
-            position = user.rooms.index(walk.room)
-            digest = user.digests[walk.identity].get(position)
+        for position, walk in enumerate(user.walks):
             has_turn = (user.heartbeats + position) % len(user.rooms) == 0
-            is_due = is_joining or has_turn or digest != user.walked.get(walk)
-            if is_due and walk.identity == user.heartbeats % len(PORTS) and not walk.token:
-                user.walked[walk] = digest
-                self._request_page(walk, user)
+            if is_joining or has_turn or position in user.changed:
+                self._begin_walk(walk, user)
+        user.changed.clear()
+
+    def _begin_walk(self, walk: Walk, user: User) -> None:
+        if not walk.token:
+            self._request_page(walk, user)
 
     def _request_page(self, walk: Walk, user: User) -> None:
         token = self.random.randbytes(8)
@@ -462,7 +475,10 @@ class Users:
         self._send(user, identity, self.events[event])
         if self._marks:
             self._send(user, 1 - identity, self.events[event])
-            self._plan(STEPS_PER_S, partial(self._ask_for_confirmation, event), user)
+            self._plan(QUESTION_STEPS, partial(self._ask_for_confirmation, event), user)
+            walk = user.walks[user.rooms.index(room)]
+            self._plan(OWN_EVENT_WALK_STEPS, partial(self._begin_walk, walk), user)
+            user.hear(room, bytes.fromhex(event))
         for other in others:
             nats = {user.peer.nat_type, other.peer.nat_type}
             if SYMMETRIC in nats and ADDRESS not in nats:
@@ -473,7 +489,7 @@ class Users:
         self._plan(MINUTE_STEPS, self._talk, user)
 
     def _ask_for_confirmation(self, event: str, user: User) -> None:
-        item = bytes.fromhex(event)[:SHORT_ID_BYTES] + b"\0"
+        item = bytes.fromhex(event)[:SHORT_ID_BYTES] + AWAITS_COMMIT
         self._send(user, 0, codec.encode(codec.SYNC, usr1=OUTBOX_LIST_LABEL, message=item))
 
     # --- how a user responds
@@ -497,9 +513,16 @@ class Users:
             if frame["usr1"] == LISTING_LABEL:
                 self._read_listing(user, frame["message"])
             elif frame["usr1"] == ROSTERS_LABEL:
-                user.digests[identity] |= read_digests(frame["message"])
+                self._read_rosters(user, identity, read_digests(frame["message"]))
             elif frame["usr1"] != OUTBOX_STATES_LABEL:
                 self._respond_to_summary(user, identity, frame["message"])
+
+    def _read_rosters(self, user: User, identity: int, digests: dict[int, bytes]) -> None:
+        user.changed |= {
+            position for position, _ in digests.items() - user.expected[identity].items()
+        }
+        user.digests[identity] |= digests
+        user.expected[identity] |= digests
 
     def _read_listing(self, user: User, message: bytes) -> None:
         for walk in user.walks:
@@ -526,6 +549,8 @@ class Users:
         event = frame["packet_id"].hex()
         if not user.list_cached(event):
             insort(user.cache, event)
+            if self._marks and frame["hops"] < HOPS_MAX:
+                user.hear(frame["subcluster_id"], frame["packet_id"])
             is_served = self._marks and frame["hops"] == SERVED_HOPS
             if frame["hops"] < HOPS_MAX and not is_served:
                 self._send(user, 1 - identity, data)

@@ -7,15 +7,16 @@ from srpnode.core import codec
 from tests.support.core.world import CLUSTER
 
 REQUEST_LABEL, LISTING_LABEL = b"\x08", b"\x02"
-REQUEST = struct.Struct(">8s8sQIIx")  # token, cursor, wanted packets, cookie, since, flags
+REQUEST = struct.Struct(">8s8sQIIB")  # token, cursor, wanted packets, cookie, since, flags
 LISTING_HEAD = struct.Struct(">8s8s?B")  # token, next cursor, whether more follows, packets sent
 LISTING_TIMES = struct.Struct(">III")  # complete, since, reach
 TAG_BYTES = 8
 WINDOW_PACKETS = 32
+OMITS_PAYLOADS = 16
 
 
 class Walk:
-    """A user's place in one room at one identity."""
+    """A user's place in one room, and the identity that it asks."""
 
     def __init__(self, room: bytes, identity: int, since_s: int) -> None:
         self.room = room
@@ -28,7 +29,8 @@ class Walk:
 
     def make_request(self, token: bytes, cookie: int) -> bytes:
         self.token = token
-        message = REQUEST.pack(token, self._cursor, self._wanted, cookie, self._since_s)
+        fields = token, self._cursor, self._wanted, cookie, self._since_s
+        message = REQUEST.pack(*fields, OMITS_PAYLOADS)
         self._wanted = 0
         return codec.encode(
             codec.SYNC,
