@@ -26,11 +26,6 @@ class Row(NamedTuple):
 
 ROWS = {
     "ping": Row("ping", is_drawn=True),
-    "publish-members": Row("publish in rooms of 4, with a full cache", is_drawn=True),
-    "publish-room": Row("gossip a publish to 3 peers"),
-    "publish-clusters": Row("the same in 1000 clusters"),
-    "publish-sizes": Row("the same with 200 to 1400 bytes"),
-    "publish-full": Row("the same with a full cache"),
     "join": Row("join", is_drawn=True),
     "stream": Row("relay in GSO runs of 32", is_drawn=True),
     "stream-single": Row("relay single datagrams", "bare-single"),
