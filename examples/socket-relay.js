@@ -166,6 +166,8 @@ function reuseFirstPeer(peer, options, token) {
 //
 // The peer's cache and the storage need times of `Date.now()`. So we note how far the clock had
 // been set back when each time was taken. For a time of an earlier start, that counts as zero.
+// So a step while the program is closed moves the deadlines of the waiting events. If an emit then
+// seems to be in the future, an event with a ttl expires at once.
 
 const DOUBTFUL_MS = 1000 // a time that is further ahead precedes a step that we have not seen
 
@@ -1001,6 +1003,9 @@ function decodeRosters({ message }) {
 // --- servers/relays.js ---
 // Knows which servers can relay to each member. Each identity of a server relays only to its own
 // peers, and a member's program may name other servers than ours.
+//
+// We remember LINKED_SERVERS identities that our program does not name. A forgotten one returns
+// when a member's join names it.
 
 const LINKED_SERVERS = 16
 const SIGN_HEARTBEATS = 2 // a server takes only every second join
@@ -2621,6 +2626,9 @@ function sortExpiredLast(core) {
 
 // --- paths/pool.js ---
 // Lets the sockets for hole punching receive, and closes those that nobody uses any more.
+//
+// Of the sockets that have been silent for five minutes, SPARE_SOCKETS stay open. The partners of
+// the others need a new path when they return.
 
 const SILENT_TICKS = 300 // ticks, because the clock also advances in a sleep, and can jump
 const SPARE_SOCKETS = 8 // a partner that only sleeps returns on its old path
@@ -5280,7 +5288,8 @@ function readHello(core, packet) {
 // A server goes on introducing a member for minutes after it has vanished. So a member that has
 // not responded returns only with a sign of life. One that has vanished before we met it looks like
 // other software, which confirms nothing. But if we have never heard it, and the servers list it no
-// longer, the program is told that its messages are undelivered.
+// longer, the program is told that its messages are undelivered. A program that restarts with a
+// new peer ID can thus list its own last start as a member.
 //
 // Anybody can put a member's peer ID or public key on a packet. So once a member is known to sign,
 // an unverified message reaches only room.on(), and not member.on().
@@ -6642,7 +6651,8 @@ async function hmac(key, parts) {
 //
 // A device whose battery was empty may begin with a date long ago, until it is online again. We
 // know that a date is wrong if it is 30 days before one that the clock has already shown. The
-// events of such a time count their days from the correction.
+// events of such a time count their days from the correction. Any other jump ahead counts towards
+// the 30 days, also while the program runs.
 //
 // `srpClock` in localStorage is the JSON of:
 //   latestMs     the latest time that the clock has shown, to a day
@@ -6932,6 +6942,7 @@ function takeConfirmations(confirmations) {
 // The peer cuts a ttl to six hours, which is also its value for none, and passes a packet on with
 // the whole ttl, however long it has held it. We keep the program's ttl, and send the time that is
 // left. A server takes any ttl between 5.5 and 6 hours for none, so we never send such a value.
+// We send 5.5 hours in its place, and the event then ends up to 30 minutes early.
 
 // In `usr3` of an event, because a server's copy does not show it (inbox/ttls.js).
 const HAS_NO_TTL = 1
@@ -7177,6 +7188,10 @@ function decodeStates({ message, usr1 }) {
 // A report waits until the event's user is logged in, and the program listens to `#error`. Until
 // then it is also in localStorage, as `srpLost CLUSTER REASON USER` with its time, so a later start
 // can give it. Events that end for one reason at one time share a report.
+//
+// An expiry is not reported if `sent()` waits for the event, and tells of it. Events with a ttl
+// under a minute, such as positions, get one report between two confirmations. One that left at
+// once gets none if its ttl is under 5 s, or if the program closed right after it (waiting.js).
 
 const LOSS_KEY = 'srpLost '
 /** The code and the text for each reason. */
@@ -7865,7 +7880,7 @@ class RestoredCopies {
 // A silent server may mean that our own line is down. An event that we sent now could then be the
 // first to get through, and overtake the earlier ones. So we ping some members too. If one responds
 // and no server does, the members get all waiting events in order, and each new one at once, until
-// a server responds again.
+// a server responds again. A bulky event goes at a fixed pace of 40 KB a second.
 
 const ASKED_MEMBERS = 3
 const SERVERS_TURN_MS = 700 // after a member's response

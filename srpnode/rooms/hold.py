@@ -6,6 +6,7 @@ history, so it would arrive while the members do not know us yet, and we would m
     UNUSED --begin()--> HOLDING --end(), or HOLD_S--> OVER
 
 The events that the room accepts while HOLDING stay in its outbox, and their timeouts wait.
+After HOLD_S they leave, and the client may then miss the first broadcasts.
 """
 
 import asyncio

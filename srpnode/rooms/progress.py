@@ -3,7 +3,7 @@
 Invariants:
   - `last` follows the handled events, and each gap makes it the `horizon`.
   - The horizon stays when newer events come, since an import can put old ones behind them.
-  - In doubt, an event is not old.
+  - In doubt, an event is not old. So beyond IDS_MAX in one millisecond, a restore repeats events.
 
 tests/policy/progress.json holds srpnode.js to the same behaviour.
 """

@@ -2,6 +2,8 @@
 //
 // The peer's cache and the storage need times of `Date.now()`. So we note how far the clock had
 // been set back when each time was taken. For a time of an earlier start, that counts as zero.
+// So a step while the program is closed moves the deadlines of the waiting events. If an emit then
+// seems to be in the future, an event with a ttl expires at once.
 
 import { steadyMs } from './base.js'
 

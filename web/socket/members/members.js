@@ -10,7 +10,8 @@
 // A server goes on introducing a member for minutes after it has vanished. So a member that has
 // not responded returns only with a sign of life. One that has vanished before we met it looks like
 // other software, which confirms nothing. But if we have never heard it, and the servers list it no
-// longer, the program is told that its messages are undelivered.
+// longer, the program is told that its messages are undelivered. A program that restarts with a
+// new peer ID can thus list its own last start as a member.
 //
 // Anybody can put a member's peer ID or public key on a packet. So once a member is known to sign,
 // an unverified message reaches only room.on(), and not member.on().

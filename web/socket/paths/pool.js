@@ -1,4 +1,7 @@
 // Lets the sockets for hole punching receive, and closes those that nobody uses any more.
+//
+// Of the sockets that have been silent for five minutes, SPARE_SOCKETS stay open. The partners of
+// the others need a new path when they return.
 
 import { findAt, runEachTick, waitOneTick } from '../base/base.js'
 

@@ -2,7 +2,8 @@
 //
 // A device whose battery was empty may begin with a date long ago, until it is online again. We
 // know that a date is wrong if it is 30 days before one that the clock has already shown. The
-// events of such a time count their days from the correction.
+// events of such a time count their days from the correction. Any other jump ahead counts towards
+// the 30 days, also while the program runs.
 //
 // `srpClock` in localStorage is the JSON of:
 //   latestMs     the latest time that the clock has shown, to a day

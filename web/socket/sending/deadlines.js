@@ -3,6 +3,7 @@
 // The peer cuts a ttl to six hours, which is also its value for none, and passes a packet on with
 // the whole ttl, however long it has held it. We keep the program's ttl, and send the time that is
 // left. A server takes any ttl between 5.5 and 6 hours for none, so we never send such a value.
+// We send 5.5 hours in its place, and the event then ends up to 30 minutes early.
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'

@@ -3,6 +3,10 @@
 // A report waits until the event's user is logged in, and the program listens to `#error`. Until
 // then it is also in localStorage, as `srpLost CLUSTER REASON USER` with its time, so a later start
 // can give it. Events that end for one reason at one time share a report.
+//
+// An expiry is not reported if `sent()` waits for the event, and tells of it. Events with a ttl
+// under a minute, such as positions, get one report between two confirmations. One that left at
+// once gets none if its ttl is under 5 s, or if the program closed right after it (waiting.js).
 
 import { warnOnce } from '../base/base.js'
 import { listKeys, readItem, removeItem, writeItem } from '../base/items.js'

@@ -3,7 +3,7 @@
 // A silent server may mean that our own line is down. An event that we sent now could then be the
 // first to get through, and overtake the earlier ones. So we ping some members too. If one responds
 // and no server does, the members get all waiting events in order, and each new one at once, until
-// a server responds again.
+// a server responds again. A bulky event goes at a fixed pace of 40 KB a second.
 
 import { Packet } from 'socket:network'
 import { TICK_MS, findAt, steadyMs } from '../base/base.js'

@@ -1,5 +1,8 @@
 // Knows which servers can relay to each member. Each identity of a server relays only to its own
 // peers, and a member's program may name other servers than ours.
+//
+// We remember LINKED_SERVERS identities that our program does not name. A forgotten one returns
+// when a member's join names it.
 
 import {
   INTRO,

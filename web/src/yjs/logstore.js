@@ -1,6 +1,8 @@
 /**
  * A document in its room's log: the newest snapshot and the records after that snapshot's cursor,
  * or else the whole log. A trimmed log without a snapshot holds only remains, which are ignored.
+ * So a document that is opened just as its log expires can lack the edits that were made while its
+ * last snapshot uploaded.
  */
 
 import { positionOf, readPage } from '../wire/logwire.js'
