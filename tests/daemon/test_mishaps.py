@@ -28,11 +28,11 @@ LINES = 300
 DOUBT_S = 4  # a failure that has lasted for so long has caused a salvage
 # Holds a salvage at its beginning while this file exists, as a large file on a slow disk would.
 HELD_SALVAGE = """
-import os
+import os, time
 from srpnode.archive import salvage
 def hold(store, path, salvage=salvage.salvage):
     while os.path.exists({hold!r}):
-        __import__("time").sleep(0.05)
+        time.sleep(0.05)
         yield
     yield from salvage(store, path)
 salvage.salvage = hold
@@ -62,6 +62,13 @@ def start_a_day_later(node):
     libraries = f"{built('skew.so')} {built('failing_reads.so')}"
     values = {"LD_PRELOAD": libraries, "SKEW_S": "86400", "FAILING_READS": str(node.failures)}
     node.start(environment=values)
+
+
+def hold_salvage(node):
+    """Returns the file whose deletion lets it go on."""
+    (hold := node.directory / "hold").touch()
+    run_before_main(node, HELD_SALVAGE.format(hold=str(hold)))
+    return hold
 
 
 def fail_reads(node, count):
@@ -115,8 +122,7 @@ def test_readers_get_the_sound_events_during_a_salvage(node, old):
     data = node.database.read_bytes()
     at = data.index(old[LINES // 2]) // BLOCK_BYTES * BLOCK_BYTES
     overwrite(node.database, at - BLOCK_BYTES, bytes(2 * BLOCK_BYTES))
-    (hold := node.directory / "hold").touch()
-    run_before_main(node, HELD_SALVAGE.format(hold=str(hold)))
+    hold = hold_salvage(node)
     start_a_day_later(node)
     read_archive(node)
 
@@ -195,6 +201,65 @@ def test_the_database_of_a_stopped_node_needs_no_log(node, old):
     node.start()
 
     assert (count_salvages(node), fetch_room(node)) == (0, old)
+
+
+def spoil_header(machine):
+    overwrite(machine.folder / files.DATABASE, 0, bytes(100))
+
+
+def damage_and_then_fill(machine):
+    machine.node.end()
+    spoil_header(machine)
+    hold = hold_salvage(machine.node)
+    machine.start()
+    send_confirmed(machine.node, 1)
+    machine.fill()
+    hold.unlink()
+
+
+def fill_and_then_damage(machine):
+    """The spare file is gone by then."""
+    machine.fill()
+    while (machine.folder / files.SPARE).exists():
+        send_confirmed(machine.node, 100, size=1000)
+    machine.cut_power()
+    spoil_header(machine)
+    machine.fill("filler 2nd")
+    machine.start()
+
+
+def fill_and_then_lose_the_log(machine):
+    """So the damaged files have no unused space."""
+    fill_and_then_damage(machine)
+    send_confirmed(machine.node, 1)
+    machine.cut_power()
+    files.log_of(machine.folder / files.DATABASE).unlink()
+    machine.fill("filler 3rd")
+    machine.start()
+
+
+@needs_root
+@pytest.mark.parametrize(
+    "mishap", [damage_and_then_fill, fill_and_then_damage, fill_and_then_lose_the_log]
+)
+def test_the_node_confirms_when_a_salvage_meets_a_full_disk_and_power_cuts(node, mishap):
+    with closing(Machine(node)) as machine:
+        machine.start()
+        old = [each[:8] for each in send_confirmed(node, 2500, size=1000)]
+
+        mishap(machine)
+
+        for number in range(3):
+            sent = send_confirmed(node, 200, size=1000)
+            machine.cut_power()
+            machine.fill(f"filler {number}")
+            machine.start()
+            read_archive(node)
+            assert sent[-1][:8] in list_room(node)
+        for filler in machine.folder.glob("filler*"):
+            filler.unlink()
+        eventually(lambda: not files.list_damaged(machine.folder), "the end of the salvage")
+        assert len(set(old) & set(list_room(node))) > 500
 
 
 def zero_purges(database):
