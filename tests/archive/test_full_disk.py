@@ -5,15 +5,9 @@ import sqlite3
 from srpnode.archive import files
 from srpnode.archive.store import Store
 from tests.archive.events import read, send_lines
+from tests.archive.mishaps import keep_saving
 from tests.support.core.archived import Server
 from tests.support.core.world import named
-
-
-def keep_saving(server, seconds):
-    """The daemon's writer tries more often than that of a test."""
-    for _ in range(seconds):
-        server.advance(1)
-        server.save()
 
 
 def test_the_node_saves_again_after_the_operator_has_deleted_the_archive_to_make_room():

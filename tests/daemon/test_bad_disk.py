@@ -8,11 +8,13 @@ from contextlib import closing
 
 import pytest
 
+from srpnode.archive import files
 from srpnode.daemon.node.archive_keeper import PAUSE_S
 from tests.daemon.machine import Machine
 from tests.daemon.surroundings import run_before_main
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients.release import RELEASED
 from tests.support.servers.command import srpnode
 from tests.support.servers.status import first_entry, read_archive
 from tests.support.wire.raw import RawPeer
@@ -116,10 +118,26 @@ def test_confirmations_resume_when_a_stalled_disk_does(machine):
     machine.await_packets(11)
 
 
+def begin_with_old_file(machine):
+    """Returns the IDs that the last release has confirmed before its power was cut."""
+    RELEASED.require()
+    node = machine.node
+    node.end()
+    files.delete_all(machine.folder)
+    node.command = lambda *words: [*RELEASED.srpnode, *words]
+    machine.start()
+    sent = send_confirmed(node, 100)
+    machine.cut_power()
+    del node.command
+    machine.start()
+    return sent
+
+
 @needs_root
 @pytest.mark.parametrize("rounds", [4, pytest.param(100, marks=pytest.mark.long)])
-def test_kills_and_power_cuts_under_load_lose_no_confirmed_event(machine, rounds):
-    draw, confirmed = random.Random(rounds), []
+@pytest.mark.parametrize("is_old", [False, True], ids=["new file", "file of the last release"])
+def test_kills_and_power_cuts_under_load_lose_no_confirmed_event(machine, rounds, is_old):
+    draw, confirmed = random.Random(rounds), begin_with_old_file(machine) if is_old else []
 
     for number in range(rounds):
         with connect(machine.node) as sender:
