@@ -62,6 +62,6 @@ def test_a_socket_program_with_a_state_gets_the_events_that_it_has_missed(
 def test_a_socket_program_continues_from_a_time_in_local_storage(upgraded, tmp_path, version):
     """0.20.0 has kept only that time, which is six hours before its visit.
 
-    Later releases also need IndexedDB, so test_stored_memory.py has their storage.
+    Later releases also need IndexedDB, so tests/socket/test_stored_memory.py has their storage.
     """
     assert resume(upgraded, tmp_path, version, "storage") == sorted(RECENT + MISSED)

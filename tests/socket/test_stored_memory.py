@@ -5,7 +5,7 @@ import lzma
 
 import pytest
 
-from tests.compat.stored.record_memory import (
+from tests.socket.record_memory import (
     DELIVERED,
     EMITTED_S,
     FOLDER,

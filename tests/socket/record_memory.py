@@ -1,6 +1,6 @@
 """Records what the last release's socket-relay.js remembers of its events, in virtual time:
 
-python -m tests.compat.stored.record_memory
+python -m tests.socket.record_memory
 
 Ann emits while Bob is away. When he returns, he has handlers for DELIVERED, and none for OWED. For
 each of PROGRAMS, the recording has his storage and his saved state, and the packets of all events.
@@ -10,13 +10,14 @@ import json
 import lzma
 
 from srpnode.core.access_settings import AccessSettings
-from tests.compat.stored.record_socket import FOLDER
 from tests.socket.days import AgedServers
 from tests.socket.scenes import ANN, BOB, DRAW_ID, PRIVATE
 from tests.socket.visits import list_heard, play_visits
+from tests.support.base.needs import ROOT
 from tests.support.lab.model.runner import RELEASE, Model
 from tests.support.wire.reference import VERSIONS
 
+FOLDER = ROOT / "tests/compat/stored/socket"
 DELIVERED = ["line 1", "line 2", "photo", "command"]
 OWED = ["waiting line 1", "waiting line 2", "waiting photo", "waiting command"]
 KEEP_BOTH = """
