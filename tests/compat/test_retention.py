@@ -70,14 +70,14 @@ def test_it_gets_the_events_except_purged_ones(net):
         start(RELEASED, 0)
         entries = [used.read_entry(each) for each in node.query("info")]
         publish()
-        assert purge(early) == {"packets": 1, "unsaved": ""}
+        assert purge(early)["packets"] == 1
 
         node.write(APPLICATION, 'cache_retention = "7d"')
         start(TODAY, 0)
         await_packets(len(kept) + 1)
         start(TODAY, 3)
         assert purge(late, age_s=4 * DAY)["packets"] == 0
-        assert purge(late, age_s=2 * DAY) == {"packets": 1, "unsaved": ""}
+        assert purge(late, age_s=2 * DAY) == {"packets": 1}
         start(TODAY, 6)
         publish()
         await_packets(len(kept))

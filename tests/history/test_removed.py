@@ -123,7 +123,7 @@ def test_the_next_node_also_refuses_purged_packets(ending):
         request = {"cluster": cluster_id("chat").hex(), "room": None, "bytes": 0}
         assert control.ask(config, "purge", age_s=3600, **request)["packets"] == 0
         answer = control.ask(config, "purge", age_s=None, **request)
-        assert answer == {"packets": len(purged), "unsaved": ""}
+        assert answer == {"packets": len(purged)}
         for _ in range(2):
             node.end(ending)
             node.start()
