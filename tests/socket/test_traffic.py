@@ -30,6 +30,23 @@ const count = ({{ type }}, _port, from) => (copies += type === 5 && from.startsW
 setTimeout(() => peer.on('#data', count), {1000 * SETTLED_S})
 setTimeout(() => note(copies), {1000 * (SETTLED_S + 60)})
 """
+# Notes how many events have returned to their senders, and how many of those came from a member.
+COUNT_NEEDLESS_COPIES = f"""
+const senders = (device.world.senders ??= new Map())
+const returned = (device.world.returned ??= new Set())
+const copied = []
+const idOf = packet => packet.type === 5 && packet.packetId.toString('hex')
+setTimeout(() => {{
+  peer.on('#send', packet => senders.has(idOf(packet)) || senders.set(idOf(packet), device))
+  peer.on('#data', (packet, _port, from) => {{
+    if (!idOf(packet)) return
+    if (from.startsWith('198.18.')) copied.push(idOf(packet))
+    else if (senders.get(idOf(packet)) === device) returned.add(idOf(packet))
+  }})
+}}, {1000 * SETTLED_S})
+const report = () => note([returned.size, copied.filter(id => returned.has(id)).length])
+setTimeout(report, {1000 * (SETTLED_S + 60)})
+"""
 
 
 def measure_megabytes(run):
@@ -70,16 +87,17 @@ def test_a_listener_sends_no_pings_while_events_keep_their_pace(model, every_s):
 
 @pytest.mark.one_version
 def test_only_a_member_without_the_module_gets_copies_from_members(model):
-    """A sender also sends its copies if its event does not return, because it has reached both
-    identities at the same moment.
+    """An event that reaches both identities at the same moment does not return to its sender, which
+    then has to send its copies. The line's jitter does that to about one event in ten.
     """
     members = [HOME, HOME, Member(PORT, module=RELEASE), Member(PORT, module=False)]
-    habit = COUNT_COPIES + EVENTS_ONLY
 
-    current = play(model, habit, members=members[:3], **TALK)
-    mixed = play(model, habit, members=members, **TALK)
+    current = play(model, COUNT_NEEDLESS_COPIES + EVENTS_ONLY, members=members[:3], **TALK)
+    mixed = play(model, COUNT_COPIES + EVENTS_ONLY, members=members, **TALK)
 
-    assert max(list_notes(each)[0] for each in current.journals) <= 1  # of twelve events
+    returned, copies = zip(*(list_notes(each)[0] for each in current.journals), strict=True)
+    assert min(returned) >= 12  # of 18 events
+    assert copies == (0, 0, 0)
     assert list_notes(mixed.journals[3])[0] >= 18  # one for each event of the others
     assert measure_longest_delay_s(current) < 0.2
     assert measure_longest_delay_s(mixed) < 0.2
