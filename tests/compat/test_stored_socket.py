@@ -73,6 +73,21 @@ def test_a_saved_state_sends_its_waiting_events_and_knows_the_old_ones(path):
     assert (own, list_unexpected(run)) == ([], [])
 
 
+@pytest.mark.parametrize("path", sorted(FOLDER.glob("*.photos.xz")), ids=lambda path: path.stem)
+def test_of_the_photos_in_a_saved_state_only_the_unfinished_one_arrives(path):
+    recording = json.loads(lzma.decompress(path.read_bytes()))
+    reopened = Member(SYMMETRIC, start=OPEN.replace("STATE", json.dumps(recording["state"])))
+    population = Population([reopened, Member(SYMMETRIC)], arrival_s=1, is_idle=True, length_s=20)
+    habit = HABIT.replace("RECEIVED", json.dumps(recording["received"]))
+    habit += "room.on('photo', value => note(String(value).trimEnd()))"
+
+    model = Model(path.name.removesuffix(".photos.xz").split("_")[1])
+    run = model.run(population, seed=2, module=True, habit=habit)
+
+    own, other = (sorted(value for _, value in each.notes) for each in run.journals)
+    assert (own, other) == (["unfinished"], ["unfinished", "whole"])
+
+
 @pytest.mark.parametrize("source", ["state", "storage"])
 @pytest.mark.parametrize("path", WITH_STORAGE, ids=lambda path: path.stem)
 def test_a_program_continues_to_read_where_its_last_visit_has_ended(path, source):

@@ -1,9 +1,12 @@
 """Only the sender speaks for the sender: copies that a stranger has changed, with real ciphers."""
 
+import json
+import lzma
 from dataclasses import replace
 
 import pytest
 
+from tests.socket.record_memory import FOLDER
 from tests.socket.scenes import DRAW_ID, SENDER, disrupt, list_notes, play
 from tests.socket.visits import CONNECT
 from tests.support.lab.model.populations import PORT, Member
@@ -183,6 +186,25 @@ def test_a_stranger_adds_no_meta_to_a_verified_event(model, sender, size):
     notes = hear(model, habit, replace(HOME, module=sender))
 
     assert notes in ([{}], [{}] * 2)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_stranger_adds_no_meta_to_a_stored_event_that_commits_to_none(version):
+    """Such events of 0.20.0 stay in archives and outboxes. The receiver gets only the copy."""
+    recording = json.loads(lzma.decompress((FOLDER / f"0.20.0_{version}.photos.xz").read_bytes()))
+    habit = f"""
+    room.on('photo', (_, {{ verified, meta: {{ ts, ...rest }} }}) => note([verified, rest]))
+    steal(() => {{
+      const datagrams = {recording["received"]}
+      const packets = datagrams.map(text => Packet.decode(Buffer.from(text, 'base64')))
+      const head = packets.find(each => each.index === 0)
+      const fragments = packets.filter(each => !Buffer.compare(each.previousId, head.packetId))
+      fragments.sort((one, other) => one.index - other.index)
+      seen[0] = {{ ...head, message: Buffer.concat(fragments.map(each => each.message)) }}
+      return sendCopy({{ meta: {CHANGES["replaced"]} }})
+    }})"""
+
+    assert hear(Model(version), habit) == [[True, {}]]
 
 
 @pytest.mark.parametrize(
