@@ -9,8 +9,8 @@ web/examples/group.js has the same format, so members can use either.
   other device reads it, and repeats its change.
 * say() holds a line until the server has confirmed that the member has the newest notice, because
   the outbox would send it under the old key. It checks the notices again after the commit.
-* Lines and changes take turns, in the order of their calls. A line never passes an earlier removal,
-  and is not sent if that removal fails.
+* Lines and changes take turns. A line never passes an earlier removal, and is not sent if that
+  removal fails.
 * In an old room, a removed member's lines count only up to the position that its removal recorded.
   Those of remaining members always count, so a change loses none of theirs.
 
