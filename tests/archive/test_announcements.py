@@ -18,7 +18,7 @@ from tests.support.core.walker import (
     Walker,
     tags,
 )
-from tests.support.core.world import CLUSTER, SUB, named
+from tests.support.core.world import CLUSTER, SUB, named, only
 
 MARKED = {"usr4": b"\1"}
 OTHER = named("another room")
@@ -272,6 +272,21 @@ def test_an_unsaved_event_is_not_called_gone(disk_state):
     server.advance(5)
 
     assert Walker(server).request_parts(ids[0]) == (CANNOT_TELL, [], [])
+
+
+def test_a_room_that_always_has_unsaved_packets_still_calls_an_event_gone():
+    server = Server()
+    walker = Walker(server)
+    server.disk_state = STALLED
+    server.publish()
+    assert walker.request_parts(named("head")) is None
+
+    for _ in range(2):
+        server.archive.write()
+        server.publish()
+
+    (listing,) = only(walker.peer.received, codec.SYNC)
+    assert listing.frame["message"][16] == LACKS_HEAD
 
 
 def test_an_event_that_a_link_may_yet_bring_is_not_called_gone():

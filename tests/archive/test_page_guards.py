@@ -1,6 +1,7 @@
 """A request for a page can harm nobody, and shows only what its sender may read."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -10,7 +11,7 @@ from srpnode.core.access_settings import AccessSettings
 from srpnode.daemon.node.rules import pack_rules
 from tests.support.core.archived import DAY_S, HOUR_S, SWEEP_S, Server
 from tests.support.core.private import PRIVATE, SHOP, Holder, configure, mint
-from tests.support.core.walker import ALL, Walker, tags
+from tests.support.core.walker import ALL, NAMES_EVENTS, WANTS_PARTS, Walker, tags
 from tests.support.core.world import CLUSTER, PROGRAM, SUB, World, named, only
 
 OTHER = named("another room")
@@ -174,5 +175,56 @@ def test_a_greedy_reader_gets_no_more_than_the_bandwidth_of_its_address(server):
 
     for _ in range(20):
         walker.request(wanted=ALL)
+
+    assert 50_000 < sum(len(item.data) for item in walker.peer.received) <= 110_000
+
+
+# --- requests for fragments, and for named events
+
+HEAD = named("0")  # the first packet of the fixture
+
+
+@pytest.fixture(
+    params=[WANTS_PARTS + HEAD[:8] + bytes(4) + ALL.to_bytes(8), NAMES_EVENTS + HEAD[:6]],
+    ids=["fragments", "named"],
+)
+def download(request):
+    """A server with an event of 64 kB, a reader, and how that reader asks for all of it."""
+    server = Server(checks_access=1)
+    server.publish(index=0)
+    for index in range(1, 64):
+        server.publish(index=index, previous_id=HEAD, size=1000)
+    server.wait(DAY_S)
+    walker = Walker(server)
+    return server, walker, partial(walker.request, wanted=ALL, flags=request.param)
+
+
+@pytest.mark.parametrize("obstacle", [None, "cookie", "validation", "rule", "token", "room"])
+def test_a_download_passes_the_guards_of_a_page(download, obstacle):
+    server, walker, request = download
+    if obstacle == "cookie":
+        walker.cookie ^= 1
+    elif obstacle == "validation":
+        server.wait(600)
+    elif obstacle == "rule":
+        server.node.set_rules(denied=[CLUSTER])
+    elif obstacle == "token":
+        configure(server, PRIVATE)
+        server.wait(600)
+        server.send(walker.peer, walker.peer.ping(), follow=True)
+    elif obstacle == "room":
+        walker.peer.subcluster = OTHER
+
+    request()
+
+    assert len(walker.packets) == (0 if obstacle else 64)
+
+
+def test_a_download_gets_no_more_than_the_bandwidth_of_its_address(download):
+    server, walker, request = download
+    server.node.set_limits(address_out_bytes_per_second=100_000)
+
+    for _ in range(20):
+        request()
 
     assert 50_000 < sum(len(item.data) for item in walker.peer.received) <= 110_000

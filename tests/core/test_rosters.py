@@ -190,3 +190,18 @@ def test_an_event_returns_to_a_sender_whose_membership_a_restart_has_ended():
     sender.subcluster = SUB
 
     assert list_hops(world, sender) == {sender.endpoint: 2}
+
+
+@pytest.mark.parametrize(
+    ("index", "mark", "is_relayed"),
+    [(1, b"\1", True), (2, b"\1", False), (64, None, True), (65, None, False)],
+)
+def test_only_plain_peers_get_the_payload_of_a_large_event_unasked(index, mark, is_relayed):
+    world = World()
+    sender, device = enter(world, 2)
+    [plain] = enter(world, 1, Peer, first=3)
+
+    sent = world.send(sender, sender.publish(b"fragment", index=index, usr4=mark))
+
+    receivers = {each.to for each in only(sent, codec.PUBLISH)}
+    assert (plain.endpoint in receivers, device.endpoint in receivers) == (True, is_relayed)
