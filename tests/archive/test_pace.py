@@ -1,8 +1,10 @@
 """On a slow disk, no chore holds up the commits. bench/slow_disk.py has a real one."""
 
+from contextlib import closing
+
 import pytest
 
-from srpnode.archive import pace
+from srpnode.archive import files, pace, schema
 from srpnode.archive.cores import Arrival
 from srpnode.core import codec
 from tests.support.core.archived import WEEK_S, Server
@@ -76,6 +78,34 @@ def test_a_chore_takes_steps_of_about_a_second(server, chore):
 
     assert sum(steps_ms) > 0.9 * PACKETS * PACKET_MS
     assert pace.TARGET_MS / 2 < max(steps_ms) < 2 * pace.TARGET_MS
+
+
+def test_a_reader_in_the_way_does_not_make_the_disk_seem_fast():
+    server = Server(on_disk=True)
+    server.save()
+    with closing(schema.open_for_reading(server.folder / files.DATABASE)) as backup:
+        backup.execute("BEGIN")
+        backup.execute("SELECT * FROM meta").fetchall()
+        server.publish(3 * pace.PACKETS_MIN)
+        server.save()
+
+    server.archive.purge(named("cluster"), None, 0, lambda _: None)
+    server.archive.write()
+
+    assert server.archive.store.changed_packets == pace.PACKETS_MIN
+
+
+def test_a_lowered_size_is_no_reason_to_exceed_the_pace(server):
+    SlowDisk(server)
+    server.configure(max_bytes=server.archive.store.measure()[1] // 2)
+    removed = []
+
+    for _ in range(10):
+        server.publish(30, named("room"), size=300)
+        server.archive.write()
+        removed.append(server.archive.store.changed_packets - 30)
+
+    assert max(removed[2:]) <= pace.TARGET_MS // PACKET_MS - 20
 
 
 def test_a_fast_disk_gets_large_steps(server):
