@@ -10,7 +10,7 @@ and one user writes 20 lines a second throughout. The figure is the longest wait
     users     a full archive takes the lines and photos of a busy hour; the figures are the disk's
     full      the archive is 3 % too large, and evicts
     rooms     one address has filled the archive with 470 000 rooms; on a fast disk
-    ended     half of the events have ended, and their space returns; on a fast disk
+    ended     the older half of the packets is gone, and its space returns; on a fast disk
     restore   a backup of 1 GB
 
 `upgraded` is today's node on a file of the last release. This needs root and `make released`.
@@ -21,6 +21,7 @@ import itertools
 import random
 import shutil
 import signal
+import sqlite3
 import subprocess
 import tempfile
 import time
@@ -44,11 +45,20 @@ OPERATIONS_PER_SECOND = 300
 TICK_S = 0.05  # so 20 lines a second
 START_S = 60
 CASE_S = 180  # 0.21.0 makes a checkpoint about every two minutes
-PATIENCE_S = 400
+PATIENCE_S = 800
 READERS = 20
 UPLOAD_PACKETS = 8000
 LINES_PER_PHOTO, TICKS_PER_LINE = 50, 5  # in the case `users`; a user sends so much in a day
 FLOODED_ROOMS = 470_000
+DELETE_HALF = """
+PRAGMA journal_mode = OFF; PRAGMA cache_size = -400000; PRAGMA secure_delete = OFF;
+DELETE FROM packets WHERE serial <= (SELECT max(serial) / 2 FROM packets);
+UPDATE rooms SET (packets, bytes, oldest) = (
+    SELECT count(*), total(length(data)), ifnull(min(place) >> 16, 0) FROM packets
+    WHERE room = rooms.room
+);
+PRAGMA journal_mode = WAL;
+"""
 
 Kind = TypeVar("Kind", bound=User)
 
@@ -66,10 +76,10 @@ class Server(Node):
     def command(self, *words: str) -> list[str]:
         return [*self._version.srpnode, *words]
 
-    def configure(self, disk_bytes: int, *cache: str) -> None:
+    def configure(self, disk_bytes: int) -> None:
         sizes = 'max_bytes = "16MB"', f"disk_bytes = {disk_bytes}"
         limits = "[limits]", "replicated_per_minute = 0"
-        self.write("[cache]", *sizes, *cache, *limits, top="private_network = true")
+        self.write("[cache]", *sizes, *limits, top="private_network = true")
         self.file.write_text(
             self.file.read_text().replace(f"{self.directory}/state", str(self.state))
         )
@@ -175,20 +185,21 @@ def measure_eviction(run: Run) -> str:
     return f"{first} after the start, then {wait}, beside {evicted} evicted packets"
 
 
-def measure_return(run: Run) -> str:
-    """Ends when the file has shrunk, and has kept its size for half a minute."""
-    server = run.server
+def measure_return(server: Server) -> str:
+    """Ends when the file keeps its size. The deletion is left out, because it would take longer."""
+    with closing(sqlite3.connect(server.state / files.DATABASE)) as db:
+        db.executescript(DELETE_HALF)
     began_bytes = size = server.read_file_bytes()
-    cpu_s, waits_s = 0.0, []
-    for _ in range(0, 2 * PATIENCE_S, 30):
-        for _ in run.tick(30, ticks_per_line=20):
-            pass
-        waits_s.append(run.chatter.take_longest_wait_s())
-        if began_bytes > server.read_file_bytes() >= size:
-            break
-        size, cpu_s = server.read_file_bytes(), server.read_cpu_s()
-    returned_mb = (began_bytes - size) / 1e6
-    return f"{max(waits_s):.1f} s; {returned_mb:.0f} MB have returned after {cpu_s:.0f} CPU s"
+    cpu_s = 0.0
+    with Run(server) as run:
+        for _ in range(0, PATIENCE_S, START_S):
+            for _ in run.tick(START_S, ticks_per_line=20):
+                pass
+            if began_bytes > server.read_file_bytes() >= size:
+                break
+            size, cpu_s = server.read_file_bytes(), server.read_cpu_s()
+        wait_s = run.chatter.take_longest_wait_s()
+    return f"{wait_s:.1f} s; {(began_bytes - size) / 1e6:.0f} MB have returned in {cpu_s:.0f} CPU s"
 
 
 def measure_restore(server: Server) -> str:
@@ -202,9 +213,9 @@ def measure_restore(server: Server) -> str:
     began_s = time.monotonic()
     restore = [*server.disk.through, *server.command("restore", "--replace", *options)]
     try:
-        subprocess.run(restore, check=True, capture_output=True, timeout=2 * PATIENCE_S)
+        subprocess.run(restore, check=True, capture_output=True, timeout=PATIENCE_S)
     except subprocess.TimeoutExpired:
-        return f"{server.read_file_bytes() / 1e6:.0f} MB after {2 * PATIENCE_S} s"
+        return f"{server.read_file_bytes() / 1e6:.0f} MB after {PATIENCE_S} s"
     return f"{time.monotonic() - began_s:.0f} s"
 
 
@@ -221,7 +232,6 @@ class Case(NamedTuple):
     operations_per_second: int = OPERATIONS_PER_SECOND
     megabytes: int = 2400
     flooded_rooms: int = 0
-    retention: str = "7d"
 
 
 CASES = {
@@ -231,7 +241,7 @@ CASES = {
     "users": Case(start_for(measure_users)),
     "full": Case(start_for(measure_eviction)),
     "rooms": Case(start_for(measure_eviction), 0, megabytes=100, flooded_rooms=FLOODED_ROOMS),
-    "ended": Case(start_for(measure_return), 0, retention="3d"),
+    "ended": Case(measure_return, 0),
     "restore": Case(measure_restore, megabytes=1000),
 }
 
@@ -252,7 +262,7 @@ def run_case(fillings: Path, system: str, case: Case) -> str:
     database = fill_once(fillings, writer, case)
     with make_disk(case.operations_per_second) as disk, closing(Server(version, disk)) as server:
         shutil.copy(database, server.state)
-        server.configure(3_000_000_000, f'retention = "{case.retention}"')
+        server.configure(3_000_000_000)
         return case.measure(server)
 
 
