@@ -7,7 +7,29 @@ export type Member = Emitter & {
     peerId: string;
     [key: string]: any;
 };
-export type Room = Emitter & {
+export type EventInfo = {
+    /**
+     * for `download()`; a direct message has none
+     */
+    id: string;
+    /**
+     * of the payload, in bytes
+     */
+    size: number;
+    meta: any;
+    verified?: boolean;
+};
+export type OnDemand = {
+    /**
+     *   With `onDemand`, an event of over 64 KB comes without its bytes.
+     */
+    on: (event: string, listener: (bytes: Uint8Array | null, packet: EventInfo & {
+        [key: string]: any;
+    }) => unknown, options: {
+        onDemand: boolean;
+    }) => unknown;
+};
+export type Room = Emitter & OnDemand & {
     peers: Map<string, Member>;
     [key: string]: any;
 };
@@ -77,6 +99,23 @@ export declare function unsent(peer: Peer): Promise<{
  *   `unsupported` if all servers are too old, or are not srpnode
  */
 export declare function caughtUp(room: Room): Promise<void>;
+/**
+ * Fetches the bytes of an event that a handler with `{ onDemand: true }` has got without them.
+ * It goes before other downloads, and continues where an earlier start has stopped.
+ *
+ * @param {Room} room the result of `subcluster()`
+ * @param {string} id as the handler has got it, in this start or an earlier one
+ * @param {{signal?: AbortSignal, onProgress?: (share: number) => void}} [options] `share` grows
+ *   from 0 to 1
+ * @returns {Promise<Uint8Array>} It keeps waiting through an outage, and for the rest of an upload.
+ *   It rejects with the signal's reason, or with the code `gone` if no server has the event,
+ *   `damaged` if its bytes are not the announced ones, `unsupported` if the servers are too old,
+ *   and `closed` if the peer closes first.
+ */
+export declare function download(room: Room, id: string, options?: {
+    signal?: AbortSignal;
+    onProgress?: (share: number) => void;
+}): Promise<Uint8Array>;
 /**
  * Call this right after `subcluster()`.
  *

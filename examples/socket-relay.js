@@ -24,7 +24,20 @@ const outboxes = new WeakMap() // by peer
  * @property {(event: string, value: any, options?: object) => Promise<any>} emit
  */
 /** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
-/** @typedef {Emitter & {peers: Map<string, Member>, [key: string]: any}} Room */
+/**
+ * @typedef {object} EventInfo the second argument of a handler
+ * @property {string} id for `download()`; a direct message has none
+ * @property {number} size of the payload, in bytes
+ * @property {any} meta
+ * @property {boolean} [verified]
+ */
+/**
+ * @typedef {object} OnDemand
+ * @property {(event: string, listener: (bytes: Uint8Array | null, packet: EventInfo &
+ *   {[key: string]: any}) => unknown, options: {onDemand: boolean}) => unknown} on
+ *   With `onDemand`, an event of over 64 KB comes without its bytes.
+ */
+/** @typedef {Emitter & OnDemand & {peers: Map<string, Member>, [key: string]: any}} Room */
 /** @typedef {Emitter & {subcluster(options: object): Promise<Room>, [key: string]: any}} Peer */
 /** @typedef {string | (() => string | Promise<string>) | null | undefined} Token */
 
@@ -123,6 +136,26 @@ export async function caughtUp(room) {
   if (!catchUp) throw new TypeError('caughtUp() needs the room that `await subcluster()` returns')
   const code = await catchUp.awaitEnd(room.subclusterId)
   if (code !== 'complete') throw Object.assign(new Error(CAUGHT_UP_ERRORS[code]), { code })
+}
+
+/**
+ * Fetches the bytes of an event that a handler with `{ onDemand: true }` has got without them.
+ * It goes before other downloads, and continues where an earlier start has stopped.
+ *
+ * @param {Room} room the result of `subcluster()`
+ * @param {string} id as the handler has got it, in this start or an earlier one
+ * @param {{signal?: AbortSignal, onProgress?: (share: number) => void}} [options] `share` grows
+ *   from 0 to 1
+ * @returns {Promise<Uint8Array>} It keeps waiting through an outage, and for the rest of an upload.
+ *   It rejects with the signal's reason, or with the code `gone` if no server has the event,
+ *   `damaged` if its bytes are not the announced ones, `unsupported` if the servers are too old,
+ *   and `closed` if the peer closes first.
+ */
+export async function download(room, id, options) {
+  const catchUp = catchUps.get(room)
+  if (!catchUp) throw new TypeError('download() needs the room that `await subcluster()` returns')
+  if (!readHeadId(id)) throw new TypeError("download() needs the `id` that an event's handler gets")
+  return catchUp.downloads.download(room, id, options ?? {})
 }
 
 /**
@@ -418,6 +451,22 @@ async function transact({ database, table }, mode, ask) {
     return Array.isArray(asked) ? asked.map(each => each.result) : (asked.result ?? null)
   } finally {
     connection.close()
+  }
+}
+
+/** @type {(datagrams: Uint8Array[]) => {bytes: Uint8Array, sizes: number[]}} as one value */
+function joinDatagrams(datagrams) {
+  return { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
+}
+
+/** @type {(value: any) => Uint8Array[] | undefined} nothing if it is damaged */
+function splitDatagrams(value) {
+  try {
+    let at = 0
+    const datagrams = value.sizes.map(size => Buffer.from(value.bytes.subarray(at, (at += size))))
+    return at === value.bytes.length ? datagrams : undefined
+  } catch {
+    return undefined
   }
 }
 
@@ -1478,6 +1527,77 @@ function readRefusal(pong) {
   if (mark & MARK_APPLICATION_FULL) return 'application_full'
 }
 
+// --- messages/announcements.js ---
+// Lets a reader trust the name, size and `meta` of a bulky event, without the rest of it.
+//
+// The event's own signature covers the whole payload, and the key stream of its `meta` depends on
+// the payload's start. So the announcement is the head and fragment 1, with a second signature, in
+// fields that other readers ignore:
+//
+//   head        `usr4` has the hash of the sealed payload.
+//   fragment 1  `sig` covers the name, all that the head says, and the payload's start.
+//   the others  `usr4` asks the servers to send them only on request (core/cache/pulls.pxd).
+//
+// An event's `id` is the ID of its first packet and that hash. So a download needs nothing else,
+// and cannot bring other bytes.
+
+const ANNOUNCEMENT = 0x85 // as the type in a statement
+const ON_DEMAND = 1
+const HASH_BYTES = 32
+const EVENT_ID = /^(?<head>[0-9a-f]{2,64})[0-9a-f]{64}$/
+
+/** @type {(head: Decoded, first: Decoded) => Uint8Array} what the second signature covers */
+function describeStart({ packetId, usr4, sig, message }, first) {
+  const { size, indexes, ts, meta } = message
+  const fields = [packetId, usr4, sig].map(each => Buffer.from(each).toString('hex'))
+  const text = JSON.stringify([...fields, size, indexes, meta.ts || ts, meta.srp])
+  return Buffer.concat([Buffer.from(text), Buffer.from(first.message)])
+}
+
+/** @type {(core: Core, signing: Signing) => Wrapper} it gets the payload in its final form */
+function announceBulkyEvents(core, { privateKey, sendsClear }) {
+  return async (split, kind, sealed, fields) => {
+    const packets = await split(kind, sealed, fields)
+    const [head, first, ...rest] = packets
+    if (kind.type !== PUBLISH || !isBulkyHead(head) || sendsClear || !fields.sig) return packets
+    head.usr4 = Buffer.from(await sha256(sealed), 'hex')
+    const roomKey = findRoomKey(core, fields)
+    const statement = makeStatement(roomKey, ANNOUNCEMENT, fields, describeStart(head, first))
+    first.sig = Buffer.from(sodium.crypto_sign_detached(statement, privateKey))
+    for (const each of rest) each.usr4 = Buffer.from([ON_DEMAND])
+    return packets
+  }
+}
+
+/**
+ * Returns the packet that the handlers get, if the sender has signed this start of an event.
+ * @type {(core: Core, packets: Decoded[]) => Decoded | undefined}
+ */
+function readAnnouncement(core, [head, first]) {
+  const { size, indexes } = head.message
+  const isPlausible = head.usr4.length === HASH_BYTES && indexes === Math.ceil(size / PAYLOAD_BYTES)
+  if (!isPlausible || !(first?.message instanceof Uint8Array)) return undefined
+  const roomKey = findRoomKey(core, head)
+  const message = describeStart(head, first)
+  if (!isSigned(roomKey, { ...head, type: ANNOUNCEMENT, sig: first.sig, message })) return undefined
+  return Object.assign(Packet.from({ ...head }), {
+    verified: true,
+    meta: readSignedMeta(roomKey, first.message, head.message),
+    size: size - SEALING_BYTES,
+    id: makeEventId(head, head.usr4.toString('hex'))
+  })
+}
+
+/** @type {(first: Decoded, hash: string) => string} for the hash of the sealed payload */
+function makeEventId({ packetId }, hash) {
+  return packetId.toString('hex') + hash
+}
+
+/** @type {(id: unknown) => string | undefined} the ID of the first packet, if it is an event's */
+function readHeadId(id) {
+  return typeof id === 'string' ? EVENT_ID.exec(id)?.groups.head : undefined
+}
+
 // --- messages/assembly.js ---
 // Collects the fragments of large messages until each message is whole.
 //
@@ -1487,16 +1607,20 @@ function readRefusal(pong) {
 // * A message leaves when it is whole, so each one here lacks a packet.
 // * At most UNFINISHED_PACKETS wait. Beyond that, the message that has been idle longest is lost.
 // * Anybody who knows the room's ID can send a packet. So one with a higher `srpTrust` takes the
-//   place of another, and only the ID of one with some trust counts as known.
+//   place of another, and only the ID of a fragment with some trust counts as known.
 // * A message that stays idle for the whole lifetime expires.
 
 const UNFINISHED_PACKETS = 50_000 // six messages of the largest size
 const PAYLOAD_BYTES = 1024 // of a fragment
+const SEALING_BYTES = 160 // so much longer than its content is a sealed payload
+// An event with more fragments is bulky. It gives way to all others, and only its start comes
+// unasked.
+const BULKY_FRAGMENTS = 64
 
 class Assembly {
   /** @type {Map<string, Unfinished>} by room and head, the longest idle first */
   #messages = new Map()
-  /** @type {Set<string>} the short IDs of the packets with some trust */
+  /** @type {Set<string>} the short IDs of the fragments with some trust */
   #ids = new Set()
   #packets = 0
   #lifetimeMs
@@ -1504,7 +1628,7 @@ class Assembly {
 
   /**
    * @param {number} lifetimeMs
-   * @param {(message: Unfinished) => void} onLoss is called if a message has to give way
+   * @param {(message: Unfinished) => void} [onLoss] is called if a message has to give way
    */
   constructor(lifetimeMs, onLoss) {
     this.#lifetimeMs = lifetimeMs
@@ -1516,19 +1640,14 @@ class Assembly {
     return this.#ids.has(id)
   }
 
-  /** Whether half of the space is taken. */
-  get isCrowded() {
-    return this.#packets > UNFINISHED_PACKETS / 2
+  /** @type {(name: string) => Map<number, Decoded> | undefined} by index */
+  findParts(name) {
+    return this.#messages.get(name)?.parts
   }
 
   /** @type {(packet: Decoded, index: number) => Decoded | undefined} one of the same message */
   findPart(packet, index) {
-    return this.#messages.get(nameMessage(packet))?.parts.get(index)
-  }
-
-  /** @returns {Unfinished[]} */
-  list() {
-    return [...this.#messages.values()]
+    return this.findParts(nameMessage(packet))?.get(index)
   }
 
   /**
@@ -1553,13 +1672,13 @@ class Assembly {
     message.grownMs = packet.timestamp
     while (message.parts.has(message.run)) message.run += 1
     this.#packets += 1
-    if (packet.srpTrust) this.#ids.add(shortenId(packet))
+    if (packet.srpTrust && packet.index > 0) this.#ids.add(shortenId(packet))
     this.#messages.delete(name)
     this.#messages.set(name, message)
 
     const length = message.parts.get(0)?.message.indexes + 1
     if (message.run >= length) {
-      this.remove(message)
+      this.#remove(message)
       return Array.from({ length }, (_, index) => message.parts.get(index))
     }
     if (this.#packets > UNFINISHED_PACKETS) this.#loseIdlest()
@@ -1568,20 +1687,20 @@ class Assembly {
 
   #loseIdlest() {
     const [idlest] = this.#messages.values()
-    this.remove(idlest)
-    this.#onLoss(idlest)
+    this.#remove(idlest)
+    this.#onLoss?.(idlest)
   }
 
   /** Runs once a tick. */
   expire() {
     for (const message of this.#messages.values()) {
       if (Date.now() - message.grownMs <= this.#lifetimeMs) return
-      this.remove(message)
+      this.#remove(message)
     }
   }
 
   /** @param {Unfinished} message */
-  remove({ name, parts }) {
+  #remove({ name, parts }) {
     this.#messages.delete(name)
     for (const packet of parts.values()) this.#uncount(packet)
   }
@@ -1595,12 +1714,22 @@ class Assembly {
 
 /** @type {(packet: Decoded) => string} the whole ID of the head of its message */
 function nameHead({ index, packetId, previousId }) {
-  return (index === 0 ? packetId : previousId).toString('hex')
+  return (index > 0 ? previousId : packetId).toString('hex')
 }
 
 /** @type {(packet: Decoded) => string} */
 function nameMessage(packet) {
-  return `${shortenRoom(packet)} ${nameHead(packet)}`
+  return nameEvent(packet, nameHead(packet))
+}
+
+/** @type {(room: {subclusterId: Uint8Array}, head: string) => string} as nameMessage() */
+function nameEvent(room, head) {
+  return `${shortenRoom(room)} ${head}`
+}
+
+/** @param {Decoded} packet */
+function isBulkyHead({ index, message }) {
+  return index === 0 && message.indexes > BULKY_FRAGMENTS
 }
 
 /** @type {(name: string, packet: Decoded) => Unfinished} */
@@ -1826,8 +1955,7 @@ function decryptMeta(core) {
     const roomKey = findRoomKey(core, packet)
     const text = decryptText(roomKey, packet.message, srp)
     if (packet.verified && !isSendersText(roomKey, packet.message, text)) delete packet.verified
-    const time = Number.isFinite(added.ts) ? { ts: added.ts } : {}
-    if (packet.verified) packet.meta = parseMeta(text, time) ?? time
+    if (packet.verified) packet.meta = parseSignedMeta(text, added.ts)
     else packet.meta = parseMeta(text, added) ?? unescapeJson(packet.meta)
     return deliver(packet, ...rest)
   }
@@ -1840,6 +1968,17 @@ function decryptMeta(core) {
 function isSendersText(roomKey, sealed, text) {
   if (isCommitting(sealed)) return isCommittedTo(roomKey, sealed, text)
   return !text || sealed.length > SMALL_MESSAGE_BYTES
+}
+
+/** @type {(roomKey: Uint8Array, start: Uint8Array, head: any) => unknown} of an announcement */
+function readSignedMeta(roomKey, start, { meta, ts }) {
+  return parseSignedMeta(decryptText(roomKey, start, meta.srp), meta.ts || ts)
+}
+
+/** @type {(text: string, ts: unknown) => unknown} */
+function parseSignedMeta(text, ts) {
+  const time = Number.isFinite(ts) ? { ts } : {}
+  return parseMeta(text, time) ?? time
 }
 
 /** @type {(meta: unknown) => string} empty if there is nothing to send */
@@ -1966,19 +2105,14 @@ function nameKind(value) {
 // and evicts the head of a very large event before the rest is there. rc.8 also drops an unfinished
 // direct message when another one begins. So both kinds wait in an Assembly instead.
 //
-// The saved state lists the fragments of unfinished events in `data`, after the cached packets.
-//
-// A stranger can forge a part of an event. A walk therefore skips only a part that it has fetched
-// itself, or whose ID is the hash that follows from its head. If a whole event does not open, a
-// walk fetches it once more, and if the server's copy does not open either, the program gets a
-// notice.
+// A stranger can forge a part of an event. A walk therefore skips only a part that we have fetched
+// ourselves, or whose ID is the hash that follows from its head. If a whole event does not open,
+// only the server's copy of each part counts from then on. If that fails too, the event is damaged.
 
-// Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
-// An event that has no more enters the cache when it is whole.
-const GOSSIPED_FRAGMENTS = 64
 const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
 const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
 const FAILED_EVENTS = 1024
+const LIVE_HEAD_MS = 30_000 // by then, the archives have an event that has come live
 // The values of `srpTrust`. No hash covers the name and the signature, which come from the head.
 const HASHED = 1
 const FETCHED = 2
@@ -1986,41 +2120,17 @@ const FETCHED = 2
 class LargeEvents {
   #core
   #eviction
-  #notices
-  #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
+  #assembly = new Assembly(EVENT_LIFETIME_MS) // a download brings what it drops
   /** @type {Map<string, number>} the trust that the parts of a failed event need, by its name */
   #failed = new Map()
 
   /**
    * @param {Core} core
-   * @param {{eviction: Eviction, notices: Notices, ledger: Ledger}} parts
+   * @param {Eviction} eviction
    */
-  constructor(core, { eviction, notices, ledger }) {
+  constructor(core, eviction) {
     this.#core = core
     this.#eviction = eviction
-    this.#notices = notices
-    this.#restore(ledger)
-  }
-
-  /** @param {Ledger} ledger takes the unfinished events out of the cache of a saved state */
-  #restore(ledger) {
-    const { data } = this.#core.cache
-    const isPast = packet => ledger.knows(nameHead(packet).slice(0, SHORT_ID_DIGITS))
-    const fragments = [...data.values()].filter(each => each.index >= 0 && !isPast(each))
-    for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
-    for (const [id] of this.#listEntries()) data.delete(id)
-  }
-
-  /** @returns {[string, Decoded][]} as in the cache */
-  #listEntries() {
-    const packets = this.#assembly.list().flatMap(({ parts }) => [...parts.values()])
-    return packets.map(each => [each.packetId.toString('hex'), each])
-  }
-
-  /** @type {Wrapper} */
-  addToState = getState => {
-    const state = getState()
-    return { ...state, data: [...state.data, ...this.#listEntries()] }
   }
 
   /** @param {string} id a short one */
@@ -2028,19 +2138,44 @@ class LargeEvents {
     return this.#assembly.has(id)
   }
 
-  get isCrowded() {
-    return this.#assembly.isCrowded
+  /** @type {(packet: Decoded) => Decoded[]} the head and fragment 1 of its event, if here */
+  findStart(packet) {
+    return [0, 1].map(index => this.#assembly.findPart(packet, index))
   }
 
-  /** @type {(room: RoomIds) => Unfinished[]} */
-  listUnfinished({ subclusterId }) {
-    return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  /** @param {Decoded} head one that its sender has signed */
+  trust(head) {
+    head.srpTrust ??= HASHED
+  }
+
+  /**
+   * Only a head that we trust tells the number of fragments. Returns nothing for a damaged event.
+   * @type {(name: string) => number[] | undefined} the indexes that an event lacks
+   */
+  listLacking(name) {
+    if (this.#failed.get(name) === Infinity) return undefined
+    const parts = this.#assembly.findParts(name)
+    if (!parts?.get(0)?.srpTrust) return [0, 1]
+    return [...Array(parts.get(0).message.indexes + 1).keys()].filter(index => !parts.has(index))
+  }
+
+  /** @type {(name: string) => number | undefined} how much of an unfinished event is here */
+  measureShare(name) {
+    const parts = this.#assembly.findParts(name)
+    return parts?.has(0) ? Math.min(parts.size / (parts.get(0).message.indexes + 1), 1) : undefined
+  }
+
+  /** @param {string} name whether its head has just come unasked */
+  isFresh(name) {
+    const head = this.#assembly.findParts(name)?.get(0)
+    return head?.srpTrust !== FETCHED && Math.abs(Date.now() - head?.timestamp) < LIVE_HEAD_MS
   }
 
   /** @type {(arrived: Arrived) => Promise<Decoded[] | undefined>} its event, once it is whole */
-  async add({ packet, from, isFetched }) {
+  async add({ packet, from, isFetched, isPulled }) {
     const rival = this.#assembly.findPart(packet, packet.index)
-    if (isFetched) packet.srpTrust = FETCHED
+    // A pulled packet that no server has just sent is from our storage, which may have damaged it.
+    if (isFetched || isPulled) packet.srpTrust = isFetched ? FETCHED : HASHED
     else if (!rival?.srpTrust)
       await prove(packet, this.#assembly.findPart(packet, packet.index - 1))
     const isBarred = (packet.srpTrust ?? 0) < this.#failed.get(nameMessage(packet))
@@ -2062,57 +2197,23 @@ class LargeEvents {
     const sender = findAt(core.peers, from)
     const head = this.#assembly.findPart(packet, 0)
     const fragments = Math.max(head?.message.indexes ?? 0, packet.index)
-    const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
+    const isServed = sender?.indexed && fragments > BULKY_FRAGMENTS && packet.index > 0
     if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
   }
 
   /** @param {Decoded[]} packets of a whole event */
   #retire(packets) {
-    const isGossiped = packets.at(-1).index <= GOSSIPED_FRAGMENTS
+    const isGossiped = packets.at(-1).index <= BULKY_FRAGMENTS
     for (const packet of packets) {
       if (isGossiped) this.#eviction.keep(packet)
       else this.#eviction.remember(packet)
     }
   }
 
-  /**
-   * Drops the unfinished editions of an event (sending/editions.js).
-   * @param {Decoded[]} packets of a whole event that has opened
-   * @returns {string[][]} for each edition, the short IDs that a walk may skip from now on
-   */
-  dropEditions(packets) {
-    const listParts = ({ parts }) => [...parts.values()]
-    const isEdition = event => listParts(event).every(each => isPartOf(each, packets))
-    const editions = this.listUnfinished(packets[0]).filter(isEdition)
-    for (const each of editions) this.#assembly.remove(each)
-    // A head has trust only if a walk has fetched it, but the ID of a fragment may prove it too.
-    const isProven = (part, { parts }) =>
-      part.srpTrust || (part.index === 0 && parts.get(1)?.srpTrust)
-    return editions.map(event =>
-      listParts(event)
-        .filter(each => isProven(each, event))
-        .map(shortenId)
-    )
-  }
-
-  /**
-   * Returns whether a walk should fetch the event again.
-   * @param {Decoded[]} packets of a whole event that does not open
-   */
+  /** @param {Decoded[]} packets of a whole event that does not open */
   noteSpoilt(packets) {
-    const [head] = packets
-    const name = nameMessage(head)
     const isFinal = packets.every(each => each.srpTrust === FETCHED)
-    setNewest(this.#failed, name, isFinal ? Infinity : FETCHED, FAILED_EVENTS)
-    if (isFinal) this.#notices.report(head, 'a large event is damaged or forged, so it is lost.')
-    return !isFinal
-  }
-
-  /** @param {Unfinished} event */
-  #giveUp(event) {
-    setNewest(this.#failed, event.name, Infinity, FAILED_EVENTS)
-    const text = 'too many large events are unfinished at once, so one of them is lost.'
-    this.#notices.report(event, text)
+    setNewest(this.#failed, nameMessage(packets[0]), isFinal ? Infinity : FETCHED, FAILED_EVENTS)
   }
 
   /** Runs once a tick. */
@@ -2127,15 +2228,6 @@ async function prove(fragment, before) {
   if (!earlierId || !(fragment.message instanceof Uint8Array)) return
   const trueId = await deriveFragmentId(earlierId, fragment.message)
   if (fragment.packetId.equals(trueId)) fragment.srpTrust = HASHED
-}
-
-/** @type {(part: Decoded, packets: Decoded[]) => boolean} whether a whole event has its content */
-function isPartOf({ index, message }, packets) {
-  const other = packets[index]?.message
-  if (index === 0) return JSON.stringify({ ...message, ts: other.ts }) === JSON.stringify(other)
-  return (
-    [message, other].every(each => each instanceof Uint8Array) && !Buffer.compare(message, other)
-  )
 }
 
 /**
@@ -6052,7 +6144,7 @@ class Routine {
     }
     if (!sendJoin) return
     if (this.#needsJoin(found, met)) sendJoin()
-    else this.#walkAfterNews(room, [...found.values()])
+    else this.#walkAfterNews(room, found)
   }
 
   /** @type {(data: Promise<Uint8Array>, entry: Entry) => Promise<void>} */
@@ -6142,13 +6234,17 @@ class Routine {
   }
 
   /**
-   * A walk reads one identity, so each one gets its turn after a room's packets have changed.
-   * @type {(room: RoomRoutine, found: Roster[]) => void}
+   * A walk reads one archive, so each one gets its turn after it has got a packet that we have not.
+   * @type {(room: RoomRoutine, found: Map<Entry, Roster>) => void}
    */
   #walkAfterNews(room, found) {
-    const digests = found.map(roster => roster.digest).join()
+    const { heard } = this.#parts.catchUp
+    const digests = [...found.values()]
+      .map(each => heard.subtractFrom(room.join, each.digest))
+      .join()
     if (digests === room.digests) return
-    Object.assign(room, { digests, walksDue: found.length - 1 })
+    const archives = new Set([...found.keys()].map(entry => entry.address))
+    Object.assign(room, { digests, walksDue: archives.size - 1 })
     if (room.walkedAt !== this.#heartbeats) this.#walk(room)
   }
 
@@ -6851,11 +6947,9 @@ class Confirmations {
     // The peer takes only so many packets a minute from a sender, but we have asked for these.
     if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
     let needsUpload = followsUpload
-    const events = new Set()
     for (const [id, state] of states) {
       const packet = this.#outbox.find(id)
       if (!packet) continue
-      events.add(packet.event)
       packet.mayBeKnown = false
       if (state !== LACKING && isStuck(packet)) askAfresh(packet.event)
       if (state === CONFIRMED) this.#outbox.confirm(packet)
@@ -6863,7 +6957,6 @@ class Confirmations {
       else if (state === LACKING) this.#noteLack(packet, followsUpload)
       needsUpload ||= state === LACKING
     }
-    for (const each of events) this.#outbox.noteProgress(each)
     if (needsUpload) this.#uploads.sendTo(server)
     return true
   }
@@ -6996,50 +7089,10 @@ function countDownTtl(data, ttlMs, heldMs) {
   return copy
 }
 
-// --- sending/editions.js ---
-// Lets the week of a large event count from its confirmation, even after an interrupted upload.
-//
-// A server keeps an event for a week from its first packet, and ignores a copy of a packet that it
-// has. So if the rest of an event is late, the whole event leaves again as a new edition: the same
-// sealed payload under new packet IDs. Readers know an event by that payload, so they get it once,
-// and drop the unfinished edition (reassembly.js).
-
-const LATE_REST_MS = 3_600_000
-
-/**
- * Each edition may take as long as all earlier ones together. Otherwise a large event might never
- * leave a program that is open only for moments.
- * @param {WaitingEvent} event
- */
-function needsNewEdition({ begunMs, addedMs, ttlMs, parts, head }) {
-  const isLate = Date.now() - begunMs > Math.max(LATE_REST_MS, head?.ts - addedMs)
-  return isLate && ttlMs === Packet.ttl && parts.length === head.indexes + 1
-}
-
-/**
- * All IDs follow from the head, whose time no signature covers.
- * @type {(event: WaitingEvent) => Promise<Uint8Array[]>}
- */
-async function makeNewEdition({ parts }) {
-  const packets = parts.map(each => Packet.decode(each.data))
-  const [head, ...fragments] = packets.sort((one, other) => one.index - other.index)
-  head.message.ts = Date.now()
-  head.packetId = await sha256(head.message, { bytes: true })
-  for (const fragment of fragments) {
-    const before = packets[fragment.index - 1]
-    fragment.previousId = head.packetId
-    fragment.packetId = await deriveFragmentId(before.packetId, fragment.message)
-    before.nextId = fragment.packetId
-  }
-  return Promise.all(packets.map(each => Packet.encode(each)))
-}
-
 // --- sending/emits.js ---
 // Wraps the methods through which the peer makes, receives and sends events, for the outbox.
 
 const KEEP_EVENT = Symbol('keep') // in the fields of an event
-const PAYLOAD_PER_PACKET = 1024
-const SEALING_BYTES = 160
 
 /**
  * An event is stored when its `emit()` resolves, and `sent()` takes the result.
@@ -7074,7 +7127,7 @@ function admitEvents(core, outbox, uploads) {
 
 /** @type {(bytes: number, meta: unknown) => number} a `meta` needs a head */
 function estimatePackets(bytes, meta) {
-  const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
+  const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_BYTES)
   return fragments > 1 || meta ? fragments + 1 : 1
 }
 
@@ -7322,7 +7375,6 @@ const UNSTORED =
   'neither localStorage nor IndexedDB takes an event. Keep the program open until it is sent.'
 
 class Outbox {
-  restoredCopies = new RestoredCopies()
   /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
   /** @type {Map<string, WaitingPacket>} those of `#own` by short ID, also the confirmed ones */
@@ -7386,6 +7438,12 @@ class Outbox {
   find(id) {
     const own = this.#packets.get(id)
     return own?.isWaiting ? own : this.#carried.get(id)
+  }
+
+  /** @type {(id: string) => WaitingEvent | undefined} an own one of the current user */
+  findEvent(id) {
+    const event = this.#own.get(id)
+    return event && this.mayLeave(event) ? event : undefined
   }
 
   /** @param {WaitingEvent} event */
@@ -7518,19 +7576,10 @@ class Outbox {
     if (event.packets.size === 0) this.#end(event, 'confirmed')
   }
 
-  /** @param {WaitingEvent} event a server has told us about some of its packets */
-  noteProgress(event) {
-    const begunMs = event.isPartlyThere ? (event.begunMs ?? Date.now()) : undefined
-    if (begunMs === event.begunMs) return
-    event.begunMs = begunMs
-    this.#storage.writeBegun(event)
-  }
-
   /** @param {WaitingEvent} event */
   #checkAge(event) {
     if (isTooLate(event)) this.#expire(event)
     else if (this.#calendar.isOver(event.addedMs)) this.#giveUp(event)
-    else if (needsNewEdition(event)) this.#track(this.#renew(event))
   }
 
   /** @param {WaitingEvent} event the positions of one outage share a report */
@@ -7548,19 +7597,6 @@ class Outbox {
     this.#withdraw(event)
     this.#end(event, 'unconfirmed')
     this.#losses.note('aged', event)
-  }
-
-  /** @param {WaitingEvent} event it stays in the storage until its successor is there */
-  async #renew(event) {
-    const { addedMs, user } = event
-    this.#withdraw(event)
-    event.begunMs = undefined
-    const datagrams = await makeNewEdition(event)
-    const [edition] = this.#restore(datagrams.map(data => ({ data, addedMs, user })))
-    event.settle(edition.outcome)
-    await this.#storage.put(edition)
-    this.#end(event, 'confirmed')
-    if (edition.isUnstored) await this.#storage.put(edition)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
@@ -7604,7 +7640,6 @@ class Outbox {
     if (this.#listUnheld().some(each => each.seemsLost)) this.#oweUnheard()
     this.#checkUnstored()
     this.#losses.check()
-    this.restoredCopies.expire()
     this.#ticks += 1
     const mustReread = this.#storage.hasUnread && this.#adoptions === 0
     if (this.#ticks % (mustReread ? REREAD_TICKS : ADOPTION_TICKS) === 0) this.#adopt()
@@ -7754,9 +7789,7 @@ class Outbox {
       this.#own.set(id, event)
       events.add(event)
     }
-    for (const each of events) each.begunMs ??= this.#storage.readBegunMs(each.id)
     for (const each of events) this.#checkAge(each)
-    for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
     const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
     if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
     return events
@@ -7830,47 +7863,6 @@ function noteOwnPackets(gossip, confirmations, catchUp) {
     if (isOwn && packet.type === JOIN) gossip.mark(packet)
     if (isOwn && packet.type === JOIN) catchUp.begin(packet)
     return mcast(packet, ...rest)
-  }
-}
-
-// --- sending/restored.js ---
-// Keeps the datagrams of restored bulky events, so that their sender need not download them.
-//
-// A replay, or another window, hands the program such an event of its own too. A walk takes each
-// packet from here when a server lists it (walk.js), which is often after its confirmation.
-// These are the outbox's own datagrams, so they cost memory only from the confirmation on.
-
-const RESTORED_KEPT_MS = 600_000 // after an event's end; an open room has had a walk by then
-
-class RestoredCopies {
-  /** @type {Map<WaitingEvent, {datagrams: Map<string, Uint8Array>, endedMs?: number}>} */
-  #events = new Map()
-
-  /** @param {WaitingEvent} event */
-  add(event) {
-    const datagrams = this.#events.get(event)?.datagrams ?? new Map()
-    for (const { id, data } of event.packets.values()) datagrams.set(id, data)
-    this.#events.set(event, { datagrams })
-  }
-
-  /** @type {(ids: string[]) => Uint8Array[]} returns each datagram only once */
-  take(ids) {
-    const taken = []
-    for (const { datagrams } of this.#events.values()) {
-      for (const id of ids) {
-        if (datagrams.has(id)) taken.push(datagrams.get(id))
-        datagrams.delete(id)
-      }
-    }
-    return taken
-  }
-
-  /** Runs once a tick. */
-  expire() {
-    for (const [event, kept] of this.#events) {
-      if (event.packets.size === 0) kept.endedMs ??= steadyMs()
-      if (steadyMs() > kept.endedMs + RESTORED_KEPT_MS) this.#events.delete(event)
-    }
   }
 }
 
@@ -7998,7 +7990,6 @@ class Sharing {
 //                          the event. A claim that is left without its event shows a loss.
 //                          `isPending` says that IndexedDB has not confirmed the event.
 //   srpSpare               padding, which gives way to a claim if localStorage is full
-//   srpBegun CLUSTER ID    `begunMs` of an event of which a server has only a part
 //   srpUser CLUSTER        the user of the last token, until a logout
 //
 // In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
@@ -8006,7 +7997,7 @@ class Sharing {
 
 const PACKET_KEY = 'srpOutbox '
 const CLAIM_KEY = 'srpClaim '
-const BEGUN_KEY = 'srpBegun '
+const OBSOLETE_KEY = 'srpBegun ' // of 0.21.0
 const SPARE_KEY = 'srpSpare'
 const CLAIM_CHARACTERS = 512 // with its key
 const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
@@ -8014,6 +8005,8 @@ const SPARE_CHARACTERS = 250_000 // of these, which only events of one packet ta
 const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a minute
 const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
 const READS_MAX = 3 // of a record that IndexedDB lists, but cannot read
+const WRITE_WAIT_MS = 500
+const WRITE_WAIT_PER_PACKET_MS = 0.5 // as for 2 MB a second
 const UNREAD = 'IndexedDB does not respond, so stored events wait until it does.'
 
 const USER_KEY = 'srpUser '
@@ -8027,6 +8020,7 @@ class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
   /** Whether IndexedDB may have a wanted event that the last `adopt()` could not load. */
   hasUnread = false
+  #core
   #cluster
   #calendar
   #losses
@@ -8046,6 +8040,7 @@ class OutboxStorage {
    * @param {{cluster: string, calendar: Calendar, losses: Losses}} parts
    */
   constructor(core, { cluster, calendar, losses }) {
+    this.#core = core
     this.#cluster = cluster
     this.#calendar = calendar
     this.#losses = losses
@@ -8102,16 +8097,31 @@ class OutboxStorage {
     else await this.#putElsewhere(event)
   }
 
-  /** @param {WaitingEvent} event it may end while IndexedDB is writing */
+  /**
+   * The program's next emit may wait for this one. So if IndexedDB is slow, localStorage stands in.
+   * @param {WaitingEvent} event it may end while IndexedDB is writing
+   */
   async #putElsewhere(event) {
-    const { id, user = this.lastUser } = event
+    const { id, user = this.lastUser, parts } = event
     this.#claim(id, { user, isPending: true })
-    const isWritten = await this.#writeRecord(event)
+    const writing = this.#writeRecord(event).then(isWritten => this.#endWrite(event, isWritten))
+    const waitMs = WRITE_WAIT_MS + WRITE_WAIT_PER_PACKET_MS * parts.length
+    if (!(await waitAtMost(this.#core, writing, waitMs))) this.#standIn(event)
+  }
+
+  /** @type {(event: WaitingEvent, isWritten: boolean) => void} */
+  #endWrite(event, isWritten) {
+    const { id, user = this.lastUser } = event
     if (!this.#keys.has(id)) return
+    event.isUnstored = !isWritten && !this.#writePackets(event)
     if (isWritten) this.#removePackets(event)
     if (isWritten) this.#claim(id, { user })
-    else if (this.#writePackets(event)) this.#unclaim(id)
-    else event.isUnstored = true
+    else if (!event.isUnstored) this.#unclaim(id)
+  }
+
+  /** @param {WaitingEvent} event if it does not fit, its claim shows a loss at the next start */
+  #standIn(event) {
+    if (this.#keys.has(event.id) && this.#writePackets(event)) this.#unclaim(event.id)
   }
 
   /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
@@ -8134,8 +8144,7 @@ class OutboxStorage {
   /** @type {(event: WaitingEvent) => Promise<boolean>} whether IndexedDB has taken the event */
   async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, parts }) {
     const key = JSON.stringify({ cluster: this.#cluster, id, addedMs, ttlMs, user })
-    const datagrams = parts.map(each => each.data)
-    const value = { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
+    const value = joinDatagrams(parts.map(each => each.data))
     this.#removeRecord(id)
     this.#keys.set(id, key)
     const isWritten = Boolean(await this.#database.write(key, value))
@@ -8156,19 +8165,12 @@ class OutboxStorage {
     if (this.#claims.size > CLAIMS_MAX) this.#unclaim(oldestId)
   }
 
-  /** @param {WaitingEvent} event */
-  writeBegun({ id, begunMs }) {
-    if (begunMs === undefined) removeItem(this.#nameItem(BEGUN_KEY, id))
-    else writeItem(this.#nameItem(BEGUN_KEY, id), String(begunMs))
-  }
-
   // --- removing ---
 
   /** @param {WaitingEvent} event */
   remove(event) {
     this.#removePackets(event)
     this.#removeElsewhere(event.id)
-    removeItem(this.#nameItem(BEGUN_KEY, event.id))
   }
 
   /** @param {string} id */
@@ -8237,11 +8239,6 @@ class OutboxStorage {
     return false
   }
 
-  /** @type {(id: string) => number | undefined} */
-  readBegunMs(id) {
-    return parseItem(this.#nameItem(BEGUN_KEY, id))
-  }
-
   /** @returns {Promise<Map<string, StoredEvent> | undefined>} those in IndexedDB, by key */
   async #listRecords() {
     const keys = await this.#database.listKeys()
@@ -8297,9 +8294,7 @@ class OutboxStorage {
     this.#calendar.readClock()
     for (const [id, fields] of this.#claims) this.#claim(id, fields)
     if (!readItem(SPARE_KEY)) writeItem(SPARE_KEY, ' '.repeat(CLAIM_CHARACTERS))
-    for (const key of listKeys(BEGUN_KEY)) {
-      if (this.#calendar.isOver(parseItem(key) || 0)) removeItem(key)
-    }
+    for (const key of listKeys(OBSOLETE_KEY)) removeItem(key)
   }
 
   /** @type {(key: string, event: StoredEvent, value: unknown, take: Function) => void} */
@@ -8372,19 +8367,10 @@ function parsePacket(key, text) {
 
 /** @type {(event: StoredEvent, value: any) => StoredPacket[] | undefined} none if it is damaged */
 function splitRecord({ id, addedMs, user }, value) {
-  try {
-    const { bytes, sizes } = value
-    const packets = []
-    let at = 0
-    for (const size of sizes) {
-      packets.push({ data: Buffer.from(bytes.subarray(at, at + size)), addedMs, user })
-      at += size
-    }
-    const isWhole = packets.every(({ data }) => findEventId(Packet.decode(data)) === id)
-    return isWhole && at === bytes.length ? packets : undefined
-  } catch {
-    return undefined
-  }
+  const datagrams = splitDatagrams(value)
+  const isOfEvent = packet => packet && findEventId(packet) === id
+  const isWhole = datagrams?.every(data => isOfEvent(Packet.decode(data)))
+  return isWhole ? datagrams.map(data => ({ data, addedMs, user })) : undefined
 }
 
 // --- sending/uploads.js ---
@@ -8676,18 +8662,14 @@ function listIds(ids) {
 // --- sending/waiting.js ---
 // An event in the outbox, and its packets.
 
-/** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
-const BULKY_FRAGMENTS = 64
 const OVERDUE_MS = 5000 // a confirmation normally takes less
 const SEEMS_LOST_MS = 3000
 const FRESH_MS = 500
 const REPORTED_TTL_MS = 60_000
 
 class WaitingEvent {
-  /** @type {WaitingPacket[]} all its packets, because a new edition needs them (editions.js) */
+  /** @type {WaitingPacket[]} all its packets */
   parts = []
-  /** @type {{ts: number, indexes: number} | undefined} the content of a large event's head */
-  head
   /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
   packets = new Map()
   /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
@@ -8708,9 +8690,7 @@ class WaitingEvent {
   isAwaited = false
   /** @type {boolean | undefined} as in SavedPacket, for an event of another start or window */
   wasOverdue
-  /** @type {number | undefined} since when a server has only a part of it, as by `Date.now()` */
-  begunMs
-  /** @type {(outcome: Outcome | Promise<Outcome>) => void} */
+  /** @type {(outcome: Outcome) => void} */
   settle
   /** @type {Promise<Outcome>} */
   outcome = new Promise(resolve => (this.settle = resolve))
@@ -8742,12 +8722,6 @@ class WaitingEvent {
     return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
   }
 
-  /** Whether a server is known to have some of its packets, but not all. */
-  get isPartlyThere() {
-    const hasBegun = this.begunMs !== undefined || this.packets.size < this.parts.length
-    return (hasBegun || this.#has(each => each.hasArrived)) && this.#has(each => !each.hasArrived)
-  }
-
   /** Whether its expiry is worth an `#error`. A server may drop a position before we have asked. */
   get reportsExpiry() {
     if (this.wasOverdue !== undefined) return reportsStoredExpiry(this.ttlMs, this.wasOverdue)
@@ -8766,7 +8740,6 @@ class WaitingEvent {
     this.parts.push(waiting)
     this.packets.set(waiting.id, waiting)
     this.unshared.add(waiting)
-    if (packet.index === 0) this.head = packet.message
     this.ttlMs = packet.ttl
     this.isBulky ||= packet.index > BULKY_FRAGMENTS
     return waiting
@@ -9084,7 +9057,8 @@ function readSegment(stored) {
 //
 //   unknown     A walk fetches it.
 //   owed        It has been here, but its handlers have not succeeded. Its mark has its name, and
-//               tells how to find it again. Nobody fetches it until it has a handler.
+//               tells how to find it again. Nobody fetches it until it has a handler. An event is
+//               owed from its head on, and that head's short ID stands in for an unknown key.
 //   delivered   Its mark is the rank of the best copy that a handler has got.
 //
 // A start calls the handlers of an event only once, so it hides the debt from that call on. A saved
@@ -9163,9 +9137,10 @@ class Ledger {
     return this.#owed.size > 0
   }
 
-  /** @type {(key: string, mark: Owed | number) => void} 0 makes the event unknown */
+  /** @type {(key: string, mark: Mark) => void} 0 makes the event unknown */
   mark(key, mark) {
-    this.#unlist(key, this.journals.events.get(key))
+    const earlier = this.journals.events.get(key)
+    if (earlier?.topic !== mark?.topic) this.#unlist(key, earlier) // or else it keeps its turn
     this.#list(key, mark)
     this.journals.events.set(key, mark)
   }
@@ -9233,7 +9208,8 @@ class Ledger {
   }
 
   /**
-   * One mark stands for all forgotten owed events of a topic. Its key is the topic.
+   * One mark stands for all forgotten owed events of a topic, so that a later handler gets the
+   * notice. Its key is the topic.
    * @param {[string, Mark][]} forgotten
    */
   #sumUp(forgotten) {
@@ -9249,7 +9225,7 @@ class Ledger {
       }
       const sum = this.findOwed(topic) ?? { sinceS, isQuiet }
       const both = { sinceS: Math.min(sum.sinceS, sinceS), isQuiet: sum.isQuiet && isQuiet }
-      this.mark(topic, { topic, rank: UNVERIFIED, firstId: topic, ...both })
+      this.mark(topic, { topic, rank: UNVERIFIED, ...both })
     }
   }
 
@@ -9261,13 +9237,17 @@ class Ledger {
     return typeof ofHead === 'string' ? ofHead : this.journals.packets.get(id)
   }
 
-  /** @type {(key: string, ids: string[]) => void} the short IDs of all its packets */
+  /** @type {(key: string, id: string) => void} a debt under the head's short ID moves to the key */
+  noteHead(key, id) {
+    const mark = this.journals.events.get(id)
+    if (mark && !mark.head) return
+    if (mark && !this.findOwed(key) && this.findRank(key) === 0) this.mark(key, mark)
+    this.mark(id, key)
+  }
+
+  /** @type {(key: string, ids: string[]) => void} the short IDs of its other packets */
   notePackets(key, ids) {
-    const { events, packets } = this.journals
-    for (const [index, id] of ids.entries()) {
-      const journal = index === 0 && ids.length > 1 ? events : packets
-      if (!this.findKey(id) && !journal.get(id)) journal.set(id, key)
-    }
+    for (const id of ids) if (!this.findKey(id)) this.journals.packets.set(id, key)
   }
 
   /** @type {(id: string) => boolean} whether a packet with this short ID can be no news */
@@ -9278,7 +9258,8 @@ class Ledger {
   /** @type {(id: string) => boolean} the same, unless a server has two packets with this ID */
   knows(id) {
     const key = this.findKey(id)
-    return key ? this.#findBestRank(key) > 0 : this.#findBestRank(id) === VERIFIED
+    if (key) return this.#findBestRank(key) > 0
+    return this.#findBestRank(id) === VERIFIED || this.findOwed(id)?.firstId === id
   }
 
   /** @param {string} key */
@@ -9854,8 +9835,8 @@ function findStale(labels) {
 //   sinceS     The next start lists the packets from there on. The server puts it some hours before
 //              the first unread one, for what other servers had sooner. 0 lists all.
 //   floorS     The ledger may have forgotten earlier packets, so no walk lists them again.
-//   heldS      Walks use this earlier floor instead, because we were fetching a large event.
 //   againS     During a replay, we have read the room again up to this time.
+//   cursors    By a server's address, where the next start continues if that server still can.
 //
 // A server's clock may have been ahead, or another server's may be behind. The next request would
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
@@ -9864,6 +9845,8 @@ function findStale(labels) {
 // The saved state has them as `config.srpVisits`, by room. Without one, see bookmarks.js.
 
 const ROOMS_MAX = 256
+const CURSORS_MAX = 8 // of a room
+const CURSOR = /^[0-9a-f]{16}$/
 const TIME_MAX = 2 ** 32 - 1
 const SKEW_SLACK_S = 60 // a smaller change may be a delay, and `sinceS` covers it
 
@@ -9951,6 +9934,7 @@ class Visits {
 
 /** @type {(times: Times, sinceS: number) => void} for a replay */
 function rewindTimes(times, sinceS) {
+  delete times.cursors
   for (const name of ['sinceS', 'floorS', 'againS']) {
     times[name] = Math.min(times[name] ?? times.completeS, sinceS)
   }
@@ -9958,7 +9942,7 @@ function rewindTimes(times, sinceS) {
 
 /**
  * Returns one of the times for a server whose clock now has this skew.
- * @type {(times: Partial<Times>, name: keyof Times, skewS: number) => number}
+ * @type {(times: Partial<Times>, name: 'sinceS' | 'completeS' | 'floorS', skewS: number) => number}
  */
 function readTimeS(times, name, skewS) {
   const setBackS = Math.round((times.skewS ?? skewS) - skewS)
@@ -9966,11 +9950,15 @@ function readTimeS(times, name, skewS) {
   return isMoved ? Math.max(times[name] - setBackS, 1) : times[name]
 }
 
-/** @type {(times: Times, skewS: number) => number} no walk lists earlier packets */
-function readFloorS(times, skewS) {
-  const names = /** @type {const} */ (['floorS', 'heldS'])
-  const given = names.filter(name => Number.isInteger(times[name]))
-  return Math.min(...given.map(name => readTimeS(times, name, skewS)))
+/** @type {(times: Times, address: string) => string | undefined} */
+function readCursor({ cursors }, address) {
+  return CURSOR.test(cursors?.[address]) ? cursors[address] : undefined
+}
+
+/** @type {(times: Times, address: string, cursor: string) => void} */
+function writeCursor(times, address, cursor) {
+  const others = Object.entries(times.cursors ?? {}).filter(([each]) => each !== address)
+  times.cursors = Object.fromEntries([...others, [address, cursor]].slice(-CURSORS_MAX))
 }
 
 /**
@@ -9998,9 +9986,9 @@ function selectRecent(rooms) {
 // Socket hashes no name that begins with `#`. An event may also be called `newListener`.
 const KEY_PREFIX = '#event '
 const ADDERS = ['on', 'addListener', 'prependListener']
+const ONCE_ADDERS = ['once', 'prependOnceListener']
 const OTHER_METHODS = [
-  'once',
-  'prependOnceListener',
+  ...ONCE_ADDERS,
   'off',
   'removeListener',
   'removeAllListeners',
@@ -10013,6 +10001,8 @@ const OTHER_METHODS = [
 const keysByHash = new WeakMap()
 /** @type {WeakMap<Bus, ((hash: string) => void)[]>} by room */
 const handlerWatchers = new WeakMap()
+/** @type {WeakMap<Bus, WeakMap<Function, Set<string>>>} the keys that a handler takes on demand */
+const onDemandKeys = new WeakMap()
 /** @type {{emitter: Bus, room: Bus, key: string, hash?: string}[]} */
 const unhashed = []
 /** @type {Promise<void> | undefined} */
@@ -10025,6 +10015,7 @@ let hashing
 function watchHandlers(room, onHandler) {
   if (!handlerWatchers.has(room)) {
     handlerWatchers.set(room, [])
+    noteOnDemand(room)
     repairEmitter(room, room)
     wrap(room, '_emit', (fire, event, ...values) => {
       if (event === '#join') repairEmitter(values[0], room)
@@ -10054,6 +10045,20 @@ function repairPeersEmitter(peer) {
     return peer
   })
   repairEmitter(peer)
+}
+
+/** @param {Bus} room its methods then take `{ onDemand: true }` after the handler */
+function noteOnDemand(room) {
+  const keys = new WeakMap()
+  onDemandKeys.set(room, keys)
+  const readOptions = (add, key, handler, options) => {
+    const result = add(key, handler)
+    if (!keys.has(handler)) keys.set(handler, new Set())
+    if (options?.onDemand) keys.get(handler).add(key)
+    else keys.get(handler).delete(key)
+    return result
+  }
+  for (const method of [...ADDERS, ...ONCE_ADDERS]) wrap(room, method, readOptions)
 }
 
 /** @type {(emitter: Bus, room?: Bus) => void} */
@@ -10117,9 +10122,19 @@ function listHandlers(emitter, hash) {
   return key ? emitter.rawListeners(key) : []
 }
 
+/** @type {(room: Bus, hash: string) => boolean} whether an announcement would not do */
+function wantsBytes(room, hash) {
+  const key = keysByHash.get(room).get(hash)
+  const isOnDemand = handler => onDemandKeys.get(room).get(handler)?.has(key)
+  const isOfMember = member => listHandlers(member, hash).length > 0
+  return (
+    (key && !room.listeners(key).every(isOnDemand)) || [...room.peers.values()].some(isOfMember)
+  )
+}
+
 /** @type {(emitter: Bus) => string[]} of the names that have, or have had, a handler */
 function listHashes(emitter) {
-  return [...keysByHash.get(emitter).keys()]
+  return [...(keysByHash.get(emitter)?.keys() ?? [])]
 }
 
 // --- inbox/handlers.js ---
@@ -10143,6 +10158,7 @@ function openMessage(peer, core, packet, peerId) {
   if (!value) return undefined
   const { sig, usr1, usr2 } = packet
   if (sig.length > 1 && attempt(() => Encryption.verify(value, sig, usr2))) packet.verified = true
+  packet.size = value.length
   const member = room.peers.get(packet.streamFrom || peerId)
   return { room, member, name: usr1.toString('hex'), value, packet }
 }
@@ -10156,9 +10172,10 @@ function attempt(action) {
   }
 }
 
-/** @param {Opened} message */
-function hasHandler({ room, member, name }) {
-  return listHandlers(room, name).length > 0 || listHandlers(member, name).length > 0
+/** @param {Opened} message an announcement has no value, so it must suit all handlers */
+function hasHandler({ room, member, name, value }) {
+  const isHeard = listHandlers(room, name).length > 0 || listHandlers(member, name).length > 0
+  return isHeard && Boolean(value || !wantsBytes(room, name))
 }
 
 /**
@@ -10193,8 +10210,10 @@ async function callHandlers({ room, member, name, value, packet }, onFailure) {
 //
 // * If a handler fails, the event stays owed, and the next start brings it again.
 // * An event without a handler waits here, if there is space. Otherwise, and in a later start, only
-//   its mark is left, and a walk recalls the event as soon as it has a handler (errands.js).
-// * Events of one name come oldest first, so recalled ones precede those that wait.
+//   its mark is left, and a walk fetches it by its ID as soon as it has a handler (errands.js).
+// * Events of one name come oldest first, so refetched ones precede those that wait.
+// * A bulky event comes as its announcement first. If a handler wants the bytes, a download brings
+//   the whole event in its stead (downloads.js), and all handlers get that.
 // * No event waits for the promise of an earlier one.
 // * A copy waits no longer than its ttl, and only a server can tell whether the event lasts longer
 //   than that copy. After six hours, a copy does not show its event's ttl, so it waits a second.
@@ -10205,16 +10224,17 @@ async function callHandlers({ room, member, name, value, packet }, onFailure) {
 
 const WAITING_BYTES = 32_000_000
 const EVENT_OVERHEAD_BYTES = 2000
-const OWED_ID_DIGITS = 16
-const RECALL_WAIT_MS = 5000 // without a recalled event
+const REFETCH_WAIT_MS = 5000 // without a refetched event
 const OVERSLEPT_MS = 1000
 const OLD_COPY_WAIT_MS = 1000
 
 class Inbox {
   /** Of the intake. Each room has a further one behind it. */
   queue = new Queue()
-  /** @type {(room: Bus) => void} the room has owed events that a walk should recall */
+  /** @type {(room: Bus) => void} the room has owed events that a walk should fetch */
   onDue = () => {}
+  /** @type {() => unknown} */
+  onDownloadDue = () => {}
   #core
   #memory
   /** @type {Map<string, Tray>} by room */
@@ -10315,10 +10335,12 @@ class Inbox {
     const owed = this.#memory.ledger.findOwed(key)
     const isHeard = hasHandler(event)
     const isSame = owed?.rank === rank && owed.topic === nameTopic(tray, name)
-    if (owed?.rank === rank && (isSame ? this.#waiting.has(key) : !isHeard)) return
+    if (owed?.rank === rank && !isSame && !isHeard) return
+    if (!isSame || event.isOnServer) this.#owe(event, tray)
+    const isHere = event.value ? this.#hasBytes(key) : this.#waiting.has(key)
+    if (isSame && isHere) return
 
-    if (!isSame) this.#owe(event, tray)
-    if (isSame && tray.isRecalling) tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    if (isSame && tray.isRefetching) tray.holdsUntilMs = steadyMs() + REFETCH_WAIT_MS
     const isHolding = tray.holdsUntilMs > 0 || awaitHandlers()
     const mustQueue = isHolding && tray.waitingNames.has(name) && !isSame && !ttl?.isCommand
     if (!isHeard || mustQueue || isOverdue(event)) return this.#postpone(event, tray)
@@ -10332,14 +10354,27 @@ class Inbox {
     this.#deliver(event, tray)
   }
 
-  /** @type {(event: InboxEvent, tray: Tray) => void} */
-  #owe({ key, rank, ttl, room, name, packet, firstId, isOwn }, tray) {
-    const { sinceS } = this.#memory.visits.open(room)
-    const id = packet.packetId.toString('hex').slice(0, OWED_ID_DIGITS)
-    const isQuiet = Boolean(isOwn || (ttl && (ttl.isCommand || !ttl.isGuessed)))
-    const topic = nameTopic(tray, name)
-    this.#memory.ledger.mark(key, { topic, rank, sinceS, id, firstId, isQuiet })
+  /** @type {(event: OwedEvent, tray: Tray) => void} */
+  #owe({ key, rank, ttl, room, name, trace, isQuiet }, tray) {
+    const { ledger, visits } = this.#memory
+    const owed = ledger.findOwed(key)
+    const mark = {
+      topic: nameTopic(tray, name),
+      rank,
+      sinceS: (owed ?? visits.open(room)).sinceS,
+      isQuiet: Boolean(isQuiet || (ttl && (ttl.isCommand || !ttl.isGuessed))),
+      isUnfinished: trace.wasWhole ? undefined : owed?.isUnfinished,
+      ...trace
+    }
+    if (JSON.stringify(mark) === JSON.stringify(owed)) return // or it would lose its turn
+    ledger.mark(key, mark)
     this.#memory.planCommit()
+    if (trace.head && !trace.wasWhole) this.onDownloadDue()
+  }
+
+  /** @param {OwedEvent} event of which we know only the head */
+  oweRest(event) {
+    this.#owe(event, this.#findTray(event.room))
   }
 
   /** @type {(event: InboxEvent, tray: Tray) => void} */
@@ -10386,6 +10421,11 @@ class Inbox {
   }
 
   /** @param {string} key */
+  #hasBytes(key) {
+    return Boolean(this.#waiting.get(key)?.value)
+  }
+
+  /** @param {string} key */
   #stopWaiting(key) {
     if (this.#waiting.has(key)) this.#waitingBytes -= measureEvent(this.#waiting.get(key))
     this.#waiting.delete(key)
@@ -10403,7 +10443,7 @@ class Inbox {
    */
   #noteHandlers(tray, names) {
     for (const name of names) tray.dueNames.add(name)
-    tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    tray.holdsUntilMs = steadyMs() + REFETCH_WAIT_MS
     if (tray.isReviewDue) return
     tray.isReviewDue = true
     this.#core._setTimeout(() => tray.queue.add(() => this.#review(tray)), 0)
@@ -10416,7 +10456,8 @@ class Inbox {
     tray.isReviewDue = false
     const lacksEvents = this.#listLacking(tray).length > 0
     if (lacksEvents) this.onDue(tray.room)
-    await this.#release(tray, (lacksEvents || tray.isRecalling) && isOnline())
+    this.onDownloadDue()
+    await this.#release(tray, (lacksEvents || tray.isRefetching) && isOnline())
   }
 
   /** @type {(tray: Tray, awaitsOlder: boolean) => Promise<void>} */
@@ -10439,7 +10480,12 @@ class Inbox {
 
   /** Runs once a tick. */
   check() {
-    for (const event of this.#waiting.values()) if (isOverdue(event)) this.#drop(event)
+    for (const event of this.#waiting.values()) {
+      const tray = !event.value && hasHandler(event) && this.#findTray(event.room)
+      if (isOverdue(event)) this.#drop(event)
+      // The program has removed the handler that wanted the bytes.
+      else if (tray && !tray.holdsUntilMs) this.#noteHandlers(tray, [event.name])
+    }
     for (const tray of this.#trays.values()) {
       if (!tray.holdsUntilMs || steadyMs() < tray.holdsUntilMs) continue
       tray.queue.add(() => this.#release(tray, false))
@@ -10448,38 +10494,80 @@ class Inbox {
 
   // --- events of which only the mark is left ---
 
-  /** @type {(key: string) => boolean} whether an event is owed, and is not here */
+  /** @type {(key: string) => boolean} whether an event is owed, and is not here as needed */
   lacks(key) {
-    return !this.#waiting.has(key) && Boolean(this.#memory.ledger.findOwed(key))
+    const event = this.#waiting.get(key)
+    const isHere = event && (event.value || !wantsBytes(event.room, event.name))
+    return !isHere && Boolean(this.#memory.ledger.findOwed(key))
   }
 
-  /** @type {(tray: Tray) => string[]} their keys */
+  /** @type {(tray: Tray) => string[]} the keys of those that need no download */
   #listLacking(tray) {
     const heard = [...tray.dueNames].filter(name => listHandlers(tray.room, name).length > 0)
-    const owed = heard.flatMap(name => this.#memory.ledger.listOwed(nameTopic(tray, name)))
-    return owed.filter(key => this.lacks(key))
+    return heard.flatMap(name => {
+      const downloads = new Set(this.#listDownloadsOf(tray, name))
+      const owed = this.#memory.ledger.listOwed(nameTopic(tray, name))
+      return owed.filter(key => this.lacks(key) && !downloads.has(key))
+    })
   }
 
-  /** @type {(room: RoomIds) => string[]} the keys of the events that a walk must now recall */
-  beginRecall(room) {
+  /** @returns {{room: Bus, key: string, head: string}[]} those whose bytes the handlers need */
+  listDownloads() {
+    const { ledger } = this.#memory
+    return [...(ledger.hasDebts ? this.#trays.values() : [])].flatMap(tray => {
+      const { room } = tray
+      const names = new Set([room, ...room.peers.values()].flatMap(listHashes))
+      const keys = [...names].flatMap(name => this.#listDownloadsOf(tray, name))
+      return keys.map(key => ({ room, key, head: ledger.findOwed(key).head }))
+    })
+  }
+
+  /**
+   * Only the whole event shows whether a member's handler gets it, so that is worth one download.
+   * @type {(tray: Tray, name: string) => string[]} their keys
+   */
+  #listDownloadsOf(tray, name) {
+    const { ledger } = this.#memory
+    const isHeard = listHandlers(tray.room, name).length > 0
+    const needsBytes = wantsBytes(tray.room, name)
+    if (!isHeard && !needsBytes) return []
+    return ledger.listOwed(nameTopic(tray, name)).filter(key => {
+      const { head, isAnnounced, wasWhole } = ledger.findOwed(key)
+      const isWanted = isHeard ? needsBytes || !isAnnounced : !wasWhole
+      return head && isWanted && !this.#hasBytes(key)
+    })
+  }
+
+  /** @type {(key: string) => boolean} whether the program misses this owed event */
+  giveUp(key) {
+    const mark = this.#memory.ledger.findOwed(key)
+    if (!mark) return false
+    this.#stopWaiting(key)
+    this.#memory.ledger.mark(key, 0)
+    this.#memory.planCommit()
+    return !mark.isQuiet && !mark.isUnfinished
+  }
+
+  /** @type {(room: RoomIds) => string[]} the keys of the events that a walk must now fetch */
+  beginRefetch(room) {
     const tray = this.#trays.get(shortenRoom(room))
     const keys = tray ? this.#listLacking(tray) : []
     tray?.dueNames.clear()
-    if (keys.length > 0) tray.isRecalling = true
+    if (keys.length > 0) tray.isRefetching = true
     return keys
   }
 
-  /** @param {RoomIds} room another walk must begin its recall again */
-  abortRecall(room) {
+  /** @param {RoomIds} room another walk must begin its refetch again */
+  abortRefetch(room) {
     const tray = this.#findTray(room)
-    tray.isRecalling = false
+    tray.isRefetching = false
     this.#noteHandlers(tray, listHashes(tray.room))
   }
 
   /** @param {RoomIds} room */
-  endRecall(room) {
+  endRefetch(room) {
     const tray = this.#trays.get(shortenRoom(room))
-    tray.isRecalling = false
+    tray.isRefetching = false
     tray.isReviewDue = true
     tray.queue.add(() => this.#review(tray))
   }
@@ -10497,7 +10585,7 @@ function isOverdue({ ttl, staleMs }) {
 
 /** @param {InboxEvent} event it has its payload sealed and open */
 function measureEvent({ value }) {
-  return 2 * value.length + EVENT_OVERHEAD_BYTES
+  return 2 * (value?.length ?? 0) + EVENT_OVERHEAD_BYTES
 }
 
 // --- inbox/intake.js ---
@@ -10512,14 +10600,15 @@ const QUEUED_PACKETS = 16_384 // a walk fetches the further ones
 class Intake {
   /** @type {(arrived: Arrived, data?: Uint8Array) => boolean} whether a walk takes the packet */
   offerToWalk = () => false
-  /** @type {(room: RoomIds) => void} a walk must list the room's packets again */
-  onSpoilt = () => {}
+  /** @type {(first: Decoded, message?: Opened) => void} without a message, it has not opened */
+  onWhole = () => {}
   /** @type {(first: Decoded) => void} */
   onOwnEvent = () => {}
   #peer
   #core
   #memory
   #inbox
+  #outbox
   #largeEvents
   #clusterId
   #admitted = new WeakSet()
@@ -10528,13 +10617,14 @@ class Intake {
 
   /**
    * @param {Bus} peer
-   * @param {{core: Core, memory: Memory, inbox: Inbox, largeEvents: LargeEvents}} parts
+   * @param {Pick<Parts, 'core' | 'memory' | 'inbox' | 'outbox' | 'largeEvents'>} parts
    */
-  constructor(peer, { core, memory, inbox, largeEvents }) {
+  constructor(peer, { core, memory, inbox, outbox, largeEvents }) {
     this.#peer = peer
     this.#core = core
     this.#memory = memory
     this.#inbox = inbox
+    this.#outbox = outbox
     this.#largeEvents = largeEvents
     this.#clusterId = Buffer.from(core.clusterId ?? '')
   }
@@ -10576,7 +10666,7 @@ class Intake {
     if (!packet.verified && packet.message instanceof Uint8Array) {
       const { ledger } = this.#memory
       await this.#memory.awaitLoad()
-      const key = await makeEventKey(packet)
+      const key = toKey(await sha256(packet.message))
       if (ledger.findRank(key) > 0 || ledger.findOwed(key)) return undefined
     }
     return deliver(packet, ...rest)
@@ -10592,43 +10682,136 @@ class Intake {
     this.#inbox.queue.add(() => this.#read(arrived))
   }
 
+  /** @param {string} head the ID of an event's first packet; our own event needs no download */
+  addFromOutbox(head) {
+    this.#inbox.queue.add(() => this.#readFromOutbox(toKey(head)))
+  }
+
+  /** @type {(id: string) => Promise<boolean>} whether the outbox has this event */
+  async #readFromOutbox(id) {
+    const event = this.#outbox.findEvent(id)
+    const packets = event?.parts.map(each => Packet.decode(each.data)) ?? []
+    packets.sort((one, other) => one.index - other.index)
+    if (!event || (packets[0].index >= 0 && packets.length !== packets[0].message.indexes + 1))
+      return false // a saved state has only the unconfirmed packets
+    const arrived = { ...describeArrival(packets[0], this.#core), isOwn: true, isPulled: true }
+    await this.#readEvent(packets, { ...arrived, atMs: arrived.atMs - event.ageMs })
+    return true
+  }
+
   /** @type {(arrived: Arrived, own?: Decoded[]) => Promise<void>} */
   async #read(arrived, own) {
-    const { packet, isFetched } = arrived
-    const { ledger } = this.#memory
+    const { packet, isFetched, isPulled } = arrived
     await this.#memory.awaitLoad()
     if (own || packet.index < 0) return this.#readEvent(own ?? [packet], arrived)
-    const id = shortenId(packet)
-    const isRecalled = isFetched && ledger.findOwed(ledger.findKey(id))
-    const packets = (isRecalled || !ledger.knows(id)) && (await this.#largeEvents.add(arrived))
+    if (!isFetched && !isPulled && this.#memory.ledger.knows(shortenId(packet))) return
+    const packets = await this.#largeEvents.add(arrived)
     if (packets) await this.#readEvent(packets, arrived)
+    else if (packet.index <= 1) await this.#readStart(arrived)
   }
+
+  // --- the start of an event ---
+
+  /**
+   * From its head on, an event has a mark. So no walk need come back for it.
+   * @param {Arrived} arrived
+   */
+  async #readStart(arrived) {
+    const [head, first] = this.#largeEvents.findStart(arrived.packet)
+    if (!head || (isBulkyHead(head) && (await this.#readFromOutbox(shortenId(head))))) return
+    const room = this.#peer.subclusters.get(head.subclusterId.toString('base64'))
+    const event = { room, name: head.usr1.toString('hex'), ttl: readTtl(head, arrived) }
+    const packet = readAnnouncement(this.#core, [head, first])
+    if (packet) await this.#announce({ ...event, packet }, [head, first], arrived)
+    else if (head.srpTrust) this.#oweRest(event, head)
+  }
+
+  /**
+   * If only a member has sent it, no server may have it yet. A walk then still fetches its head.
+   * @type {(event: object, start: Decoded[], arrived: Arrived) => Promise<void>}
+   */
+  async #announce(event, [head, first], { from }) {
+    const { ledger } = this.#memory
+    const key = toKey(head.usr4.toString('hex'))
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, from)
+    const isOnServer = Boolean(sender?.indexed)
+    this.#largeEvents.trust(head)
+    if (isOnServer) ledger.noteHead(key, shortenId(head))
+    if (first.srpTrust) ledger.notePackets(key, [shortenId(first)])
+    const trace = { ...traceHead(head), isAnnounced: true }
+    const copy = { value: null, key, rank: VERIFIED, trace, isOnServer, isQuiet: !isOnServer }
+    await this.#inbox.offer(/** @type {InboxEvent} */ ({ ...event, ...copy }))
+  }
+
+  /** @type {(event: Pick<OwedEvent, 'room' | 'name' | 'ttl'>, head: Decoded) => void} */
+  #oweRest(event, head) {
+    const { ledger } = this.#memory
+    const key = ledger.findKey(shortenId(head)) ?? shortenId(head)
+    const owed = ledger.findOwed(key)
+    // 0.21.0 has noted no head for a bulky event.
+    const isTraced = owed && (owed.head || key === shortenId(head) || !isBulkyHead(head))
+    if (isTraced || ledger.findRank(key) > 0) return
+    const { rank = UNVERIFIED, isQuiet } = owed ?? {}
+    this.#inbox.oweRest({ ...event, key, rank, isQuiet, trace: traceHead(head) })
+  }
+
+  // --- whole events ---
 
   /** @type {(packets: Decoded[], arrived: Arrived) => Promise<void>} */
   async #readEvent(packets, arrived) {
-    const { ledger } = this.#memory
     const [head] = packets
-    const isLarge = packets.length > 1
-    if (!isLarge && this.#inbox.isRedundant(shortenId(head))) return
-    const whole = isLarge ? await composeMessage(this.#core, packets) : head.copy()
+    const { isOwn, isFetched, isPulled } = arrived
+    const isSplit = packets.length > 1
+    if (!isSplit && !isPulled && this.#inbox.isRedundant(shortenId(head))) return
+    const opened = await this.#open(packets, arrived)
+    if (isSplit && !opened) this.#largeEvents.noteSpoilt(packets)
+    this.onWhole(head, opened?.message)
+    if (!opened) return
+
+    const { message, key, rank, isAnnounced } = opened
+    await this.#notePackets(packets, arrived, opened)
+    const firstId = shortenId(head) !== key && (isSplit || isFetched) ? shortenId(head) : undefined
+    const trace = isBulkyHead(head)
+      ? { ...traceHead(head), isAnnounced, wasWhole: true }
+      : { firstId }
+    const copy = { key, rank, trace, isOnServer: isFetched, isQuiet: isOwn }
+    await this.#inbox.offer({ ...message, ...copy, ttl: readTtl(head, arrived) })
+  }
+
+  /**
+   * Returns nothing unless a member has sealed the payload, and has announced no other.
+   * @type {(packets: Decoded[], arrived: Arrived) => Promise<OpenedEvent | undefined>}
+   */
+  async #open(packets, arrived) {
+    const [head] = packets
+    const whole = packets.length > 1 ? await composeMessage(this.#core, packets) : head.copy()
     const decoded = whole?.message instanceof Uint8Array && (await this.#decode(whole, arrived))
     const isVerified = Boolean(decoded?.verified)
     const message = decoded && openMessage(this.#peer, this.#core, decoded)
-    if (!message) {
-      if (isLarge && this.#largeEvents.noteSpoilt(packets)) this.onSpoilt(head)
-      return
-    }
-    const key = await makeEventKey(whole)
-    const ids = packets.map(shortenId)
-    const isFetchedAsIs = arrived.isFetched && !isVerified && ids[0] === key
-    const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
-    if (isLarge ? areTrue : isFetchedAsIs || (arrived.isOwn && !isVerified))
-      ledger.notePackets(key, ids)
-    const editions = isLarge ? this.#largeEvents.dropEditions(packets) : []
-    for (const each of editions) ledger.notePackets(key, each)
+    if (!message) return undefined
+    const hash = await sha256(whole.message)
+    decoded.id = makeEventId(head, hash)
+    const announced = isBulkyHead(head) ? readAnnouncement(this.#core, packets) : undefined
+    if (announced && announced.id !== decoded.id) return undefined
     const rank = isVerified ? VERIFIED : decoded.verified ? CLEARLY_SIGNED : UNVERIFIED
-    const ttl = readTtl(head, arrived)
-    await this.#inbox.offer({ ...message, key, rank, ttl, firstId: ids[1], isOwn: arrived.isOwn })
+    return { message, key: toKey(hash), rank, isAnnounced: Boolean(announced) }
+  }
+
+  /**
+   * Notes the IDs that a walk may skip from now on.
+   * @type {(packets: Decoded[], arrived: Arrived, event: OpenedEvent) => Promise<void>}
+   */
+  async #notePackets(packets, { isOwn, isFetched }, { key, rank }) {
+    const { ledger } = this.#memory
+    const [firstId, ...ids] = packets.map(shortenId)
+    if (packets.length === 1) {
+      const isTrue = isOwn || (isFetched && firstId === key)
+      if (isTrue && rank !== VERIFIED) ledger.notePackets(key, [firstId])
+    } else if (isOwn || (await hasTrueIds(packets, rank === VERIFIED))) {
+      ledger.noteHead(key, firstId)
+      ledger.notePackets(key, ids)
+    }
   }
 
   /** @type {(packet: Decoded, arrived: Arrived) => Promise<Decoded | undefined>} */
@@ -10644,9 +10827,14 @@ class Intake {
   }
 }
 
-/** @type {(whole: Decoded) => Promise<string>} */
-async function makeEventKey({ message }) {
-  return (await sha256(message)).slice(0, SHORT_ID_DIGITS)
+/** @type {(digits: string) => string} for the hash of a sealed payload, or the ID of a packet */
+function toKey(digits) {
+  return digits.slice(0, SHORT_ID_DIGITS)
+}
+
+/** @type {(head: Decoded) => Trace} */
+function traceHead(head) {
+  return { firstId: shortenId(head), head: nameHead(head) }
 }
 
 /** @type {(packet: Decoded, from: Endpoint) => Arrived} the peer changes hops and timestamp */
@@ -10838,44 +11026,57 @@ function readTtl({ usr3 }, { ttl, hops, atMs }) {
 // Fetches the events that the program lacks.
 //
 // An event that a server holds reaches the program, however long that was away. Only the device
-// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
-// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
-// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
-// event begins walks too. This file has what the walks of all rooms share.
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js), and
+// downloads the payloads that the program wants (downloads.js). Each join of a room begins a walk.
+// The peer joins at each heartbeat, and we do after a mishap.
 //
-// Only a listing proves that we lack nothing. So a walk also follows an own event, after which the
-// user often closes the program, and a run of live packets, which a small cache may soon evict.
+// Only a listing proves that we lack nothing. So a walk also follows
+//
+// * an own event, after which the user often closes the program;
+// * a run of live packets, which a small cache may soon evict;
+// * live fragments that make no event that we can trust;
+// * a loss during a download, because a full queue drops live events too.
 
-const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
 const LIVE_PACKETS = 16 // each identity of a server sends its own copy
 const LISTED_AFTER_MS = 1500 // a server counts whole seconds
+const FRAGMENT_WALKS = 3 // a server lists a packet only after its next commit
+const CONGESTION_WALK_MS = 2000
 
 class CatchUp {
-  window = new RequestWindow()
+  heard = new HeardPackets()
+  sources
+  requests
+  downloads
   #core
   #parts
-  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
-  #sources = new WeakMap()
   /** @type {Map<string, Walk>} by room */
   #walks = new Map()
   #epoch = 0 // of the memory, for which the walks were made
   /** @type {Set<Waiter>} */
   #waiters = new Set()
-  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
-  #pageless = new WeakSet()
+  /** @type {Map<Walk, number>} the packets that have come unasked since it last began */
+  #livePackets = new Map()
+  /** @type {Map<string, {walk: Walk, ticks: number}>} the events of live fragments, by short ID */
+  #liveEvents = new Map()
   /** @type {Map<string, unknown>} the timer of the walk after an own event, by room */
   #planned = new Map()
+  #isCongested = false
+  #congestionWalkMs = 0
 
   /** @param {WalkParts} parts */
   constructor(parts) {
     const { core, inbox, intake } = parts
     this.#core = core
     this.#parts = parts
-    inbox.onDue = room => this.#resumeWalks(walk => walk === this.#findWalk(room))
+    this.sources = new Sources(core)
+    this.requests = new Requests(core)
+    this.downloads = new Downloads(parts, this)
+    inbox.onDue = room => this.walk(room)
     intake.offerToWalk = (arrived, data) => this.#offer(arrived, data)
-    intake.onSpoilt = room => this.#findWalk(room)?.rewind()
     intake.onOwnEvent = packet => this.#followOwnEvent(packet)
   }
+
+  // --- walks ---
 
   /** @type {(room: {subclusterId: Uint8Array}) => Walk | undefined} */
   #findWalk(room) {
@@ -10888,7 +11089,31 @@ class CatchUp {
     this.#followMemory()
     if (!this.#parts.intake.isOpen(room)) return
     if (!this.#findWalk(room)) this.#walks.set(shortenRoom(room), new Walk(this.#parts, this, room))
-    this.#findWalk(room).begin()
+    this.requests.hurry()
+    this.walk(room)
+  }
+
+  /** @param {{subclusterId: Uint8Array}} room one that has been joined */
+  walk(room) {
+    const walk = this.#findWalk(room)
+    this.#livePackets.delete(walk)
+    walk?.begin()
+  }
+
+  /** @type {(room: RoomIds, keys: string[]) => void} its next walk brings these owed events */
+  refetch(room, keys) {
+    this.#findWalk(room)?.refetch(keys)
+  }
+
+  /** @type {(room: RoomIds, text: string) => void} that an owed event has failed to come */
+  tell(room, text) {
+    const walk = this.#findWalk(room)
+    if (walk) walk.tellOfOwed(text)
+    else this.#parts.notices.report(room, text)
+  }
+
+  get isReading() {
+    return [...this.#walks.values()].some(each => each.isReading)
   }
 
   /** Each user has times of their own, so a new one begins all walks anew. */
@@ -10899,18 +11124,27 @@ class CatchUp {
     this.#epoch = memory.epoch
     const walks = [...this.#walks.values()]
     this.#walks.clear()
+    this.#livePackets.clear()
     for (const walk of walks) walk.end()
     for (const walk of walks) this.begin(walk.room)
   }
 
-  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether a walk has requested it */
+  // --- what arrives ---
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether we have requested it */
   #offer(arrived, data) {
-    const walk = this.#findWalk(arrived.packet)
+    const { packet, from, hops, ttl } = arrived
+    const walk = this.#findWalk(packet)
     /** @type {Partner} */
-    const sender = findAt(this.#core.peers, arrived.from)
-    const isOfPage = arrived.hops >= PAGE_HOPS && sender?.indexed
-    if (walk && !isOfPage && !(arrived.ttl < TICK_MS)) walk.livePackets += 1
-    return Boolean(isOfPage && walk?.take(arrived, data))
+    const sender = findAt(this.#core.peers, from)
+    const isOfPage = hops >= PAGE_HOPS && sender?.indexed
+    const isTaken = isOfPage && (walk?.take(arrived, data) || this.downloads.take(arrived, data))
+    if (isTaken) this.requests.notePacket(data)
+    if (walk && !isOfPage) this.heard.add(packet)
+    if (isOfPage || !walk || ttl < TICK_MS) return Boolean(isTaken)
+    this.#livePackets.set(walk, (this.#livePackets.get(walk) ?? 0) + 1)
+    if (packet.index >= 0) this.#liveEvents.set(findEventId(packet), { walk, ticks: 0 })
+    return false
   }
 
   /** @type {Wrapper} for the program's `firewall`; a packet that it refuses is no loss */
@@ -10921,6 +11155,16 @@ class CatchUp {
     return isAdmitted
   }
 
+  /** @type {Wrapper} for `_onSync` */
+  takeListings = async (onSync, packet, port, address) => {
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    this.#followMemory()
+    if (listing) this.requests.readListing(listing, { address, port })
+  }
+
+  // --- further reasons for a walk ---
+
   /** @param {Decoded} packet the first one of the event */
   async #followOwnEvent(packet) {
     const event = this.#parts.outbox.find(shortenId(packet))?.event
@@ -10930,33 +11174,73 @@ class CatchUp {
     if (this.#planned.has(id)) this.#core._clearTimeout(this.#planned.get(id))
     const walkNow = () => {
       this.#planned.delete(id)
-      this.#resumeWalks(walk => walk === this.#walks.get(id))
+      this.walk(packet)
     }
     this.#planned.set(id, this.#core._setTimeout(walkNow, waitMs))
   }
 
+  noteCongestion() {
+    this.#isCongested = true
+  }
+
+  /** Runs once a tick. */
+  check() {
+    this.#followMemory()
+    this.#checkLiveEvents()
+    const areAllDue = this.#isCongested && steadyMs() >= this.#congestionWalkMs + CONGESTION_WALK_MS
+    if (areAllDue) this.#congestionWalkMs = steadyMs()
+    this.#isCongested &&= !areAllDue
+    for (const walk of this.#walks.values()) {
+      const isAwaited = this.#listWaiters(walk.room).length > 0
+      const hasNews = this.#livePackets.get(walk) >= LIVE_PACKETS
+      if (areAllDue || walk.isDue || isAwaited || hasNews) this.walk(walk.room)
+    }
+    this.downloads.check()
+    if (!this.sources.arePageless) return
+    this.#release([...this.#waiters], 'unsupported')
+    this.downloads.rejectAll('unsupported')
+  }
+
+  /** Anybody can send a head, so an unannounced event is owed only once it is listed. */
+  #checkLiveEvents() {
+    for (const [id, event] of this.#liveEvents) {
+      event.ticks += 1
+      const isOver = event.ticks > FRAGMENT_WALKS || this.#parts.memory.ledger.knows(id)
+      if (isOver) this.#liveEvents.delete(id)
+      else event.walk.isDue = true
+    }
+  }
+
+  // --- caughtUp() ---
+
   /**
-   * Waits for the end of a walk whose last page we request from now on.
+   * Waits for the end of a walk whose last page we request from now on, and for its downloads.
    * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
    */
   async awaitEnd(subclusterId) {
     if (this.#core.closing) return 'closed'
     const outcome = await new Promise(settle => {
       this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
-      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+      this.walk({ subclusterId })
     })
     if (outcome === 'complete') await this.#parts.inbox.drain({ subclusterId })
     return outcome
   }
 
-  /** @type {(room: RoomIds) => Waiter[]} */
+  /** @type {(room: RoomIds) => Waiter[]} those that still need a walk */
   #listWaiters({ subclusterId }) {
-    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+    const unlisted = [...this.#waiters].filter(each => !each.isListed)
+    return unlisted.filter(each => !Buffer.compare(each.subclusterId, subclusterId))
   }
 
   /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
   noteEnd(room, askedMs) {
-    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
+    for (const each of this.#listWaiters(room)) each.isListed = each.calledMs <= askedMs
+  }
+
+  /** The downloads call this, because they follow each walk. */
+  releaseWaiters() {
+    const served = [...this.#waiters].filter(each => each.isListed && !this.downloads.isBusy(each))
     this.#release(served, 'complete')
   }
 
@@ -10971,90 +11255,10 @@ class CatchUp {
   /** @type {Wrapper} */
   endWaits = close => {
     this.#release([...this.#waiters], 'closed')
-    return close()
-  }
-
-  /** Runs once a tick. */
-  check() {
-    const isGrowing = ({ grownMs }) =>
-      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
-    const isAwaited = room => this.#listWaiters(room).length > 0
-    const isUnfinished = room => this.#parts.largeEvents.listUnfinished(room).some(isGrowing)
-    this.#followMemory()
-    this.#resumeWalks(
-      ({ room, livePackets }) =>
-        livePackets >= LIVE_PACKETS || isAwaited(room) || isUnfinished(room)
-    )
-
-    const servers = this.#core.peers.filter(each => each.indexed)
-    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
-    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
-  }
-
-  /** @param {(walk: Walk) => boolean} isDue */
-  #resumeWalks(isDue) {
-    if (!this.#core.natType) return // the peer would drop the responses
-    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
-  }
-
-  /** @type {(pong: Decoded, from: Endpoint) => void} */
-  readPong(pong, from) {
-    /** @type {Partner} */
-    const server = findAt(this.#core.peers, from)
-    // A relay sends connection pongs in the names of our partners.
-    if (!server?.indexed || pong.message.isConnection) return
-    if (!servesPages(pong)) {
-      this.#sources.delete(server)
-      this.#pageless.add(server)
-      return
-    }
-    this.#pageless.delete(server)
-    if (!this.#sources.has(server)) this.#sources.set(server, makeSource(server))
-    const news = { cookie: pong.clock, aheadMs: readClockMs(pong) - steadyMs() }
-    Object.assign(this.#sources.get(server), news)
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} */
-  readListing(listing, from) {
-    this.#followMemory()
-    if (this.#parts.memory.isPending) return
-    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
-    if (!walk) return
-    liftRateLimit(this.#core, from) // we have asked for these packets
-    walk.readListing(listing)
-  }
-
-  /** @returns {Source[]} those that respond, and admit us */
-  listSources() {
-    const live = this.#core.peers.filter(each => this.#sources.has(each))
-    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
-  }
-
-  countWalks() {
-    return [...this.#walks.values()].filter(each => each.isUnderWay).length
-  }
-}
-
-/**
- * If the device's clock is set back, all skews change at once. With a stale one, a server would
- * look as if its own clock had been set back.
- * @type {(server: Partner) => Source}
- */
-function makeSource(server) {
-  return {
-    server,
-    get skewS() {
-      return Math.round((this.aheadMs + steadyMs() - Date.now()) / 1000)
-    }
-  }
-}
-
-/** @type {(catchUp: CatchUp) => Wrapper} */
-function takeListings(catchUp) {
-  return async (onSync, packet, port, address) => {
-    if (!isListing(packet)) return onSync(packet, port, address)
-    const listing = decodeListing(packet)
-    if (listing) catchUp.readListing(listing, { address, port })
+    this.downloads.close()
+    const result = close()
+    this.requests.endAll()
+    return result
   }
 }
 
@@ -11101,120 +11305,458 @@ function isLimitedFor(other, gossip) {
   return Boolean(other) && !other.indexed && gossip.isLimited
 }
 
-// --- catchup/errands.js ---
-// The passes over a room's past, which a walk makes before it reads on.
+// --- catchup/downloads.js ---
+// Fetches the payloads of bulky events, which no page lists, and the rest of unfinished events.
 //
-// An errand lists the room at each source from a time of its own, and moves none of the room's
-// times. A recall fetches the owed events that have got a handler. A replay fetches nothing: it
-// makes the listed events unknown, so that the walk then brings them in their order among the
-// missed ones.
+// An event is due while a call of download() waits for it, or while it is owed to a handler that
+// wants its bytes. So only its mark and its fragments (partials.js) must outlast a start.
+// One event has the line at a time: that of the newest call, or else the oldest owed one, once no
+// walk is reading. Each step pulls the fragments that it lacks, and has one of these results:
+//
+//   progress    The next step follows at once.
+//   a miss      The event rests, for longer each time, and asks the next archive. If no archive
+//               has its next fragment, or nothing gets through, it is stuck: other events and
+//               caughtUp() then pass it.
+//   whole       The intake hands it to the calls and the handlers. One that does not serve them is
+//               fetched once more, and then counts as damaged.
+//   gone        Each archive lacks its head. An archive evicts only whole events, so a head without
+//               its fragments means an unfinished upload, and the end of that is no loss.
+//
+// A server of 0.21.0, or one whose disk fails, lists all fragments in its pages. A walk gets them.
+
+const MISS_PAUSES_MS = [0, 100, 200, 400, 800, 1600, 3000, 6000, 12_000, 30_000]
+const PATIENT_MISSES = 4 // the next commit normally comes within these
+const HOPELESS_MISSES = 8
+const TRIAL_FRAGMENTS = 2 // after a miss
+const FUTILE_FRAGMENTS = 16 // a step ends if none of so many arrives
+const WHOLE_TRIES = 2
+const DOWNLOAD_ERRORS = {
+  gone: 'No server has this event any more. Ask its sender to send it again.',
+  damaged: 'A large event is damaged or forged, so it is lost.',
+  unsupported: 'No server sends large events on demand. Update srpnode on your servers.',
+  closed: 'The peer has closed before the download has ended.'
+}
+
+class Downloads {
+  #parts
+  #catchUp
+  #partials
+  /** @type {Map<string, Download>} by the name of the event, the newest call last */
+  #jobs = new Map()
+  /** @type {Download[]} those that handlers wait for, oldest first */
+  #owed = []
+  /** @type {Download | undefined} */
+  #running
+  /** @type {Download | undefined} the one that should run */
+  #chosen
+  /** @type {Source | undefined} the last one that has brought something */
+  #source
+
+  /**
+   * @param {WalkParts} parts
+   * @param {CatchUp} catchUp
+   */
+  constructor(parts, catchUp) {
+    this.#parts = parts
+    this.#catchUp = catchUp
+    this.#partials = new Partials(parts.core)
+    parts.inbox.onDownloadDue = () => catchUp.isReading || this.wake()
+    parts.intake.onWhole = (first, message) => this.#noteWhole(first, message)
+  }
+
+  // --- the calls of download() ---
+
+  /** @type {(room: Bus, id: string, options: DownloadOptions) => Promise<Uint8Array>} */
+  async download(room, id, { signal, onProgress }) {
+    signal?.throwIfAborted()
+    if (this.#parts.core.closing) throw makeDownloadError('closed')
+    const job = this.#findJob(room, readHeadId(id))
+    const call = /** @type {DownloadCall} */ ({ id, onProgress })
+    const result = new Promise((resolve, reject) => Object.assign(call, { resolve, reject }))
+    const abort = () => {
+      job.calls.delete(call)
+      call.reject(signal.reason)
+      this.wake()
+    }
+    signal?.addEventListener('abort', abort)
+    job.calls.add(call)
+    Object.assign(job, { dueMs: 0, wholes: 0 })
+    this.#jobs.delete(job.name)
+    this.#jobs.set(job.name, job)
+    this.wake()
+    return result.finally(() => signal?.removeEventListener('abort', abort))
+  }
+
+  /** @type {(first: Decoded, message?: Opened) => void} without a message, it has not opened */
+  #noteWhole(first, message) {
+    const job = this.#jobs.get(nameMessage(first))
+    if (!job) return
+    job.wholes += 1
+    job.lacking = undefined
+    for (const call of job.calls) {
+      if (call.id !== message?.packet.id) continue
+      job.calls.delete(call)
+      reportProgress(call, 1)
+      call.resolve(message.value)
+    }
+  }
+
+  /** @type {(job: Download, code: keyof typeof DOWNLOAD_ERRORS) => void} */
+  #rejectCalls(job, code) {
+    for (const call of job.calls) call.reject(makeDownloadError(code))
+    job.calls.clear()
+  }
+
+  /** @param {'closed' | 'unsupported'} code */
+  rejectAll(code) {
+    for (const job of this.#jobs.values()) this.#rejectCalls(job, code)
+  }
+
+  // --- whose turn it is ---
+
+  /** @type {(room: Bus, head: string) => Download} */
+  #findJob({ subclusterId }, head) {
+    const name = nameEvent({ subclusterId }, head)
+    if (!this.#jobs.has(name)) {
+      const room = { clusterId: Buffer.from(this.#parts.core.clusterId), subclusterId }
+      const empty = { calls: new Set(), requested: new Set(), verdicts: new Map() }
+      this.#jobs.set(name, { name, room, head, ...empty, wholes: 0, misses: 0, dueMs: 0 })
+    }
+    return this.#jobs.get(name)
+  }
+
+  /** Brings the jobs up to date with the marks, the handlers and the calls. */
+  #review() {
+    const toJob = ({ room, key, head }) => Object.assign(this.#findJob(room, head), { key })
+    this.#owed = this.#parts.inbox.listDownloads().map(toJob)
+    const owed = new Set(this.#owed)
+    for (const job of this.#jobs.values()) {
+      if (owed.has(job) || job.calls.size > 0 || job === this.#running) continue
+      this.#jobs.delete(job.name)
+      this.#partials.remove(job.name)
+    }
+  }
+
+  /** @returns {Download | undefined} */
+  #choose() {
+    const mayAsk = isOnline() && this.#parts.core.natType && this.#catchUp.sources.list().length > 0
+    const isDue = job => job?.dueMs <= steadyMs() && (mayAsk || !job.hasLookedLocally)
+    const called = [...this.#jobs.values()].findLast(job => job.calls.size > 0 && isDue(job))
+    if (called || this.#owed.includes(this.#running)) return called ?? this.#running
+    const oldest = this.#owed.find(job => !job.isStuck || isDue(job))
+    return isDue(oldest) && !this.#catchUp.isReading ? oldest : undefined
+  }
+
+  /** Something may have become due, or may no longer be. */
+  wake() {
+    if (this.#parts.core.closing) return
+    this.#review()
+    this.#chosen = this.#choose()
+    this.#catchUp.releaseWaiters()
+    if (this.#chosen && !this.#running) this.#run(this.#chosen)
+  }
+
+  /** @param {Download} job */
+  async #run(job) {
+    this.#running = job
+    try {
+      await (job.hasLookedLocally ? this.#step(job) : this.#takeLocalFragments(job))
+    } finally {
+      this.#running = undefined
+    }
+    this.wake()
+  }
+
+  /** Runs once a tick. */
+  check() {
+    this.wake()
+    this.#partials.save()
+  }
+
+  close() {
+    this.rejectAll('closed')
+    this.#partials.save()
+  }
+
+  /** @type {(room: {subclusterId: Uint8Array}) => Download[]} */
+  #listOwed(room) {
+    const id = shortenRoom(room)
+    return this.#owed.filter(job => job.name.startsWith(id))
+  }
+
+  /** @param {{subclusterId: Uint8Array}} room whether its handlers await bytes that can come now */
+  isBusy(room) {
+    return this.#listOwed(room).some(job => !job.isStuck)
+  }
+
+  /** @param {RoomIds} room whether its handlers await bytes whose loss would cause a notice */
+  mayMiss(room) {
+    const { ledger } = this.#parts.memory
+    this.#review()
+    return this.#listOwed(room).some(job => !ledger.findOwed(job.key).isUnfinished)
+  }
+
+  // --- one step ---
+
+  /** @param {Download} job */
+  async #step(job) {
+    const { inbox, largeEvents } = this.#parts
+    const { sources } = this.#catchUp
+    const lacking = job.wholes < WHOLE_TRIES && largeEvents.listLacking(job.name)
+    if (!lacking) return this.#giveUp(job, 'damaged')
+    const source = [job.source, this.#source].find(each => sources.list().includes(each))
+    job.source = source ?? sources.findNext()
+    job.lacking ??= lacking
+
+    const responses = await this.#pull(
+      job,
+      job.misses ? lacking.slice(0, TRIAL_FRAGMENTS) : lacking
+    )
+    await inbox.drain(job.room)
+    const [before, after] = [job.lacking, largeEvents.listLacking(job.name)]
+    const listing = responses.find(each => each.listing)?.listing
+    job.lacking = after
+    if (!before || after?.join() !== before.join()) this.#noteProgress(job)
+    else if (listing) this.#noteMiss(job, listing)
+    if (job.source?.timeouts > 0) job.source = sources.findNext(job.source)
+  }
+
+  /** @param {Download} job */
+  async #takeLocalFragments(job) {
+    const { core, inbox, intake } = this.#parts
+    job.hasLookedLocally = true
+    intake.addFromOutbox(job.head)
+    await this.#partials.load(job.name, (data, ageMs) => {
+      const packet = Packet.decode(data)
+      if (!packet || nameMessage(packet) !== job.name) return
+      const arrived = describeArrival(packet, core)
+      intake.add({ ...arrived, atMs: arrived.atMs - ageMs, isPulled: true })
+    })
+    await inbox.drain(job.room)
+  }
+
+  /** @type {(job: Download, indexes: number[]) => Promise<BurstResponse[]>} */
+  #pull(job, indexes) {
+    const { room, head, requested } = job
+    let futile = 0
+    requested.clear()
+    const order = {
+      indexes,
+      isWanted: () => job === this.#chosen && futile < FUTILE_FRAGMENTS,
+      hasCome: index => !requested.has(index),
+      onRequest: burst => burst.forEach(index => requested.add(index)),
+      onResponse: ({ arrived, lost }) => {
+        futile = arrived > 0 ? 0 : futile + lost
+        if (lost > 0) this.#catchUp.noteCongestion()
+        const share = arrived > 0 && this.#parts.largeEvents.measureShare(job.name)
+        for (const call of share ? job.calls : []) reportProgress(call, share)
+      }
+    }
+    return this.#catchUp.requests.pull(job.source, { room, head }, order)
+  }
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether we have requested it */
+  take(arrived, data) {
+    const { packet, isRefused } = arrived
+    const job = this.#jobs.get(nameMessage(packet))
+    if (!job?.requested.delete(Math.max(packet.index, 0))) return false
+    job.isRefused = isRefused
+    if (isRefused) return true
+    if (packet.index > 1) this.#partials.add(job.name, data)
+    this.#parts.intake.add({ ...arrived, isFetched: true, isPulled: true })
+    return true
+  }
+
+  /** @param {Download} job */
+  #noteProgress(job) {
+    Object.assign(job, { misses: 0, isStuck: false })
+    job.verdicts.clear()
+    this.#source = job.source
+    this.#markUnfinished(job, undefined)
+  }
+
+  /** @type {(job: Download, listing: Listing) => void} */
+  #noteMiss(job, listing) {
+    const { sources } = this.#catchUp
+    const verdict = this.#judge(job, listing)
+    job.verdicts.set(job.source.address, verdict)
+    job.source = sources.findNext(job.source)
+    job.misses += 1
+    const verdicts = sources.listArchives().map(each => job.verdicts.get(each.address))
+    const areAll = (...kinds) => verdicts.length > 0 && verdicts.every(it => kinds.includes(it))
+    if (areAll('gone')) return this.#giveUp(job, 'gone')
+    if (areAll('gone', 'old')) this.#rejectCalls(job, 'unsupported')
+
+    const isMissing = job.misses > 1 && areAll('gone', 'old', 'unknown', 'unfinished')
+    job.isStuck = isMissing || job.misses >= HOPELESS_MISSES
+    const isUnfinished = isMissing && verdicts.includes('unfinished')
+    if (isUnfinished) this.#markUnfinished(job, true)
+    const neverArrives = job.misses === HOPELESS_MISSES && verdicts.includes('sent')
+    if (neverArrives && this.#owed.includes(job)) this.#catchUp.tell(job.room, NEVER_ARRIVES)
+    if (verdict === 'old') this.#refetchStarts(job.room)
+    const isInPages = verdict === 'old' || (verdict === 'unknown' && job.misses > PATIENT_MISSES)
+    if (isInPages) this.#catchUp.walk(job.room)
+    this.#rest(job)
+  }
+
+  /** @type {(job: Download, listing: Listing) => DownloadVerdict} of a step without progress */
+  #judge(job, { state, hasFirst, sent, completeS }) {
+    if (state === LACKS_HEAD) return this.#parts.largeEvents.isFresh(job.name) ? 'unknown' : 'gone'
+    if (state !== HAS_HEAD) return completeS > 0 ? 'old' : 'unknown'
+    if (!hasFirst || job.isRefused) return 'unfinished'
+    return sent > 0 ? 'sent' : 'withheld'
+  }
+
+  /** @type {(job: Download, isUnfinished?: true) => void} */
+  #markUnfinished({ key }, isUnfinished) {
+    const { memory } = this.#parts
+    const mark = memory.ledger.findOwed(key)
+    if (!mark || mark.isUnfinished === isUnfinished) return
+    memory.ledger.mark(key, { ...mark, isUnfinished })
+    memory.planCommit()
+  }
+
+  /** @param {RoomIds} room its walk has passed the events of which we have no packet any more */
+  #refetchStarts(room) {
+    const isPassed = job => this.#parts.largeEvents.listLacking(job.name)?.[0] === 0
+    const passed = this.#listOwed(room).filter(isPassed)
+    const keys = passed.map(job => job.key).filter(key => this.#parts.inbox.lacks(key))
+    this.#catchUp.refetch(room, keys)
+  }
+
+  /** @param {Download} job however many events are stuck, they cost about one request a tick */
+  #rest(job) {
+    const ownMs = MISS_PAUSES_MS[Math.min(job.misses, MISS_PAUSES_MS.length) - 1]
+    const stuck = job.misses > PATIENT_MISSES ? this.#owed.filter(each => each.isStuck).length : 0
+    const pauseMs = job.calls.size > 0 ? ownMs : Math.max(ownMs, (stuck - 1) * TICK_MS)
+    job.dueMs = steadyMs() + pauseMs
+    if (pauseMs < TICK_MS) this.#parts.core._setTimeout(() => this.wake(), pauseMs + 1)
+  }
+
+  /** @type {(job: Download, code: 'gone' | 'damaged') => void} */
+  #giveUp(job, code) {
+    const text = code === 'gone' ? OUT_OF_REACH : DOWNLOAD_ERRORS.damaged
+    this.#rejectCalls(job, code)
+    const isLoss = this.#owed.includes(job) && this.#parts.inbox.giveUp(job.key)
+    if (isLoss) this.#catchUp.tell(job.room, text)
+  }
+}
+
+/** @type {(code: keyof typeof DOWNLOAD_ERRORS) => Error} */
+function makeDownloadError(code) {
+  return Object.assign(new Error(DOWNLOAD_ERRORS[code]), { code })
+}
+
+/** @type {(call: DownloadCall, share: number) => Promise<void>} its error must not disturb us */
+async function reportProgress({ onProgress }, share) {
+  onProgress?.(share)
+}
+
+// --- catchup/errands.js ---
+// The passes over a room's past, which a walk makes before it reads on. They move no bookmark.
+//
+// A refetch brings owed events that have got a handler. It names them by their IDs, so its pages
+// have nothing else. A replay fetches nothing: it makes the listed events unknown, so that the walk
+// then brings them in their order among the missed ones.
 
 class Errand {
   /** Whether a server could not tell that it has listed everything. */
   isInDoubt = false
-  /** Whether a packet has never arrived, so that the next start must try again. */
-  hasSkipped = false
-  /** Whether no server has an event that the program has been owed. */
-  isLoss = false
-  /** @type {Map<Source, string | null>} null after the last page */
-  cursors = new Map()
+  /** @type {Map<string, {cursor: string, hasMore: boolean}>} by the address of the archive */
+  positions = new Map()
 
   /** @param {Source} source */
-  hasRead(source) {
-    return this.cursors.get(source) === null
+  hasRead({ address }) {
+    return this.positions.get(address)?.hasMore === false
   }
 
   /** @type {(source: Source, listing: Listing) => void} */
-  finishPage(source, { cursor, hasMore, completeS }) {
-    this.cursors.set(source, hasMore ? cursor : null)
+  finishPage({ address }, { cursor, hasMore, completeS }) {
+    this.positions.set(address, { cursor, hasMore })
     this.isInDoubt ||= completeS === 0
   }
 
   beginAgain() {
-    this.cursors.clear()
+    this.positions.clear()
     this.isInDoubt = false
   }
 }
 
-class Recall extends Errand {
-  #room
+/** A server of 0.21.0 lists all packets from the time of the oldest mark, and we choose ours. */
+class Refetch extends Errand {
   #parts
-  #keys
-  #topics
-  #sinceS
-  #hasLarge
-  /** Whether we have forgotten the IDs of some packets, and must choose them by their name. */
-  #isBlind
-  #checked = 0 // so many of the keys have come
+  #progress
+  /** @type {Map<string, string>} by key, the short ID of a packet of each event */
+  #ids = new Map()
+  /** @type {Set<string>} those that no server has listed */
+  #unlisted
+  #sinceS = Infinity
 
   /**
-   * @param {RoomIds} room
-   * @param {string[]} keys
-   * @param {Pick<Parts, 'memory' | 'inbox'>} parts
+   * @param {string[]} keys of at most CHOSEN_IDS owed events
+   * @param {WalkParts} parts
+   * @param {Progress} progress
    */
-  constructor(room, keys, parts) {
+  constructor(keys, parts, progress) {
     super()
-    const { ledger } = parts.memory
-    const marks = keys.map(key => ledger.findOwed(key))
-    this.#room = room
     this.#parts = parts
-    this.#keys = keys
-    this.#topics = new Set(marks.map(each => each.topic))
-    this.#sinceS = marks.reduce((least, each) => Math.min(least, each.sinceS), Infinity)
-    this.#hasLarge = marks.some(each => each.firstId)
-    this.#isBlind = marks.some(each => each.firstId && !ledger.findKey(each.firstId))
+    this.#progress = progress
+    for (const key of keys) {
+      const { firstId = key, sinceS } = parts.memory.ledger.findOwed(key)
+      this.#ids.set(key, firstId)
+      this.#sinceS = Math.min(this.#sinceS, sinceS)
+    }
+    this.#unlisted = new Set(this.#ids.values())
   }
 
   get isDone() {
-    const keys = this.#keys
-    while (this.#checked < keys.length && !this.#parts.inbox.lacks(keys[this.#checked])) {
-      this.#checked += 1
-    }
-    return this.#checked === keys.length
+    return this.#listLacking().length === 0
   }
 
-  /** @type {(source: Source) => Partial<PageRequest>} */
+  #listLacking() {
+    return [...this.#ids.keys()].filter(key => this.#parts.inbox.lacks(key))
+  }
+
+  /** @type {(source: Source) => Omit<PageRequest, 'room'>} */
   resumeAt(source) {
-    const cursor = this.cursors.get(source) ?? FIRST_CURSOR
-    return { cursor, sinceS: this.#sinceS, omitsBulk: !this.#hasLarge }
-  }
-
-  /** @param {string} id a short one */
-  wants(id) {
-    const { memory, inbox } = this.#parts
-    const key = memory.ledger.findKey(id) ?? id
-    if (inbox.lacks(key)) return this.#topics.has(memory.ledger.findOwed(key).topic)
-    return this.#isBlind && !memory.ledger.knows(id)
-  }
-
-  /** @param {Decoded} packet */
-  accepts({ usr1 }) {
-    return this.#topics.has(nameTopic({ id: shortenRoom(this.#room) }, usr1.toString('hex')))
-  }
-
-  /** Returns false if it begins again, further back, because a server's clock may have moved. */
-  end() {
-    const { memory, inbox } = this.#parts
-    const left = this.hasSkipped ? [] : this.#keys.filter(key => inbox.lacks(key))
-    const isLoss = left.some(key => !memory.ledger.findOwed(key).isQuiet)
-    if (isLoss && this.#sinceS > 0 && !this.#isBlind) {
-      this.#sinceS = 0
-      this.beginAgain()
-      return false
+    return {
+      cursor: this.positions.get(source.address)?.cursor,
+      sinceS: Math.max(this.#sinceS, this.#progress.findFloorS(source)),
+      ids: [...this.#ids.values()].filter(id => id.length === SHORT_ID_DIGITS) // or it is a topic
     }
-    for (const key of left) memory.ledger.mark(key, 0)
-    memory.planCommit()
-    this.isLoss = isLoss
-    inbox.endRecall(this.#room)
-    return true
+  }
+
+  /** @type {(id: string, isNew: boolean) => boolean} the ledger may have forgotten a fragment */
+  wants(id, isNew) {
+    const { memory, inbox, largeEvents } = this.#parts
+    const key = memory.ledger.findKey(id) ?? id
+    return isNew || (this.#ids.has(key) && inbox.lacks(key) && !largeEvents.has(id))
+  }
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  finishPage(source, listing) {
+    for (const id of listing.ids) this.#unlisted.delete(id)
+    super.finishPage(source, listing)
+  }
+
+  /** @returns {boolean} whether the program misses an event that no server has any more */
+  end() {
+    const gone = this.#listLacking().filter(key => this.#unlisted.has(this.#ids.get(key)))
+    return gone.map(key => this.#parts.inbox.giveUp(key)).includes(true)
   }
 }
 
+/**
+ * A server that reaches back less far than the replay may simply be new. So we then ask it as for
+ * a first visit, whether the room has lost any event.
+ */
 class Replay extends Errand {
   isDone = false
   #fromMs
   #ledger
   #progress
+  #mayHaveLoss = false
+  #hasLoss = false
 
   /**
    * @param {Memory} memory
@@ -11227,21 +11769,30 @@ class Replay extends Errand {
     this.#progress = progress
   }
 
-  /** @type {(source: Source) => Partial<PageRequest>} */
-  resumeAt(source) {
-    const sinceS = Math.max(Math.floor(this.#fromMs / 1000) + source.skewS, 0)
-    return { cursor: this.cursors.get(source) ?? FIRST_CURSOR, sinceS }
+  /** @type {(source: Source) => Omit<PageRequest, 'room'>} */
+  resumeAt({ address, skewS }) {
+    const sinceS = Math.max(Math.floor(this.#fromMs / 1000) + skewS, 0)
+    return { cursor: this.positions.get(address)?.cursor, sinceS, isFirstVisit: this.#mayHaveLoss }
   }
 
-  wants = () => false
-  accepts = () => true
-  end = () => true
+  wants() {
+    return false
+  }
 
   /** @type {(source: Source, listing: Listing) => void} */
   finishPage(source, listing) {
-    this.#progress.rewind(this.resumeAt(source).sinceS)
+    const { sinceS } = this.resumeAt(source)
+    this.#progress.rewind(sinceS)
     for (const id of listing.ids) this.#ledger.reopen(id)
-    super.finishPage(source, listing)
+    const mustAsk = !this.#mayHaveLoss && listing.reachS > sinceS
+    this.#mayHaveLoss ||= mustAsk
+    this.#hasLoss ||= listing.reachS === INCOMPLETE_S
+    super.finishPage(source, { ...listing, hasMore: listing.hasMore || mustAsk })
+  }
+
+  /** @returns {boolean} whether the replay lacks an event */
+  end() {
+    return this.#hasLoss
   }
 }
 
@@ -11339,6 +11890,36 @@ function rememberExpired(eviction) {
   }
 }
 
+// --- catchup/heard.js ---
+// Tells whether the packets that have come unasked explain the change of a room's digest.
+//
+// A server's digest grows by a value of each packet that reaches it (core/cache/changes.pxd). We
+// add up the same values. While the difference stays the same, a walk would find nothing new.
+
+const RECENT_IDS = 1024 // a copy that comes later only causes a walk
+const SUMMED_DIGITS = 6
+
+class HeardPackets {
+  /** @type {Map<string, true>} */
+  #ids = new Map()
+  /** @type {Map<string, number>} by room */
+  #sums = new Map()
+
+  /** @param {Decoded} packet of an open room */
+  add(packet) {
+    const [id, room] = [shortenId(packet), shortenRoom(packet)]
+    if (this.#ids.has(id)) return
+    setNewest(this.#ids, id, true, RECENT_IDS)
+    const value = 256 * parseInt(id.slice(0, SUMMED_DIGITS), 16) + 1
+    this.#sums.set(room, ((this.#sums.get(room) ?? 0) + value) >>> 0)
+  }
+
+  /** @type {(room: RoomIds, digest: string) => number} the part of it that we have not heard */
+  subtractFrom(room, digest) {
+    return (parseInt(digest, 16) - (this.#sums.get(shortenRoom(room)) ?? 0)) >>> 0
+  }
+}
+
 // --- catchup/page.js ---
 // The packets of the page that a walk is reading. They reach the inbox in the order of the page.
 //
@@ -11355,6 +11936,8 @@ const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or
 const FIELDS_AT = 23 // in a datagram, after the hops and the ttl
 
 class Page {
+  /** @type {any} the errand whose page it is, if any */
+  errand
   /** @type {Map<string, PageSlot>} by short ID */
   #lacked = new Map()
   /** @type {string[]} */
@@ -11379,9 +11962,9 @@ class Page {
     return [...this.#lacked].filter(([, each]) => each.contents.length > 0).map(([id]) => id)
   }
 
-  /** @param {string} id */
-  countCopies(id) {
-    return this.#lacked.get(id)?.copies ?? 0
+  /** @param {string} id of a packet that we have lacked */
+  hasCome(id) {
+    return this.#lacked.get(id).contents.length > 0
   }
 
   /** @param {string[]} ids of packets that we lack */
@@ -11389,11 +11972,9 @@ class Page {
     for (const id of ids) this.#lacked.get(id).isRequested = true
   }
 
-  /** @param {Listed[]} sent the packets that the server says it has sent */
-  noteSent(sent) {
-    for (const id of new Set(sent.map(each => each.id))) {
-      if (this.#lacked.has(id)) this.#lacked.get(id).copies += 1
-    }
+  /** @param {string[]} ids of the packets that the server says it has sent */
+  noteSent(ids) {
+    for (const id of new Set(ids)) this.#lacked.get(id).copies += 1
   }
 
   /**
@@ -11408,13 +11989,13 @@ class Page {
     for (const id of this.#lacked.keys()) if (!counts.has(id)) this.#lacked.delete(id)
     this.#ids = ids
     this.#counts = counts
-    const hasCome = id => this.#lacked.get(id)?.contents.length >= counts.get(id)
-    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, counts.get(id) > 1)
+    const isComplete = id => this.#lacked.get(id)?.contents.length >= counts.get(id)
+    const isMissing = ({ id }) => !isComplete(id) && isWanted(id, counts.get(id) > 1)
     const missing = ids.map((id, index) => ({ id, index })).filter(isMissing)
     for (const { id } of missing) {
       if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: [], held: [] })
     }
-    const lacking = missing.filter(({ id }) => this.countCopies(id) < COPIES_MAX)
+    const lacking = missing.filter(({ id }) => this.#lacked.get(id).copies < COPIES_MAX)
     this.#gaps = new Set(lacking.map(each => each.id))
     this.#releaseInOrder()
     return { lacking, hopeless: missing.filter(({ id }) => !this.#gaps.has(id)) }
@@ -11449,19 +12030,27 @@ function isSameContent(one, other) {
 }
 
 // --- catchup/pages.js ---
-// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+// Encodes the requests for pages, and decodes their listings. docs/internals/protocol.md has the
+// formats.
 
 const FIRST_CURSOR = '00'.repeat(8)
 const EARLIEST_S = 1 // as `sinceS`; a server may echo it, and 0 would mean a retention
 const TOKEN_BYTES = 8
+const PAGE_PACKETS = 64 // also the span of the fragments of one request
+const CHOSEN_IDS = 64 // in one request
 const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
 const SERVES_PAGES = 0x80 // among the traits in a pong
 const REQUEST_LABEL = 8 // in `usr1`
 const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
-const OMITS_BULK = 4
 const OMITS_IDS = 8
+const OMITS_PAYLOADS = 16
+const WANTS_FRAGMENTS = 32
+const CHOOSES_EVENTS = 64
+const EVENT_ID_DIGITS = 16
+const HAS_HEAD = 2 // the states in the response to a request for fragments
+const LACKS_HEAD = 3
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
   /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
@@ -11481,19 +12070,39 @@ function isListing({ usr1 }) {
   return usr1.length === 1 && usr1[0] === LISTING_LABEL
 }
 
-/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
-function encodeRequest(room, request, omitsIds) {
-  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
+/**
+ * A server of 0.21.0 takes a request for fragments or for chosen events for that of a plain page.
+ * @param {PageRequest} request
+ * @param {{token: string, cookie: number, wanted: number[], first?: number}} copy `wanted` are
+ *   positions in the page, or indexes of fragments. Only a burst has a `first` one.
+ * @returns {Promise<Uint8Array>}
+ */
+function encodeRequest(request, { token, cookie, wanted, first }) {
+  const { room, cursor = FIRST_CURSOR, sinceS = 0, hasState, isFirstVisit, head, ids } = request
   const flags =
     (hasState ? HAS_STATE : 0) |
     (isFirstVisit ? FIRST_VISIT : 0) |
-    (omitsBulk ? OMITS_BULK : 0) |
-    (omitsIds ? OMITS_IDS : 0)
-  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
-  const text =
-    token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(Math.max(sinceS, EARLIEST_S), 4)
-  const message = Buffer.from(text + toHex(flags, 1), 'hex')
+    (first === undefined ? 0 : OMITS_IDS) |
+    (head ? WANTS_FRAGMENTS : OMITS_PAYLOADS) |
+    (ids ? CHOOSES_EVENTS : 0)
+  const fields = [
+    token,
+    cursor,
+    encodeBits(head ? [] : wanted, 0),
+    toHex(cookie, 4),
+    toHex(Math.max(sinceS, EARLIEST_S), 4),
+    toHex(flags, 1),
+    ...(head ? [head.slice(0, EVENT_ID_DIGITS), toHex(first, 4), encodeBits(wanted, first)] : []),
+    ...(ids ?? [])
+  ]
+  const message = Buffer.from(fields.join(''), 'hex')
   return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(indexes: number[], first: number) => string} the lowest bit stands for `first` */
+function encodeBits(indexes, first) {
+  const bits = indexes.reduce((sum, index) => sum | (1n << BigInt(index - first)), 0n)
+  return toHex(bits, PAGE_PACKETS / 8)
 }
 
 /** @type {(value: number | bigint, bytes: number) => string} */
@@ -11508,118 +12117,148 @@ function decodeListing({ message }) {
   const { token, cursor, more, sent, listed, times } = fields
   const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
   const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
-  const hasMore = more !== '00'
-  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+  const ofPage = { cursor, hasMore: more !== '00', ids, completeS, sinceS, reachS }
+  const ofFragments = { state: parseInt(more, 16), hasFirst: BigInt(`0x${cursor}`) % 2n === 1n }
+  return { token, sent: parseInt(sent, 16), ...ofPage, ...ofFragments }
 }
 
-// --- catchup/preview.js ---
-// Lets small events pass the large ones of a long walk.
+// --- catchup/partials.js ---
+// Keeps the fragments of unfinished downloads in IndexedDB, so that the next start continues them.
 //
-// A page follows the order of arrival, so a line would wait for all photos before it. Once a walk
-// has met a large event, it therefore leaves its place once a second, and reads on to the end of
-// the room in pages that omit such events, or all but their first packets. These pages move neither
-// the place nor the times of the visit: the walk lists their packets again when it gets there.
+// All windows and users share them, because they are as sealed as on the wire. A record has the
+// datagrams that one download has got in one tick, and its key is the JSON of a PartialLabel. It
+// goes when its download ends, after FRAGMENTS_KEPT_MS, or as the oldest one beyond KEPT_FRAGMENTS.
+// If the storage fails, a download only begins anew.
 
-const PREVIEW_PAUSE_MS = 1000 // so a fast line keeps the order of smaller photos
-const AHEAD_PACKETS = 100_000 // the ledger must still know them when the walk gets there
+const KEPT_FRAGMENTS = 24_000 // three events of the largest size, in 32 MB
+const FRAGMENTS_KEPT_MS = 8 * 86_400_000 // longer than a server keeps the event
+const READ_WAIT_MS = 1000
 
-class Preview {
-  /** @type {{source: Source, cursor?: string, dueMs: number} | undefined} until the walk's end */
-  #place
-  #isRunning = false
-  #hasMetBulk = false
-  #fetched = 0
+class Partials {
+  #core
+  #database
+  /** @type {Map<string, PartialLabel>} by key, oldest first */
+  #labels = new Map()
+  /** @type {Map<string, Uint8Array[]>} by the name of the event */
+  #unsaved = new Map()
+  #listing
+  #serial = 0
 
-  /** @param {Source} source */
-  isRunningAt(source) {
-    return this.#isRunning && source === this.#place.source
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
+    this.#database = new Database(core, 'srpDownloads', 'fragments')
+    this.#listing = waitAtMost(core, this.#list(), READ_WAIT_MS)
   }
 
-  /** @type {(source: Source) => Partial<PageRequest>} what changes in the next request */
-  redirect(source) {
-    return this.isRunningAt(source) ? { cursor: this.#place.cursor, omitsBulk: true } : {}
+  async #list() {
+    const keys = (await this.#database.listKeys()) ?? []
+    const labels = keys.map(key => /** @type {const} */ ([key, { atMs: 0, ...parseJson(key) }]))
+    labels.sort(([, one], [, other]) => one.atMs - other.atMs)
+    this.#labels = new Map([...labels, ...this.#labels])
   }
 
-  noteBulk() {
-    this.#hasMetBulk = true
+  /** @param {string} name */
+  #listKeys(name) {
+    return [...this.#labels].filter(([, label]) => label.name === name).map(([key]) => key)
   }
 
   /**
-   * @param {Listing} listing of the preview, whose packets have all come
-   * @param {number} fetched how many of them we have lacked
-   * @param {boolean} isCrowded whether unfinished events take much space
+   * It waits only briefly for a slow storage, so `take` may also be called later.
+   * @type {(name: string, take: (data: Uint8Array, ageMs: number) => void) => Promise<void>}
    */
-  finishPage({ cursor, hasMore }, fetched, isCrowded) {
-    this.#fetched += fetched
-    Object.assign(this.#place, { cursor, dueMs: steadyMs() + PREVIEW_PAUSE_MS })
-    this.#isRunning = hasMore && this.#hasSpace(isCrowded)
+  async load(name, take) {
+    await this.#listing
+    const keys = this.#listKeys(name)
+    if (keys.length === 0) return
+    const agesMs = keys.map(key => Math.max(Date.now() - this.#labels.get(key).atMs, 0))
+    const reading = this.#database.readAll(keys).then(values => {
+      for (const [at, value] of (values ?? []).entries()) {
+        for (const data of splitDatagrams(value) ?? []) take(data, agesMs[at])
+      }
+    })
+    await waitAtMost(this.#core, reading, READ_WAIT_MS)
   }
 
-  /**
-   * The walk has finished a page of its own. A preview begins if it is due.
-   * @type {(source: Source, listing: Listing, isCrowded: boolean) => void}
-   */
-  followWalk(source, { cursor, hasMore }, isCrowded) {
-    this.#hasMetBulk &&= hasMore
-    if (!this.#hasMetBulk) {
-      this.#place = undefined
-      this.#fetched = 0
-    } else if (source !== this.#place?.source) {
-      this.#place = { source, dueMs: steadyMs() + PREVIEW_PAUSE_MS }
+  /** @type {(name: string, data: Uint8Array) => void} */
+  add(name, data) {
+    if (!this.#unsaved.has(name)) this.#unsaved.set(name, [])
+    this.#unsaved.get(name).push(data)
+  }
+
+  /** @param {string} name */
+  remove(name) {
+    this.#unsaved.delete(name)
+    this.#change([], this.#listKeys(name))
+  }
+
+  /** Runs once a tick. */
+  save() {
+    const writes = [...this.#unsaved].map(([name, datagrams]) => {
+      const label = { name, atMs: Date.now(), count: datagrams.length, serial: ++this.#serial }
+      const key = JSON.stringify(label)
+      this.#labels.set(key, label)
+      return { key, value: joinDatagrams(datagrams) }
+    })
+    this.#unsaved.clear()
+    this.#change(writes, this.#listExcess())
+  }
+
+  /** @returns {string[]} their keys */
+  #listExcess() {
+    const excess = []
+    let fragments = 0
+    for (const [key, { atMs, count }] of [...this.#labels].reverse()) {
+      const isKept =
+        fragments + count <= KEPT_FRAGMENTS && Math.abs(Date.now() - atMs) < FRAGMENTS_KEPT_MS
+      if (isKept) fragments += count
+      else excess.push(key)
     }
-    this.#isRunning = steadyMs() >= this.#place?.dueMs && this.#hasSpace(isCrowded)
-    if (this.#isRunning) this.#place.cursor ??= cursor
+    return excess
   }
 
-  /** @param {boolean} isCrowded */
-  #hasSpace(isCrowded) {
-    return !isCrowded && this.#fetched < AHEAD_PACKETS
+  /** @type {(writes: {key: string, value: unknown}[], removals: string[]) => void} */
+  #change(writes, removals) {
+    for (const key of removals) this.#labels.delete(key)
+    if (writes.length + removals.length > 0) this.#database.change(writes, removals)
   }
 }
 
 // --- catchup/progress.js ---
 // Knows how far we have read one room, and so where each walk resumes.
 //
-// Within a start we have a place at each source: a cursor, before which we have had every packet,
-// and a time for a server that does not know the cursor. Between starts we keep only the room's
-// times (visits.js), because beginning at a time costs no more than some listings.
+// We have a bookmark at each archive: a cursor, before which we have had every packet, and a time.
+// An archive ignores the cursor after a restart, a restore, a step of its clock or a late packet.
+// It then lists from that time, which lies some hours earlier. The next start begins with the
+// stored cursors and the room's time (visits.js), so it lists only what is new.
 //
-// A finished page moves the place and the times on, with three exceptions:
+// A finished page moves the bookmark and the visit on, with two exceptions:
 //
-// * A server that awaits the cache of another one may yet get older packets. Such a pass moves only
-//   the cursor, and the next walk reads it all again.
+// * A server that responds from its memory, or awaits the archive of another one, may yet get older
+//   packets. Such a pass is provisional: it has a cursor of its own, and the next walk repeats it.
 // * Once a packet has failed to arrive, the next start begins no later than it would have then.
-// * A start without a saved state has lost the fragments of an unfinished event. So the next start
-//   begins no later than it would have when we first saw that event. If a full ledger forbids that,
-//   and the event has stopped growing, the program gets the notice.
 //
 // Each listing also tells how far back the server reaches. If the room has lost a packet that had
-// arrived after our last page, we may lack it, and the program gets the notice.
+// arrived after our last page, we may lack it, and the program gets the notice. The server itself
+// judges a first visit, and a replay of all events.
 //
 // A listing may say that the next start shall list everything. If it also says so to a reader with
 // a saved state, that is no `cache_retention`, but a linked server that has never been read. So we
 // ask again as such a reader before we believe it.
 
-const CURSOR_MS = 3_600_000 // packets may expire out of order, and so get behind an old cursor
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
-const IDLE_EVENT_MS = 60_000 // an event without a new fragment
-const FIRST_FRAGMENTS = 8 // more than the first batch of an upload, which may be lost as a whole
 
 class Progress {
   #memory
   #times
-  /** @type {Partial<Times>} where a new place begins */
+  /** @type {Partial<Times>} where a new bookmark begins */
   #start
-  #skewS = 0 // of the source that we are reading
-  /** @type {Map<Source, Place>} */
-  #places = new Map()
-  /** @type {WeakMap<Unfinished, Times>} the room's times before each event */
-  #timesBefore = new WeakMap()
-  /** @type {WeakSet<Unfinished>} */
-  #judged = new WeakSet()
-  /** @type {WeakSet<Unfinished>} those that we have reported, because the floor has passed them */
-  #cutOff = new WeakSet()
+  /** @type {Map<string, Bookmark>} by the address of the archive */
+  #bookmarks = new Map()
+  /** @type {{source: Source, cursor: string} | undefined} each identity has a memory of its own */
+  #provisional
   #skippedS = Infinity // the room's `sinceS` when a packet failed to arrive
+  #asksAsNewcomer // until the first page is finished
   #asksAsSaver = false // in the next request
   #isLinkUnread = false
 
@@ -11630,47 +12269,49 @@ class Progress {
   constructor(memory, room) {
     this.#memory = memory
     this.#times = memory.visits.open(room)
+    // 0.21.0 has held the floor down for an unfinished event.
+    this.#times.floorS = Math.min(this.#times.floorS, this.#times.heldS ?? Infinity)
+    delete this.#times.heldS
     this.#start = { sinceS: this.#times.sinceS, skewS: this.#times.skewS }
+    this.#asksAsNewcomer = this.#times.completeS === 0 || memory.replayMs === Infinity
   }
 
-  /** @param {number} [sinceS] the next pass begins there, or where this start has begun */
-  rewind(sinceS = Infinity) {
+  /** @param {number} sinceS the next pass begins there, or where this start has begun */
+  rewind(sinceS) {
     this.#start.sinceS = Math.min(this.#start.sinceS, sinceS)
     this.#times.sinceS = Math.min(this.#times.sinceS, this.#start.sinceS)
-    if (sinceS < Infinity) rewindTimes(this.#times, sinceS)
-    this.#places.clear()
+    rewindTimes(this.#times, sinceS)
+    this.#bookmarks.clear()
+    this.#provisional = undefined
   }
 
-  /** @param {Source} source */
-  hasBegun(source) {
-    return this.#places.has(source)
+  /** @type {(source: Source) => number} before this time, we would take old packets for new */
+  findFloorS({ skewS }) {
+    return readTimeS(this.#times, 'floorS', skewS) - ROUNDING_S
   }
 
-  /** @type {(source: Source) => Omit<PageRequest, 'token' | 'wanted' | 'cookie'>} */
+  /** @type {(source: Source) => Omit<PageRequest, 'room'>} */
   resumeAt(source) {
-    const first = { cursor: FIRST_CURSOR, sinceS: 0, ...this.#start, movedMs: steadyMs() }
-    const place = this.#places.get(source) ?? first
-    if (steadyMs() - place.movedMs > CURSOR_MS) place.cursor = FIRST_CURSOR
-    this.#places.set(source, place)
-    this.#skewS = source.skewS
-    const floorS = readFloorS(this.#times, this.#skewS) - ROUNDING_S
+    const { address, skewS } = source
+    if (!this.#bookmarks.has(address)) {
+      const cursor = readCursor(this.#times, address)
+      this.#bookmarks.set(address, { sinceS: 0, ...this.#start, cursor })
+    }
+    if (this.#provisional?.source !== source) this.#provisional = undefined
+    const bookmark = this.#bookmarks.get(address)
     return {
-      cursor: place.cursor,
-      sinceS: Math.max(readTimeS(place, 'sinceS', this.#skewS), floorS),
+      cursor: (this.#provisional ?? bookmark).cursor,
+      sinceS: Math.max(readTimeS(bookmark, 'sinceS', skewS), this.findFloorS(source)),
       hasState: this.#memory.visits.hasState || this.#asksAsSaver,
-      isFirstVisit: this.#times.completeS === 0
+      isFirstVisit: this.#asksAsNewcomer
     }
   }
 
   /**
    * Returns what a listing means. With `question`, the walk must request the page again.
-   * @param {Listing} listing
-   * @param {Unfinished[]} unfinished
-   * @returns {'gap' | 'retention' | 'question' | undefined}
+   * @type {(source: Source, listing: Listing) => 'gap' | 'retention' | 'question' | undefined}
    */
-  judge(listing, unfinished) {
-    const { completeS, sinceS, reachS, hasMore } = listing
-    this.#noteUnfinished(unfinished)
+  judge({ skewS }, { completeS, sinceS, reachS }) {
     const isAnswer = this.#asksAsSaver
     this.#asksAsSaver = false
     if (completeS === 0) return isAnswer ? 'question' : undefined
@@ -11683,179 +12324,416 @@ class Progress {
     const isNews = !this.#isLinkUnread && !this.#memory.isRetained && !this.#memory.visits.hasState
     this.#asksAsSaver = sinceS === 0 && isNews
     if (this.#asksAsSaver) return 'question'
-    const broken = hasMore ? [] : unfinished.filter(each => this.#judgeLost(each, reachS))
-    const cutOff = hasMore ? [] : unfinished.filter(each => this.#judgeCutOff(each))
-    if (broken.length + cutOff.length > 0) return 'gap'
-    if (!this.#isOutOfReach(this.#times, reachS)) return undefined
-    // This notice also tells of the unfinished events that the loss has reached.
-    for (const event of unfinished) this.#judged.add(event)
-    return 'gap'
+    const readS = readTimeS(this.#times, 'completeS', skewS)
+    return reachS === INCOMPLETE_S || (readS > 0 && readS < reachS) ? 'gap' : undefined
   }
 
-  /** @param {Unfinished[]} unfinished */
-  #noteUnfinished(unfinished) {
-    for (const event of unfinished) {
-      if (!this.#timesBefore.has(event)) this.#timesBefore.set(event, { ...this.#times })
-    }
-  }
-
-  /**
-   * Returns true once for an event whose fragments the server may have evicted.
-   * @type {(event: Unfinished, reachS: number) => boolean}
-   */
-  #judgeLost(event, reachS) {
-    if (this.#judged.has(event) || !isIdle(event)) return false
-    const isLost = this.#isOutOfReach(this.#timesBefore.get(event), reachS)
-    // Without a head, these are otherwise the last fragments of an event from an earlier visit.
-    if (isLost || !hasHead(event)) this.#judged.add(event)
-    return isLost
-  }
-
-  /** @param {Unfinished} event returns true once if the next start may not find its head */
-  #judgeCutOff(event) {
-    if (!isIdle(event) || !this.#needsFloor(event) || isTail(event)) return false
-    const before = this.#timesBefore.get(event)
-    const earliestS = readTimeS(before, 'sinceS', this.#skewS)
-    const floorS = readTimeS(this.#times, 'floorS', this.#skewS)
-    const isCutOff = floorS > Math.max(earliestS, readFloorS(before, this.#skewS))
-    if (isCutOff) this.#cutOff.add(event)
-    return isCutOff
-  }
-
-  /** @param {Unfinished} event a saved state has its fragments */
-  #needsFloor(event) {
-    return !isIdle(event) || !(this.#memory.visits.hasState || this.#cutOff.has(event))
-  }
-
-  /** @type {(times: Times, reachS: number) => boolean} the server judges a first visit */
-  #isOutOfReach(times, reachS) {
-    if (times.completeS === 0) return reachS === INCOMPLETE_S
-    return readTimeS(times, 'completeS', this.#skewS) < reachS
-  }
-
-  noteSkipped() {
-    this.#skippedS = Math.min(this.#skippedS, readTimeS(this.#times, 'sinceS', this.#skewS))
+  /** @param {Source} source */
+  noteSkipped({ skewS }) {
+    this.#skippedS = Math.min(this.#skippedS, readTimeS(this.#times, 'sinceS', skewS))
   }
 
   /**
    * Returns whether the page was the last one, and the source can have no older packet for us.
-   * @type {(source: Source, listing: Listing, unfinished: Unfinished[]) => boolean}
+   * @type {(source: Source, listing: Listing) => boolean}
    */
-  finishPage(source, listing, unfinished) {
-    this.#noteUnfinished(unfinished)
-    const place = this.#places.get(source)
-    if (!place) return false // the pass has been rewound meanwhile
+  finishPage(source, listing) {
+    const { address, skewS } = source
     const { cursor, hasMore, completeS, sinceS, reachS } = listing
-    Object.assign(place, { cursor, movedMs: steadyMs() })
-    place.isProvisional ||= completeS === 0
-    if (place.isProvisional) {
-      if (!hasMore) Object.assign(place, { cursor: FIRST_CURSOR, isProvisional: false })
+    if (this.#provisional || completeS === 0) {
+      this.#provisional = hasMore ? { source, cursor } : undefined
       return false
     }
-    if (!hasMore) Object.assign(place, { sinceS, skewS: this.#skewS })
-    const awaited = unfinished.filter(each => !isTail(each))
-    this.#holdFloor(awaited, listing)
-    const heldS = awaited.map(each => readTimeS(this.#timesBefore.get(each), 'sinceS', this.#skewS))
-    const nextS = heldS.reduce(
-      (one, other) => Math.min(one, other),
-      Math.min(sinceS, this.#skippedS)
-    )
+    this.#asksAsNewcomer = false
+    // The server's address may have changed meanwhile.
+    const bookmark = this.#bookmarks.get(address) ?? {}
+    Object.assign(bookmark, hasMore ? { cursor } : { cursor, sinceS, skewS })
+    if (this.#skippedS === Infinity) writeCursor(this.#times, address, cursor)
     // The program has been told of the losses so far.
     const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
-    const next = { ...listing, completeS: toldS, sinceS: nextS }
-    this.#memory.visits.advance(this.#times, next, this.#skewS)
+    const next = { ...listing, completeS: toldS, sinceS: Math.min(sinceS, this.#skippedS) }
+    this.#memory.visits.advance(this.#times, next, skewS)
     this.#memory.planCommit()
     return !hasMore
   }
+}
+
+// --- catchup/requests.js ---
+// Sends the requests of all walks and downloads, and awaits their listings.
+//
+// A server responds to a request with a burst of the wanted packets, and then a listing. A pull
+// fetches many packets in overlapping bursts, so that the line never idles. These rules hold:
+//
+// * All pulls share one window (window.js), in which those of the walks go first.
+// * A request without a response is repeated once, for its listing alone, because its packets may
+//   still be on a slow line. A late response to either counts.
+// * A pull ends early when its server is silent, or sends fewer packets than we have asked for.
+//   It repeats no packet: the caller knows what it still lacks, and whom to ask next.
+// * A source's timeout grows, with jitter, until that source responds again.
+
+const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
+const LEAST_TIMEOUT_MS = 400
+const LONGEST_TIMEOUT_MS = 8000
+const TIMEOUT_GROWTH = 1.5
+const TIMEOUT_JITTER = 0.5 // a repeat waits up to so much longer
+const UDP_HEADER_BYTES = 28 // with that of IP
+const LEAST_BURST_SHARE = 0.7
+const LEAST_PAUSE_MS = 5 // timers are no finer
+const LEAST_ROUND_TRIP_KEPT_MS = 30_000
+
+class Requests {
+  #core
+  #window = new RequestWindow()
+  /** @type {Set<Flight>} the requests that await a listing, oldest first */
+  #flights = new Set()
+  /** @type {Set<Pull>} the longest wait first */
+  #pulls = new Set()
+  #listedBytes = FULL_PACKET_BYTES / 2 // the likely size of a packet in a page
+  #isPausing = false // between two bursts
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** @type {(source: Source, request: PageRequest) => Promise<Listing | undefined>} */
+  list(source, request) {
+    return new Promise(onEnd => this.#launch({ source, request, burst: [], onEnd }))
+  }
+
+  /** @type {(from: Source, request: PageRequest, order: PullOrder) => Promise<BurstResponse[]>} */
+  pull(source, request, order) {
+    const left = [...order.indexes]
+    const bytes = this.#guessBytes(request, left.length)
+    const fillsWindow = bytes + this.#countFlyingBytes() >= this.#window.bytes
+    return new Promise(resolve => {
+      this.#pulls.add({ ...order, source, request, left, fillsWindow, responses: [], resolve })
+      this.#fillWindow()
+    })
+  }
+
+  // --- pulls ---
+
+  /** @type {(request: PageRequest, packets: number) => number} */
+  #guessBytes({ head }, packets) {
+    return packets * (head ? FULL_PACKET_BYTES : this.#listedBytes)
+  }
+
+  #countFlyingBytes() {
+    const timely = [...this.#flights].filter(each => !each.isRepeated)
+    return timely.reduce((sum, each) => sum + each.bytes, 0)
+  }
+
+  #fillWindow() {
+    for (const pull of this.#pulls) {
+      if (!pull.isWanted() || this.#core.closing) pull.left = []
+      if (pull.left.length > 0 || this.#listFlights(pull).length > 0) continue
+      this.#pulls.delete(pull)
+      pull.resolve(pull.responses)
+    }
+    while (!this.#isPausing) {
+      const waiting = [...this.#pulls].filter(each => each.left.length > 0)
+      const pull = waiting.find(each => !each.request.head) ?? waiting[0]
+      const count = pull && this.#countBurst(pull)
+      if (!count) return
+      this.#requestBurst(pull, pull.left.splice(0, count))
+    }
+  }
+
+  /** @param {Pull} pull */
+  #listFlights(pull) {
+    return [...this.#flights].filter(each => each.pull === pull)
+  }
 
   /**
-   * The floor would cut off the head of an unfinished event. An idle one holds it only until the
-   * notice, or each start would fetch all forgotten packets again. The next start holds it until it
-   * has caught up.
-   * @type {(awaited: Unfinished[], listing: Listing) => void}
+   * Each request costs the server a listing, so the short rest of a page goes as one.
+   * @type {(pull: Pull) => number} 0 if the window has too little room
    */
-  #holdFloor(awaited, { hasMore, completeS }) {
-    const times = this.#times
-    const holders = awaited.filter(each => this.#needsFloor(each))
-    const floorsS = holders.map(each => readFloorS(this.#timesBefore.get(each), this.#skewS))
-    const hasCaughtUp = !hasMore || completeS >= readTimeS(times, 'completeS', this.#skewS)
-    if (floorsS.length > 0) times.heldS = floorsS.reduce((one, other) => Math.min(one, other))
-    else if (hasCaughtUp) delete times.heldS
+  #countBurst({ request, left }) {
+    const packetBytes = this.#guessBytes(request, 1)
+    const usual = Math.round(this.#window.burstBytes / packetBytes)
+    const wanted = left.slice(0, left.length <= 2 * usual && !request.head ? undefined : usual)
+    const count = wanted.filter(index => index < left[0] + PAGE_PACKETS).length
+    const fitting = Math.floor((this.#window.bytes - this.#countFlyingBytes()) / packetBytes)
+    return fitting >= Math.min(count, LEAST_BURST_SHARE * usual) ? Math.min(count, fitting) : 0
+  }
+
+  /** @type {(pull: Pull, burst: number[]) => void} */
+  #requestBurst(pull, burst) {
+    const { source, request } = pull
+    this.#pulls.delete(pull)
+    this.#pulls.add(pull)
+    pull.onRequest(burst)
+    this.#launch({ source, request, burst, pull })
+    this.#pause(this.#window.choosePauseMs(source, this.#guessBytes(request, burst.length)))
+  }
+
+  /** @param {number} ms */
+  #pause(ms) {
+    if (ms < LEAST_PAUSE_MS) return
+    this.#isPausing = true
+    this.#core._setTimeout(() => {
+      this.#isPausing = false
+      this.#fillWindow()
+    }, ms)
+  }
+
+  /** @type {(flight: Flight, listing?: Listing, sent?: number) => void} */
+  #endBurst(flight, listing, sent) {
+    const { pull, burst } = flight
+    const arrived = burst.filter(pull.hasCome).length
+    const response = { burst, listing, sent, arrived, lost: (sent ?? burst.length) - arrived }
+    if (sent < burst.length) pull.left = []
+    this.#window.noteBurst(flight, response)
+    pull.responses.push(response)
+    pull.onResponse(response)
+  }
+
+  // --- single requests ---
+
+  /** @param {Pick<Flight, 'source' | 'request' | 'burst' | 'pull' | 'onEnd'>} fields */
+  #launch(fields) {
+    const departure = {
+      sentMs: steadyMs(),
+      bytes: this.#guessBytes(fields.request, fields.burst.length),
+      arrivedBefore: this.#window.arrivedBytes,
+      isAlone: this.#countFlyingBytes() === 0
+    }
+    const flight = { ...fields, ...departure, tokens: new Map() }
+    this.#flights.add(flight)
+    this.#send(flight, flight.burst)
+  }
+
+  /** @type {(flight: Flight, wanted: number[]) => Promise<void>} */
+  async #send(flight, wanted) {
+    const { source, request, burst } = flight
+    const { server, cookie, timeouts } = source
+    const token = randomBytes(TOKEN_BYTES).toString('hex')
+    flight.tokens.set(token, { sentMs: steadyMs(), wanted })
+    const onTimeout = () => this.#timeOut(flight, timeouts + 1)
+    flight.timer = this.#core._setTimeout(onTimeout, chooseTimeoutMs(source))
+    const data = await encodeRequest(request, { token, cookie, wanted, first: burst[0] })
+    this.#core.send(data, server.port, server.address)
+  }
+
+  /** @type {(flight: Flight, timeouts: number) => void} those of one round count once */
+  #timeOut(flight, timeouts) {
+    flight.source.timeouts = Math.max(flight.source.timeouts, timeouts)
+    if (flight.isRepeated) return this.#giveUp([flight])
+    flight.isRepeated = true
+    this.#send(flight, [])
+  }
+
+  /** @param {Flight[]} flights */
+  #giveUp(flights) {
+    for (const each of flights) {
+      if (each.pull) each.pull.left = []
+      this.#end(each)
+    }
+    this.#fillWindow()
+  }
+
+  /** @type {(flight: Flight, listing?: Listing, sent?: number) => void} */
+  #end(flight, listing, sent) {
+    this.#core._clearTimeout(flight.timer)
+    this.#flights.delete(flight)
+    if (flight.pull) this.#endBurst(flight, listing, sent)
+    else flight.onEnd(listing)
+  }
+
+  /** @type {(listing: Listing, from: Endpoint) => void} */
+  readListing(listing, from) {
+    const flight = [...this.#flights].find(each => each.tokens.has(listing.token))
+    if (!flight || !findAt([flight.source.server], from)) return
+    liftRateLimit(this.#core, from) // we have asked for these packets
+    const { sentMs, wanted } = flight.tokens.get(listing.token)
+    noteRoundTrip(flight.source, steadyMs() - sentMs)
+    if (flight.isAlone && flight.burst.length === 0) noteLeast(flight.source, steadyMs() - sentMs)
+    const ofPull = flight.pull ? this.#listFlights(flight.pull) : []
+    for (const overtaken of ofPull.slice(0, ofPull.indexOf(flight))) this.#end(overtaken)
+    this.#end(flight, listing, wanted.length > 0 ? listing.sent : undefined)
+    this.#fillWindow()
+  }
+
+  /**
+   * A requested packet has come. The first of a lone burst shows the round trip of an empty line.
+   * @param {Uint8Array} data
+   */
+  notePacket(data) {
+    const bytes = Math.min(data.length + UDP_HEADER_BYTES, FULL_PACKET_BYTES)
+    const flight = [...this.#flights].find(each => each.burst.length > 0)
+    this.#window.arrivedBytes += bytes
+    if (flight && !flight.request.head) this.#listedBytes = (3 * this.#listedBytes + bytes) / 4
+    if (!flight?.isAlone) return
+    flight.isAlone = false
+    noteLeast(flight.source, steadyMs() - flight.sentMs)
+  }
+
+  /** The line may be back, so the requests to silent servers should begin anew. */
+  hurry() {
+    const stalled = [...this.#flights].filter(each => each.source.timeouts > 0)
+    for (const { source } of stalled) source.timeouts = 0
+    this.#giveUp(stalled)
+  }
+
+  endAll() {
+    this.#giveUp([...this.#flights])
   }
 }
 
-/** @type {(event: Unfinished) => boolean} */
-function isIdle({ grownMs }) {
-  return Date.now() - grownMs >= IDLE_EVENT_MS
-}
-
-/** @type {(event: Unfinished) => boolean} */
-function hasHead({ parts }) {
-  return parts.has(0)
+/** @type {(source: Source) => number} */
+function chooseTimeoutMs({ roundTripMs, timeouts }) {
+  const firstMs = Math.max(2 * (roundTripMs ?? FIRST_TIMEOUT_MS / 2), LEAST_TIMEOUT_MS)
+  if (timeouts === 0) return firstMs
+  const grownMs = Math.min(firstMs * TIMEOUT_GROWTH ** timeouts, LONGEST_TIMEOUT_MS)
+  return grownMs * (1 + TIMEOUT_JITTER * Math.random())
 }
 
 /**
- * Whether we have only the end of an event, because this start has begun amid one that an earlier
- * visit has had. An interrupted upload lacks its end instead, and perhaps its head too.
- * @type {(event: Unfinished) => boolean}
+ * The samples include the time that the packets need on the line. One across a sleep is cut short.
+ * @type {(source: Source, sampleMs: number) => void}
  */
-function isTail({ parts }) {
-  const packets = [...parts.values()]
-  const hasEnd = packets.some(({ nextId }) => nextId.length <= 1)
-  return hasEnd && packets.every(({ index }) => index > FIRST_FRAGMENTS)
+function noteRoundTrip(source, sampleMs) {
+  const cutMs = Math.min(sampleMs, LONGEST_TIMEOUT_MS)
+  source.timeouts = 0
+  source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
+}
+
+/** @type {(source: Source, sampleMs: number) => void} of a request that had the line to itself */
+function noteLeast(source, sampleMs) {
+  const { least } = source
+  if (sampleMs > least?.roundTripMs && steadyMs() < least.atMs + LEAST_ROUND_TRIP_KEPT_MS) return
+  source.least = { roundTripMs: Math.min(sampleMs, LONGEST_TIMEOUT_MS), atMs: steadyMs() }
+}
+
+// --- catchup/sources.js ---
+// Knows the servers that serve pages.
+//
+// A source is one identity of such a server. The identities at one address share an archive, so a
+// reader needs only one of them.
+
+class Sources {
+  #core
+  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
+  #sources = new WeakMap()
+  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
+  #pageless = new WeakSet()
+
+  /** @param {Core} core */
+  constructor(core) {
+    this.#core = core
+  }
+
+  /** @type {(pong: Decoded, from: Endpoint) => void} */
+  readPong(pong, from) {
+    /** @type {Partner} */
+    const server = findAt(this.#core.peers, from)
+    // A relay sends connection pongs in the names of our partners.
+    if (!server?.indexed || pong.message.isConnection) return
+    if (!servesPages(pong)) {
+      this.#sources.delete(server)
+      this.#pageless.add(server)
+      return
+    }
+    this.#pageless.delete(server)
+    if (!this.#sources.has(server)) this.#sources.set(server, makeSource(server))
+    const news = { cookie: pong.clock, aheadMs: readClockMs(pong) - steadyMs(), timeouts: 0 }
+    Object.assign(this.#sources.get(server), news)
+  }
+
+  /** Whether all servers are too old, or are not srpnode. */
+  get arePageless() {
+    const servers = this.#core.peers.filter(each => each.indexed)
+    return servers.length > 0 && servers.every(each => this.#pageless.has(each))
+  }
+
+  /** @returns {Source[]} those that respond, and admit us */
+  list() {
+    const known = this.#core.peers.filter(each => this.#sources.has(each))
+    return known.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
+  }
+
+  /** @returns {Source[]} for each archive, the identity that has responded best */
+  listArchives() {
+    const best = new Map()
+    for (const each of this.list()) {
+      if (!(best.get(each.address)?.timeouts <= each.timeouts)) best.set(each.address, each)
+    }
+    return [...best.values()]
+  }
+
+  /**
+   * The archives take turns, but one that has been silent for longer than another waits.
+   * @type {(source?: Source) => Source | undefined}
+   */
+  findNext(source) {
+    const archives = this.listArchives()
+    const next = archives.findIndex(each => each.address === source?.address) + 1
+    const inTurn = [...archives.slice(next), ...archives.slice(0, next)]
+    return inTurn.sort((one, other) => one.timeouts - other.timeouts)[0]
+  }
+}
+
+/**
+ * If the device's clock is set back, all skews change at once. With a stale one, a server would
+ * look as if its own clock had been set back.
+ * @type {(server: Partner) => Source}
+ */
+function makeSource(server) {
+  return {
+    server,
+    timeouts: 0,
+    get address() {
+      return server.address
+    },
+    get skewS() {
+      return Math.round((this.aheadMs + steadyMs() - Date.now()) / 1000)
+    }
+  }
 }
 
 // --- catchup/walk.js ---
 // Reads one room from the servers, page by page. A page is the next 64 packets after a cursor.
 //
-// 1. We request the page, and the server lists the IDs of its packets.
-// 2. We request the same page again, with the packets that we lack, until we have them all.
-//    On a slow line this takes many bursts, so their listings omit the IDs, except for the last.
+// 1. We request the page, and the server lists the IDs of its packets. Of a bulky event, it lists
+//    only the announcement, so a walk never waits for a payload (downloads.js).
+// 2. We pull the packets that we lack (requests.js). If some do not come, we begin again at 1.
 // 3. The inbox takes them in their order (page.js). Then the cursor moves on, and we continue while
 //    more follows.
 //
-// So we have had each packet before a cursor, and at most one request is under way.
-// Each identity of a server has a cache of its own, and we have a place in each. The first walk
-// reads them all, and later walks take one in turn. progress.js has these places.
-// During a large event, preview.js lets the walk fetch later small ones first. Between two pages,
-// the walk runs the errands that are due (errands.js).
+// So we have had each packet before a cursor. The first walk reads each server's archive, and later
+// walks take one in turn. progress.js has our bookmarks there. Between two pages, the walk runs the
+// errands that are due (errands.js). It never gives up: without a server, it stays due.
 //
 // A walk gives at most one notice, and gives it before it ends.
 
-const FIRST_TIMEOUT_MS = 1200 // until we have measured a round trip
-const LEAST_TIMEOUT_MS = 400
-const TIMEOUT_GROWTH = 1.5
-const TIMEOUTS_MAX = 6 // in a row; then the next join tries again
-const TIMEOUTS_PER_SOURCE = 2
+const SERVER_LIMIT_PAUSE_MS = 400
 const NOTED_IDS = 4096
 const OUT_OF_REACH = 'the server does not reach back far enough, so events may be missing.'
 const NEVER_ARRIVES = 'some events of a server never arrive. The next start tries again.'
 
 class Walk {
-  /** The packets that have come unasked since the last walk began. */
-  livePackets = 0
-  #core
+  /** Whether the room needs a further listing. */
+  isDue = false
+  isUnderWay = false
   #parts
   #catchUp
   #progress
-  #preview = new Preview()
   /** @type {Source | undefined} */
   #source
-  /** @type {{token?: string, wanted: Listed[], ids?: string[], sentMs: number, timer: unknown}} */
-  #request
-  #timeouts = 0
-  /** @type {Listed[]} the packets that we have requested since the last listing */
-  #burst = []
+  /** @type {Set<string>} the addresses of the archives that we have read to their end */
+  #read = new Set()
   #page = this.#makePage()
-  /** @type {Recall | Replay | undefined} */
-  #errand
-  /** @type {(Recall | Replay)[]} those that a server could not settle wait for the next walk */
+  /** @type {(Refetch | Replay)[]} the first one is running */
+  #errands = []
+  /** @type {(Refetch | Replay)[]} those that a server could not settle wait for the next walk */
   #deferred = []
   /** @type {Map<string, true>} the IDs of fetched packets that have brought no event */
   #useless = new Map()
   /** @type {Map<string, true>} the IDs of packets that never arrive */
   #skipped = new Map()
-  #hasTold = false
+  #hasTold = false // in this walk
+  #hasToldOwed = false // since the room last had no download to make
   #isEnded = false
 
   /**
@@ -11864,307 +12742,267 @@ class Walk {
    * @param {RoomIds} room
    */
   constructor(parts, catchUp, room) {
-    const { core, memory } = parts
-    this.#core = core
+    const { memory } = parts
     this.#parts = parts
     this.#catchUp = catchUp
     this.room = room
     this.#progress = new Progress(memory, room)
     const isPartial = memory.replayMs > 0 && memory.replayMs < Infinity
-    if (isPartial) this.#errand = new Replay(memory, this.#progress)
+    if (isPartial) this.#errands.push(new Replay(memory, this.#progress))
   }
 
-  get isUnderWay() {
-    return Boolean(this.#request)
+  /** Whether it is under way, and its server responds. */
+  get isReading() {
+    return this.isUnderWay && !this.#source?.timeouts
   }
 
-  begin() {
-    if (this.isUnderWay && this.#timeouts === 0) return
-    if (!this.isUnderWay) this.#turnToNextSource()
-    if (!this.isUnderWay && this.#page.isUntouched) this.#errand ??= this.#deferred.shift()
-    this.#timeouts = 0
-    this.livePackets = 0
-    this.#requestPage()
+  async begin() {
+    this.isDue = true
+    if (this.isUnderWay) return
+    this.isUnderWay = true
+    this.#source = this.#catchUp.sources.findNext(this.#source)
+    this.#errands.push(...this.#deferred.splice(0))
+    try {
+      await this.#parts.memory.awaitLoad()
+      await this.#readRoom()
+    } finally {
+      this.isUnderWay = false
+    }
+    this.#catchUp.downloads.wake()
   }
 
-  /** Another walk takes its place. */
+  /** Another walk takes over. */
   end() {
     this.#isEnded = true
-    if (this.#errand instanceof Recall || this.#deferred.length > 0)
-      this.#parts.inbox.abortRecall(this.room)
-    this.#rest()
-  }
-
-  /** Lists the packets of this start again. */
-  rewind() {
-    this.#useless.clear()
-    this.#progress.rewind()
-    this.begin()
-  }
-
-  #makePage() {
-    return new Page(arrived => {
-      const isDue = !arrived.isRefused && (this.#errand?.accepts(arrived.packet) ?? true)
-      if (isDue) this.#parts.intake.add(arrived)
-    })
+    if (this.#errands.length + this.#deferred.length > 0) this.#parts.inbox.abortRefetch(this.room)
   }
 
   /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether we have requested it */
   take(arrived, data) {
-    const { index, message } = arrived.packet
-    if (Math.max(index, index === 0 && message?.indexes) > GOSSIPED_FRAGMENTS)
-      this.#preview.noteBulk()
     return this.#page.take(arrived, data)
   }
 
-  #beginRecall() {
-    if (this.#errand || !this.#page.isUntouched || this.#parts.memory.isPending) return
-    const keys = this.#parts.inbox.beginRecall(this.room)
-    if (keys.length > 0) this.#errand = new Recall(this.room, keys, this.#parts)
-  }
-
-  #turnToNextSource() {
-    const sources = this.#catchUp.listSources()
-    this.#source = sources[(sources.indexOf(this.#source) + 1) % sources.length]
+  /** @param {string[]} keys of owed events */
+  refetch(keys) {
+    const makeErrand = some => new Refetch(some, this.#parts, this.#progress)
+    this.#errands.push(...splitInto(keys, CHOSEN_IDS).map(makeErrand))
   }
 
   /**
-   * @param {Listed[]} wanted
-   * @param {string[]} [ids] those of the page, if the listing may omit them
+   * The next listing may show the same loss, and so may the downloads of further events.
+   * @param {string} text about an owed event that has failed to come
    */
-  async #requestPage(wanted = [], ids) {
-    const source = this.#source
-    this.#rest()
-    if (!source || !isOnline() || this.#core.closing || this.#isEnded) return
-    this.#beginRecall()
-    const token = randomBytes(TOKEN_BYTES).toString('hex')
-    const timeoutMs = chooseTimeoutMs(source) * TIMEOUT_GROWTH ** this.#timeouts
-    const timer = this.#core._setTimeout(() => this.#repeat(), timeoutMs)
-    this.#request = { token, wanted, ids, sentMs: steadyMs(), timer }
-
-    const { server, cookie } = source
-    const ownPlace = () => ({
-      ...this.#progress.resumeAt(source),
-      ...this.#preview.redirect(source)
-    })
-    const place = /** @type {PageRequest} */ (this.#errand?.resumeAt(source) ?? ownPlace())
-    const request = { ...place, token, wanted, cookie }
-    const data = await encodeRequest(this.room, request, Boolean(ids))
-    this.#core.send(data, server.port, server.address)
-  }
-
-  #rest() {
-    if (this.#request) this.#core._clearTimeout(this.#request.timer)
-    this.#request = undefined
-  }
-
-  /** It asks only for the listing, because the packets may still be on a slow line. */
-  #repeat() {
-    this.#timeouts += 1
-    if (this.#timeouts === TIMEOUTS_MAX) return this.#rest()
-    if (this.#timeouts % TIMEOUTS_PER_SOURCE === 0) this.#turnToNextSource()
-    this.#requestPage()
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => boolean} */
-  isAnsweredBy({ token }, from) {
-    return token === this.#request?.token && Boolean(findAt([this.#source.server], from))
-  }
-
-  /** @param {Listing} listing it follows the packets that the server has sent */
-  readListing(listing) {
-    const { wanted, sentMs } = this.#request
-    this.#request.token = undefined
-    this.#timeouts = 0
-    noteRoundTrip(this.#source, steadyMs() - sentMs)
-    const isPreview = !this.#errand && this.#preview.isRunningAt(this.#source)
-    if (!this.#errand && !isPreview && !this.#believe(listing)) return
-
-    this.#page.noteSent(wanted.slice(0, listing.sent))
-    const isBrief = Boolean(this.#request.ids) && listing.ids.length === 0
-    const ids = isBrief ? this.#request.ids : listing.ids
-    const { lacking, hopeless } = this.#readPage(ids)
-    const isServerAtLimit = listing.sent < wanted.length // the timeout then paces us
-    this.#adjustWindow([...lacking, ...hopeless])
-    if (lacking.length === 0 && isBrief) return void this.#requestPage() // it may have changed
-    if (lacking.length === 0) this.#finishPage(listing, hopeless, isPreview)
-    else if (!isServerAtLimit) this.#requestBurst(lacking, ids)
-  }
-
-  /** @type {(listing: Listing) => boolean} whether we can go on with this listing */
-  #believe(listing) {
-    const unfinished = this.#parts.largeEvents.listUnfinished(this.room)
-    const verdict = this.#progress.judge(listing, unfinished)
-    if (verdict === 'gap') this.#tell(OUT_OF_REACH)
-    if (verdict === 'retention') this.#parts.memory.noteRetention()
-    if (verdict !== 'retention' && verdict !== 'question') return true
-    this.#requestPage()
-    return false
+  tellOfOwed(text) {
+    if (this.#hasToldOwed) return
+    this.#tell(text)
+    this.begin()
   }
 
   /** @param {string} text */
   #tell(text) {
     if (!this.#hasTold) this.#parts.notices.report(this.room, text)
-    this.#hasTold = true
+    this.#hasTold = this.#hasToldOwed = true
   }
 
-  /** @param {string[]} ids the outbox may have some of the packets that we lack */
-  #readPage(ids) {
-    const read = () => this.#page.read(ids, this.#isWanted)
-    const found = read()
-    const copies = this.#parts.outbox.restoredCopies.take(found.lacking.map(each => each.id))
-    for (const data of copies) {
-      const arrived = describeOwnCopy(data, this.#source.server)
-      this.#page.noteRequested([shortenId(arrived.packet)])
-      this.#page.take(arrived, data)
+  // --- one page ---
+
+  async #readRoom() {
+    while (this.#mayRequest()) {
+      const errand = this.#findErrand()
+      const read = await this.#readPage(errand)
+      if (!read) continue
+      await this.#parts.inbox.drain(this.room)
+      if (this.#isEnded) return
+      this.#closePage(read.hopeless, errand)
+      if (errand) this.#finishErrandPage(errand, read.listing)
+      else if (!this.#finishOwnPage(read)) return
     }
-    return copies.length > 0 ? read() : found
+    this.isDue = true
   }
 
-  /** @type {(id: string, isDoubled: boolean) => boolean} */
-  #isWanted = (id, isDoubled) => {
+  /** It turns to another source if ours is lost. */
+  #mayRequest() {
+    const { core, memory } = this.#parts
+    const { sources } = this.#catchUp
+    if (!sources.list().includes(this.#source)) this.#source = sources.findNext(this.#source)
+    const isReady = core.natType && !core.closing // otherwise the peer would drop the responses
+    return isReady && isOnline() && Boolean(this.#source) && !memory.isPending && !this.#isEnded
+  }
+
+  /** @returns {Refetch | Replay | undefined} a page that we have begun is finished first */
+  #findErrand() {
+    if (!this.#page.isUntouched) return this.#page.errand
+    if (this.#errands.length === 0) this.refetch(this.#parts.inbox.beginRefetch(this.room))
+    return (this.#page.errand = this.#errands[0])
+  }
+
+  #makePage() {
+    return new Page(arrived => arrived.isRefused || this.#parts.intake.add(arrived))
+  }
+
+  /** @type {(errand?: Refetch | Replay) => Promise<ReadPage | undefined>} once it is complete */
+  async #readPage(errand) {
+    const source = this.#source
+    const request = { room: this.room, ...(errand ?? this.#progress).resumeAt(source) }
+    const askedMs = steadyMs()
+    if (!errand) this.isDue = false
+    const listing = await this.#catchUp.requests.list(source, request)
+    if (!listing) this.#source = this.#catchUp.sources.findNext(source)
+    if (!listing || this.#isEnded || errand !== this.#findErrand()) return undefined
+    if (!errand && !this.#believe(listing)) return undefined
+
+    const isWanted = (id, isDoubled) => {
+      const isNew = this.#isNew(id, isDoubled)
+      return errand ? errand.wants(id, isNew) : isNew
+    }
+    const unread = this.#page.read(listing.ids, isWanted).lacking.map(each => each.index)
+    if (unread.length > 0) await this.#pull(request, listing.ids, unread)
+    const { lacking, hopeless } = this.#page.read(listing.ids, isWanted)
+    return lacking.length === 0 ? { listing, askedMs, hopeless } : undefined
+  }
+
+  /** @type {(listing: Listing) => boolean} whether we can go on with this listing */
+  #believe(listing) {
+    const verdict = this.#progress.judge(this.#source, listing)
+    if (verdict === 'gap') this.#tell(OUT_OF_REACH)
+    if (verdict === 'retention') this.#parts.memory.noteRetention()
+    return verdict !== 'retention' && verdict !== 'question'
+  }
+
+  /** @type {(id: string, isDoubled?: boolean) => boolean} */
+  #isNew(id, isDoubled) {
     const { memory, largeEvents } = this.#parts
-    if (this.#errand) return !largeEvents.has(id) && this.#errand.wants(id)
     if (isDoubled) return !memory.ledger.isCertain(id)
     return !memory.ledger.knows(id) && !largeEvents.has(id) && !this.#useless.has(id)
   }
 
-  /**
-   * If a packet has not come, the page may have changed, so we ask for its IDs again.
-   * @type {(lacking: Listed[], ids: string[]) => void}
-   */
-  #requestBurst(lacking, ids) {
-    this.#burst = lacking.slice(0, this.#catchUp.window.share(this.#catchUp.countWalks()))
-    this.#page.noteRequested(this.#burst.map(each => each.id))
-    const isLast = this.#burst.length === lacking.length
-    const isRepeated = this.#burst.some(({ id }) => this.#page.countCopies(id) > 0)
-    this.#requestPage(this.#burst, isLast || isRepeated ? undefined : ids)
+  /** @type {(request: PageRequest, ids: string[], indexes: number[]) => Promise<void>} */
+  async #pull(request, ids, indexes) {
+    const page = this.#page
+    const toIds = some => some.map(index => ids[index])
+    const responses = await this.#catchUp.requests.pull(this.#source, request, {
+      indexes,
+      isWanted: () => !this.#isEnded,
+      hasCome: index => page.hasCome(ids[index]),
+      onRequest: burst => page.noteRequested(toIds(burst)),
+      onResponse: ({ burst, sent = 0 }) => page.noteSent(toIds(burst.slice(0, sent)))
+    })
+    const isServerAtLimit = responses.some(({ burst, sent }) => sent < burst.length)
+    if (!isServerAtLimit) return
+    await new Promise(resolve => this.#parts.core._setTimeout(resolve, SERVER_LIMIT_PAUSE_MS))
   }
 
-  /** @type {(unknown: Listed[]) => void} */
-  #adjustWindow(unknown) {
-    const { window } = this.#catchUp
-    const hasArrived = ({ id }) => !unknown.some(each => each.id === id)
-    const passed = this.#burst.map(hasArrived).lastIndexOf(true) + 1
-    const isRepeated = this.#request.wanted !== this.#burst
-    if (isRepeated) window.shrink(passed, this.#catchUp.countWalks())
-    else window.grow()
-    this.#burst = []
-  }
+  // --- after a page ---
 
-  /** @type {(listing: Listing, hopeless: Listed[], isPreview: boolean) => Promise<void>} */
-  async #finishPage(listing, hopeless, isPreview) {
-    const { inbox, largeEvents } = this.#parts
-    this.#core._clearTimeout(this.#request.timer)
-    await inbox.drain(this.room)
-    if (this.#isEnded) return
-    const fetched = this.#page.listFetched()
+  /** @type {(hopeless: Listed[], errand?: Refetch | Replay) => void} */
+  #closePage(hopeless, errand) {
+    const useless = this.#page.listFetched().filter(id => this.#isNew(id))
+    for (const id of useless) setNewest(this.#useless, id, true, NOTED_IDS)
     this.#page = this.#makePage()
-    this.#noteSkipped(hopeless)
-    if (this.#errand) return this.#finishErrandPage(listing)
-    const isRewound = !this.#progress.hasBegun(this.#source)
-    for (const id of isRewound ? [] : fetched.filter(id => this.#isWanted(id, false))) {
-      setNewest(this.#useless, id, true, NOTED_IDS)
-    }
-    if (!isPreview) return this.#finishOwnPage(listing)
-    this.#preview.finishPage(listing, fetched.length, largeEvents.isCrowded)
-    this.#requestPage()
-  }
-
-  /** @param {Listed[]} hopeless */
-  #noteSkipped(hopeless) {
-    if (hopeless.length === 0) return
-    if (this.#errand) this.#errand.hasSkipped = true
-    else this.#progress.noteSkipped()
+    if (hopeless.length > 0 && !errand) this.#progress.noteSkipped(this.#source)
     if (hopeless.some(({ id }) => !this.#skipped.has(id))) this.#tell(NEVER_ARRIVES)
     for (const { id } of hopeless) setNewest(this.#skipped, id, true, NOTED_IDS)
   }
 
-  /** @param {Listing} listing */
-  #finishErrandPage(listing) {
-    const errand = this.#errand
+  /** @type {(errand: Refetch | Replay, listing: Listing) => void} */
+  #finishErrandPage(errand, listing) {
     errand.finishPage(this.#source, listing)
-    const unread = [this.#source, ...this.#catchUp.listSources()].find(
-      each => !errand.hasRead(each)
-    )
-    if (unread && !errand.isDone) this.#source = unread
-    else if (errand.isInDoubt && !errand.isDone) {
+    if (errand instanceof Replay) this.#read.clear()
+    const archives = [this.#source, ...this.#catchUp.sources.listArchives()]
+    const unread = errand.isDone ? [] : archives.filter(each => !errand.hasRead(each))
+    const next = unread.find(each => each === this.#source || each.timeouts === 0)
+    if (next) return void (this.#source = next)
+
+    this.#errands.shift()
+    if (unread.length > 0 || (errand.isInDoubt && !errand.isDone)) {
       errand.beginAgain()
       this.#deferred.push(errand)
-      this.#errand = undefined
-    } else if (errand.end()) this.#errand = undefined
-    if (errand.isLoss) this.#tell(OUT_OF_REACH)
-    this.#requestPage()
+    } else if (errand.end()) this.#tell(OUT_OF_REACH)
+    if (this.#errands.length + this.#deferred.length === 0) this.#parts.inbox.endRefetch(this.room)
   }
 
-  /** @param {Listing} listing */
-  #finishOwnPage(listing) {
-    const { largeEvents } = this.#parts
-    const askedMs = this.#request.sentMs
-    const unfinished = largeEvents.listUnfinished(this.room)
-    const isFinal = this.#progress.finishPage(this.#source, listing, unfinished)
-    this.#preview.followWalk(this.#source, listing, largeEvents.isCrowded)
-    this.#beginRecall()
-    if (listing.hasMore || this.#errand) return void this.#requestPage()
-    const unread = this.#catchUp.listSources().find(each => !this.#progress.hasBegun(each))
-    if (unread) {
-      this.#source = unread
-      this.#requestPage()
-      return
-    }
-    this.#rest()
-    if (isFinal) this.#hasTold = false
-    if (isFinal && this.#deferred.length === 0) this.#catchUp.noteEnd(this.room, askedMs)
+  /** @type {(read: ReadPage) => boolean} whether the walk goes on */
+  #finishOwnPage({ listing, askedMs }) {
+    const { sources, downloads } = this.#catchUp
+    const isFinal = this.#progress.finishPage(this.#source, listing)
+    if (listing.hasMore || this.#findErrand()) return true
+    this.#read.add(this.#source.address)
+    const unread = sources
+      .listArchives()
+      .find(each => !each.timeouts && !this.#read.has(each.address))
+    this.#source = unread ?? this.#source
+    if (unread || !isFinal) return Boolean(unread)
+    this.#hasTold = false
+    this.#hasToldOwed &&= downloads.mayMiss(this.room)
+    if (this.#deferred.length === 0) this.#catchUp.noteEnd(this.room, askedMs)
+    return false
   }
-}
-
-/** @type {(data: Uint8Array, server: Endpoint) => Arrived} as if that server had sent it */
-function describeOwnCopy(data, server) {
-  return describeArrival(Object.assign(Packet.decode(data), { hops: PAGE_HOPS }), server)
-}
-
-/** @type {(source: Source) => number} */
-function chooseTimeoutMs({ roundTripMs }) {
-  return roundTripMs === undefined ? FIRST_TIMEOUT_MS : Math.max(2 * roundTripMs, LEAST_TIMEOUT_MS)
-}
-
-/**
- * The samples include the time that the packets need on the line. One across a sleep is cut short.
- * @type {(source: Source, sampleMs: number) => void}
- */
-function noteRoundTrip(source, sampleMs) {
-  const cutMs = Math.min(sampleMs, chooseTimeoutMs(source) * TIMEOUT_GROWTH ** TIMEOUTS_MAX)
-  source.roundTripMs = (3 * (source.roundTripMs ?? cutMs) + cutMs) / 4
 }
 
 // --- catchup/window.js ---
-// Decides how many packets the walks may request at once.
+// Decides how many requested bytes may be on their way to the device.
 //
-// A server sends them in one burst, and then the listing. A slow line with a short queue drops the
-// end of that burst, and each live event that arrives meanwhile. So when a listing is lost, the
-// window shrinks to what has got through. It grows slowly while the listings arrive.
+// The window fills the line but keeps its queue short, so that live events pass. A radio also loses
+// packets at random, so the window follows the rate at which packets arrive, as in BBR: it holds
+// what arrives in a round trip and a margin. A line with jitter needs a wider margin. So the
+// window also grows slowly while that raises the rate, and nothing is lost.
 
-const WINDOW_MAX = 32 // packets on their way, for all rooms together
-const WINDOW_MIN = 2
-const WINDOW_GROWTH = 1.02
+const FIRST_WINDOW_BYTES = 16 * FULL_PACKET_BYTES
+const WINDOW_BYTES_MIN = 4 * FULL_PACKET_BYTES
+const WINDOW_BYTES_MAX = 128 * FULL_PACKET_BYTES
+const BURSTS_PER_WINDOW = 4
+const PACE = 1.25 // windows in a round trip
+const RATE_SAMPLES = 16 // of about four round trips
+const NARROW_MARGIN = { roundTrips: 0.25, ms: 55 } // the larger of these
+const WIDE_MARGIN = { roundTrips: 0.5, ms: 200 }
+const RATE_GAIN = 1.03
+const AFTER_LOSS_MS = 5000
 
 class RequestWindow {
-  #packets = WINDOW_MAX
+  bytes = FIRST_WINDOW_BYTES
+  /** Of all requested packets so far. */
+  arrivedBytes = 0
+  /** @type {number[]} in bytes per millisecond */
+  #rates = []
+  #lossMs = -Infinity
+  #growingBursts = 0 // left since the last gain of the rate
 
-  /** @type {(walks: number) => number} how many packets each of these walks may request */
-  share(walks) {
-    return Math.ceil(Math.floor(this.#packets) / walks)
+  /** How much one request asks for. */
+  get burstBytes() {
+    return this.bytes / BURSTS_PER_WINDOW
   }
 
-  /** A burst has arrived with its listing. */
-  grow() {
-    this.#packets = Math.min(WINDOW_GROWTH * this.#packets, WINDOW_MAX)
+  /** @type {(source: Source, bytes: number) => number} a short queue takes no whole window */
+  choosePauseMs({ least }, bytes) {
+    return ((least?.roundTripMs ?? 0) * bytes) / this.bytes / PACE
   }
 
-  /** @type {(passed: number, walks: number) => void} a burst has ended after so many packets */
-  shrink(passed, walks) {
-    if (passed === 0) return // the request itself was lost
-    this.#packets = Math.max(Math.min(passed * walks, this.#packets) - 1, WINDOW_MIN)
+  /** @type {(flight: Flight, response: BurstResponse) => void} */
+  noteBurst({ sentMs, arrivedBefore, pull, source, bytes }, { arrived, lost }) {
+    if (lost > 0) this.#lossMs = steadyMs()
+    if (arrived === 0 || (!pull.fillsWindow && lost === 0)) return // it says nothing about the rate
+    const rate = (this.arrivedBytes - arrivedBefore) / Math.max(steadyMs() - sentMs, 1)
+    const isEarly = this.#rates.length < BURSTS_PER_WINDOW // the first samples are too low
+    const isGain = !isEarly && rate > RATE_GAIN * Math.max(...this.#rates)
+    this.#growingBursts = isGain ? BURSTS_PER_WINDOW : Math.max(this.#growingBursts - 1, 0)
+    this.#rates = [...this.#rates, rate].slice(-RATE_SAMPLES)
+
+    const narrow = this.#measureSpan(source, NARROW_MARGIN)
+    const wide = isEarly ? Infinity : this.#measureSpan(source, WIDE_MARGIN)
+    const limit = steadyMs() < this.#lossMs + AFTER_LOSS_MS ? narrow : wide
+    const stepBytes = this.#growingBursts > 0 ? FULL_PACKET_BYTES / BURSTS_PER_WINDOW : 0
+    const grown = Math.max(Math.min(this.bytes + bytes, narrow), this.bytes + stepBytes)
+    this.bytes = Math.min(grown, limit, WINDOW_BYTES_MAX)
+  }
+
+  /**
+   * Returns the bytes of a round trip and its margin, and a packet, so that small windows grow.
+   * @type {(source: Source, margin: {roundTrips: number, ms: number}) => number}
+   */
+  #measureSpan({ least }, { roundTrips, ms }) {
+    const roundTripMs = least?.roundTripMs ?? 0
+    const spanMs = roundTripMs + Math.max(roundTrips * roundTripMs, ms)
+    return Math.max(Math.max(...this.#rates) * spanMs + FULL_PACKET_BYTES, WINDOW_BYTES_MIN)
   }
 }
 
@@ -12336,6 +13174,7 @@ function listen(core) {
 //                        signatures.js   A signature covers only a part of the payload, and
 //                                        confirms guesses of that part.
 //                        meta.js         A `meta` is clear and unsigned. A small message loses it.
+//                        announcements.js  Only a whole event can be verified.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        direct.js       Nothing repeats a lost direct message.
 // _onPublish, onPacket,  intake.js       A forged packet with an event's ID hides that event.
@@ -12352,7 +13191,7 @@ function listen(core) {
 //   emit, _emit, peers                   event once more for each member.
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
 //   _onStream, close                     a slow line.
-// _onStream, getState    reassembly.js   A large message takes quadratic time, or never arrives.
+// _onStream              reassembly.js   A large message takes quadratic time, or never arrives.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
@@ -12423,8 +13262,8 @@ function attachParts(peer, core, entries, credential, given) {
   const memory = new Memory(core, { credential, outbox }, given)
   const notices = new Notices(peer, core)
   const inbox = new Inbox(core, memory)
-  const largeEvents = new LargeEvents(core, { eviction, notices, ledger: memory.ledger })
-  const intake = new Intake(peer, { core, memory, inbox, largeEvents })
+  const largeEvents = new LargeEvents(core, eviction)
+  const intake = new Intake(peer, { core, memory, inbox, outbox, largeEvents })
   const catchUp = new CatchUp({ core, outbox, memory, notices, inbox, largeEvents, intake })
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
@@ -12484,7 +13323,7 @@ function wrapMethods(parts) {
   const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
     parts
   const { beats, copies, rosters, routine } = parts
-  const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
+  const readers = [catchUp.takeListings, takeConfirmations(confirmations)]
   wrap(
     core,
     'send',
@@ -12506,7 +13345,6 @@ function wrapMethods(parts) {
   wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
   wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
   const carry = carryFreshEvents(outbox, core, gossip, eviction)
   wrap(core, '_onPublish', carry, parts.intake.takePackets, skipEvicted(eviction))
@@ -12540,7 +13378,8 @@ function wrapMessages(peer, parts, signing) {
     encryptMeta(core, signing),
     makeHeadsUnique,
     disguiseHello,
-    signMessages(core, signing)
+    signMessages(core, signing),
+    announceBulkyEvents(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
   wrap(peer, 'emit', convertPayload, noteTurn, keepTtl)
@@ -12587,7 +13426,7 @@ function readPacket(peer, parts, packet, from) {
       parts.clones.readPong(entry, packet)
     }
     if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
-    parts.catchUp.readPong(packet, from)
+    parts.catchUp.sources.readPong(packet, from)
     acceptReflection(core, packet)
   } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
     partners.readMessage(packet, from)

@@ -65,3 +65,25 @@ def test_a_photo_reaches_an_online_reader_and_one_who_returns(version):
     assert online == ["caught up", 300_000]
     assert returning == ["caught up", 300_000, "caught up"]
     assert run.errors == []
+
+
+def test_a_late_handler_gets_its_events_and_only_download_is_unsupported():
+    """The reader's second start has no handlers but the gallery's, and its third has all."""
+    habit = """
+    const start = (device.starts = (device.starts ?? 0) + 1)
+    if (device.address === '198.18.100.100') setTimeout(async () => {
+      for (const name of ['tile', 'photo']) await room.emit(name, 'x'.repeat(70_000))
+      await room.emit('line', 'hello')
+    }, 6000)
+    else if (start > 1) {
+      const open = (_, { id }) => download(room, id).catch(error => note(error.code))
+      room.on('tile', (...event) => void setTimeout(() => open(...event), 2000), { onDemand: true })
+      for (const name of start === 3 ? ['line', 'photo'] : []) room.on(name, it => note(it.length))
+    }"""
+    restarts = [Disruption("restart", 1, 3, 3, 10), Disruption("restart", 1, 20, 20)]
+    population = replace(PAIR, disruptions=restarts, uptime_s=60, is_idle=True, length_s=28)
+
+    run = play(VERSIONS[0], population, "{" + habit + "}")
+
+    assert [value for _, value in run.journals[1].notes] == ["unsupported", 5, 70_000]
+    assert run.errors == []

@@ -1,6 +1,7 @@
-"""Photos in the real Socket runtime: one that outlasts its program, and those of a page."""
+"""Photos in the real Socket runtime: one that outlasts its program, a page's, and a gallery."""
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -19,7 +20,7 @@ pytestmark = [pytest.mark.long, needs_runtime]
 DAY_S = 86_400
 PROGRAM = """
 import { Encryption, sha256 } from 'socket:network'
-import { connect, sent, unsent } from './socket-relay.js'
+import { caughtUp, connect, download, sent, unsent } from './socket-relay.js'
 
 const photo = new Uint8Array(5_000_000).map((_, at) => at % 251)
 
@@ -60,6 +61,38 @@ LIST_FILES = """const files = []
     files.push(isPhoto ? 'photo' : String.fromCharCode(...value.subarray(1, 4)))
     if (files.length === 3) console.log(`got the files ${files.sort()}`)
   })"""
+
+EMIT_ALBUM = """for (let n = 0; n < 200; n++) {
+    const meta = { preview: 'p'.repeat(600) }
+    const result = await room.emit('photo', photo.subarray(0, n < 199 ? 66_000 : 2e6), { meta })
+    if (n % 20 === 19) await sent(result)
+  }
+  await sent(room.emit('line', 'newest'))
+  console.log('is confirmed')"""
+GALLERY = """const tiles = JSON.parse(localStorage.getItem('tiles') ?? '[]')
+  let packets = 0
+  peer.on('#data', ({ type }) => (packets += type === 5))
+  room.on('line', async () => console.log(`has the line after ${tiles.length} tiles`))
+  room.on('photo', async (bytes, { id, verified }) => {
+    if (verified && !bytes) tiles.push(id)
+    localStorage.setItem('tiles', JSON.stringify(tiles))
+  }, { onDemand: true })
+  const describe = bytes => bytes.every((byte, at) => byte === photo[at]) && bytes.length
+  await caughtUp(room)
+  """
+BROWSE = """console.log(`has caught up with ${packets} packets`)
+  console.log(`has downloaded ${describe(await download(room, tiles[0]))}`)
+  const controller = new AbortController()
+  const cancel = { signal: controller.signal, onProgress: () => controller.abort() }
+  await download(room, tiles[1], cancel).catch(error => console.log(`ends with ${error.name}`))
+  // The line goes down for what is left, so that the last tick has stored the fragments.
+  await download(room, tiles[199], { onProgress: share => {
+    if (share < 0.5 || peer.peer.firewall) return
+    peer.peer.firewall = () => false
+    setTimeout(() => console.log('has half of it'), 3000)
+  } })"""
+CONTINUE = """const size = describe(await download(room, tiles[199]))
+  console.log(`has downloaded ${size} with ${packets} packets, and ends`)"""
 
 
 async def run_until(device, server, action, line):
@@ -108,3 +141,22 @@ async def test_a_blob_and_a_file_of_a_page_arrive_as_their_bytes(laboratory):
 
     assert "refuses: TypeError: The Map would arrive as {}" in anns_output
     assert "got the files PNG,apt,photo" in bobs_output
+
+
+@asynchronous
+async def test_a_newcomer_to_200_photos_downloads_one_cancels_one_and_continues_one(laboratory):
+    async with Scene() as scene:
+        server = await scene.server()
+        ann, bob = Device(scene), Device(scene)
+        album = substitute(PROGRAM, {"SERVER": server.address, "ACTION": EMIT_ALBUM})
+        await ann.run("0.5.4", album).wait_for("is confirmed")
+        ann.stop()
+
+        first = await run_until(bob, server, GALLERY + BROWSE, "has half of it")
+        second = await run_until(bob, server, GALLERY + CONTINUE, "and ends")
+
+    assert "has the line after 200 tiles" in first
+    assert int(re.search(r"caught up with (\d+) packets", first)[1]) < 500
+    assert "has downloaded 66000" in first
+    assert "ends with AbortError" in first
+    assert int(re.search(r"has downloaded 2000000 with (\d+) packets", second)[1]) < 1100  # of 1955

@@ -127,6 +127,26 @@ def test_a_photo_arrives_whole_with_its_name(model):
     assert reader == [["café.jpg", True]]
 
 
+def test_the_gallery_shows_a_tile_and_gets_the_bytes_when_it_is_opened(model):
+    script = """
+    const photo = Buffer.alloc(100_000, 'cat')
+    const shares = []
+    async function storePhoto(tile) { return tile }
+    function showTile(tile) {
+      note([tile.size, tile.meta.name, tile.bytes && 'bytes'])
+      setTimeout(() => openPhoto(tile), 3000)
+    }
+    function showBar(share) { shares.push(share) }
+    function show(bytes) { note([photo.equals(bytes), shares.at(-1) ?? 'no bar']) }
+    function showError(code) { note(code) }
+    at(5, () => room.emit('photo', photo, { meta: { name: 'café.jpg' } }))"""
+
+    sender, reader = play_sample(model, "A gallery", script, length_s=12)
+
+    assert sender == [[100_000, "café.jpg", "bytes"], [True, "no bar"]]
+    assert reader == [[100_000, "café.jpg", None], [True, 1]]
+
+
 def test_a_command_runs_once_and_only_in_time_and_from_its_owner(model):
     start = """
     options.signingKeys = await Encryption.createKeyPair(device.address)

@@ -284,6 +284,21 @@ def test_sent_waits_for_the_stored_events_of_a_user_whose_token_is_slow(model):
     assert sender.notes[0][0] >= reader.received_ms[0]
 
 
+def test_a_database_that_hangs_holds_up_no_line_behind_a_photo_and_loses_neither(model):
+    habit = """at(12, async () => {
+      indexedDB.isStalled = true
+      const calledMs = Date.now()
+      await emitPhoto(300_000)
+      await room.emit('said', 'line')
+      note(Date.now() - calledMs < 1000)
+    })"""
+
+    run = act(model, habit, disruptions=CLOSED_OFFLINE)
+
+    assert (list_all_notes(run), run.journals[1].received) == ([[True], [300_000]], ["line"])
+    assert list_codes(run) == [[], []]
+
+
 # --- a late rest
 
 # Until `device.isRepaired`, only the packets up to an index leave the sender.
@@ -298,31 +313,35 @@ SAMPLE = replace(PHONE, start=DRAW_ID + "return connect(options, entries)")
 
 
 @pytest.mark.parametrize(
-    ("size", "last", "is_closed", "reader"),
-    [(200_000, 100, True, PHONE), (200_000, 2, False, SAMPLE), (20_000, 8, True, SAMPLE)],
-    ids=["closed", "asleep", "small"],
+    ("size", "last", "reader", "days", "arrives"),
+    [
+        (200_000, 100, PHONE, 1.9, True),
+        (200_000, 100, PHONE, 6.9, False),
+        (20_000, 8, SAMPLE, 6.9, False),
+    ],
+    ids=["in time", "too late", "small"],
 )
-def test_the_week_of_a_photo_counts_from_its_confirmation(model, size, last, is_closed, reader):
-    """The rest leaves five days late. The reader has seen the start, and returns after 6.9 more."""
+def test_the_week_of_an_interrupted_photo_counts_from_its_head(
+    model, size, last, reader, days, arrives
+):
+    """The rest leaves five days late. The reader has seen the start, and returns `days` later."""
     habit = f"""{SEND_THE_START.replace("LAST", str(last))}
     const options = {{ meta: {{ name: 'cat' }} }}
     at(8, async () => note(await codeOf(sent(emitPhoto({size}, options)))))
-    if (isSender && isFirstStart) device.clock.at(device.clock.ms + 31_000, () => {{
-      device.isRepaired = true
-    }})
+    afterRestart(0, () => (device.isRepaired = true))
     afterRestart(0, noteSent)
     if (!isSender) await room.on('photo', (_, {{ meta }}) => note(meta.name))"""
-    mishaps = [disrupt("restart", 20, 110, member=1), *[disrupt("restart", 15, 20)] * is_closed]
-    leaps = [Leap(28, 5 * DAY_S), Leap(120, int(6.9 * DAY_S))]
+    mishaps = [disrupt("restart", 20, 110, member=1), disrupt("restart", 15, 20)]
+    leaps = [Leap(28, 5 * DAY_S), Leap(120, int(days * DAY_S))]
     changes = {"disruptions": mishaps, "leaps": leaps, "length_s": 150, "uptime_s": 60}
 
     run = act(model, habit, members=[PHONE, reader], cores=Cores({}), **changes)
 
-    assert list_all_notes(run) == [["fine"], [size, "cat"]]
+    assert list_all_notes(run) == [["fine"], [size, "cat"] * arrives]
+    assert arrives or list_codes(run)[1] == ["events_missed"]
 
 
-def test_a_reader_who_has_both_editions_gets_the_photo_once_and_no_notice(model):
-    """The first edition ends on the server while the reader keeps looking in."""
+def test_a_reader_who_keeps_looking_in_gets_an_interrupted_photo_once_and_no_notice(model):
     habit = f"""{SEND_THE_START.replace("LAST", "100")}
     at(8, () => emitPhoto(200_000))
     afterRestart(0, () => (device.isRepaired = true))

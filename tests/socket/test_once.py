@@ -65,13 +65,13 @@ def test_lines_without_a_handler_come_in_a_later_start_before_the_newer_ones(mod
 
 
 @PROGRAMS
-def test_a_name_without_a_handler_is_downloaded_once(model, start):
+def test_a_name_without_a_handler_costs_only_its_announcements(model, start):
     ann = EMIT_TEN + "at(9, () => room.emit('photo', 'x'.repeat(100_000)))"
     bob = COUNT_COPIES + "if (start === 3) room.on('photo', value => note([start, value.length]))"
 
     heard = list_heard(play_visits(model, ann, bob, (20, 30, 40), start))
 
-    assert heard == {1: ["packet"] * 109, 3: ["packet"] * 99 + [100_000]}
+    assert heard == {1: ["packet"] * 12, 3: ["packet"] * 99 + [100_000]}
 
 
 def test_a_handler_that_comes_after_the_week_gets_the_notice(model):

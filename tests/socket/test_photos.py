@@ -316,7 +316,7 @@ function receive(head, index, message) {
 """
 
 
-def test_too_many_unfinished_events_give_a_notice_and_cost_no_later_photo(model):
+def test_too_many_unfinished_events_cost_no_later_photo(model):
     habit = f"""
     if (!isSender) setTimeout(async () => {{ {RECEIVE}
       for (let head = 0; head < 7; head++) {{
@@ -329,7 +329,7 @@ def test_too_many_unfinished_events_give_a_notice_and_cost_no_later_photo(model)
 
     run = play_photos(model, habit, length_s=12)
 
-    assert (list_photos(run), list_codes(run)[1]) == ([100_000], ["events_missed"])
+    assert (list_photos(run), list_codes(run)[1]) == ([100_000], [])
 
 
 def test_a_damaged_head_does_no_harm(model):

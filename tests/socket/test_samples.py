@@ -118,6 +118,26 @@ def test_a_program_and_a_python_client_exchange_direct_messages(version, node):
         asyncio.run(answer_the_program(entries, program))
 
 
+async def hear_a_photo(entries):
+    cluster_id = Encryption.create_cluster_id("hello")
+    async with await network(cluster_id=cluster_id, peers=entries) as net:
+        room = await net.subcluster(Encryption.create_shared_key("lobby"), socket_peers=True)
+        heard = []
+        room.on("photo", lambda value, *_: heard.append(value))
+        await eventually_async(lambda: heard, "the photo")
+        return heard[0]
+
+
+@pytest.mark.one_version
+def test_a_python_client_gets_an_announced_photo_whole(version, node):
+    entries = node.ask("info")
+    emit = "\npeer.on('#ready', () => room.emit('photo', 'x'.repeat(100_000)))"
+
+    with talking(make_command(version, fill_in_sample(entries) + emit)) as program:
+        program.wait_for("hello from JavaScript")
+        assert len(asyncio.run(hear_a_photo(entries))) == 100_000
+
+
 def run_until_ready(version, node, sample, saved):
     source = fill_in_sample(node.ask("info"), sample).replace("SAVED", json.dumps(saved))
     with talking(make_command(version, source)) as program:

@@ -48,6 +48,7 @@
 //                        signatures.js   A signature covers only a part of the payload, and
 //                                        confirms guesses of that part.
 //                        meta.js         A `meta` is clear and unsigned. A small message loses it.
+//                        announcements.js  Only a whole event can be verified.
 //                        hellos.js       Nothing tells that a member has met us, or has restarted.
 //                        direct.js       Nothing repeats a lost direct message.
 // _onPublish, onPacket,  intake.js       A forged packet with an event's ID hides that event.
@@ -64,7 +65,7 @@
 //   emit, _emit, peers                   event once more for each member.
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
 //   _onStream, close                     a slow line.
-// _onStream, getState    reassembly.js   A large message takes quadratic time, or never arrives.
+// _onStream              reassembly.js   A large message takes quadratic time, or never arrives.
 // cache.insert,          eviction.js     A full cache sends its newest packet round for ever.
 //   _onPublish
 // _onPublish             emits.js        A partner's event from an outage never reaches a server.
@@ -122,10 +123,11 @@ import {
   wrapCallback
 } from './base/base.js'
 import { Budget } from './budget/budget.js'
-import { CatchUp, takeListings } from './catchup/catchup.js'
+import { CatchUp } from './catchup/catchup.js'
 import { compareInOutage, offerInOutage, withholdRetained } from './catchup/comparisons.js'
 import { Confirmations, takeConfirmations } from './sending/confirmations.js'
 import { keepTtl, keepTtlInRoom } from './sending/deadlines.js'
+import { announceBulkyEvents } from './messages/announcements.js'
 import { Beats } from './paths/beats.js'
 import { Copies } from './members/copies.js'
 import { Rosters } from './servers/rosters.js'
@@ -216,8 +218,8 @@ export function attachParts(peer, core, entries, credential, given) {
   const memory = new Memory(core, { credential, outbox }, given)
   const notices = new Notices(peer, core)
   const inbox = new Inbox(core, memory)
-  const largeEvents = new LargeEvents(core, { eviction, notices, ledger: memory.ledger })
-  const intake = new Intake(peer, { core, memory, inbox, largeEvents })
+  const largeEvents = new LargeEvents(core, eviction)
+  const intake = new Intake(peer, { core, memory, inbox, outbox, largeEvents })
   const catchUp = new CatchUp({ core, outbox, memory, notices, inbox, largeEvents, intake })
   const relays = new Relays(core, entries)
   const prover = new Prover(core, entries, relays, credential)
@@ -277,7 +279,7 @@ function wrapMethods(parts) {
   const { core, entries, outbox, confirmations, eviction, catchUp, prover, gossip, partners } =
     parts
   const { beats, copies, rosters, routine } = parts
-  const readers = [takeListings(catchUp), takeConfirmations(confirmations)]
+  const readers = [catchUp.takeListings, takeConfirmations(confirmations)]
   wrap(
     core,
     'send',
@@ -299,7 +301,6 @@ function wrapMethods(parts) {
   wrap(core, 'getPeers', copies.skipServed, limitReceivers(core, entries, gossip))
   wrap(core, 'ping', beats.skipHeartbeats, rosters.skipSparePings, skipStrangers(core, gossip))
   wrap(core, 'stream', partners.streamToRemoved)
-  wrap(core, 'getState', parts.largeEvents.addToState)
   wrap(core.cache, 'insert', evictFirst(eviction))
   const carry = carryFreshEvents(outbox, core, gossip, eviction)
   wrap(core, '_onPublish', carry, parts.intake.takePackets, skipEvicted(eviction))
@@ -333,7 +334,8 @@ function wrapMessages(peer, parts, signing) {
     encryptMeta(core, signing),
     makeHeadsUnique,
     disguiseHello,
-    signMessages(core, signing)
+    signMessages(core, signing),
+    announceBulkyEvents(core, signing)
   ]
   const decoders = [verifyMessages(core, signing), decryptMeta(core)]
   wrap(peer, 'emit', convertPayload, noteTurn, keepTtl)
@@ -380,7 +382,7 @@ function readPacket(peer, parts, packet, from) {
       parts.clones.readPong(entry, packet)
     }
     if (!packet.message.isConnection) parts.uploads.readPong(packet, entry)
-    parts.catchUp.readPong(packet, from)
+    parts.catchUp.sources.readPong(packet, from)
     acceptReflection(core, packet)
   } else if (type === STREAM && packet.usr3.toString('hex') === core.peerId) {
     partners.readMessage(packet, from)

@@ -1,5 +1,7 @@
 // A table in IndexedDB, which may be missing, forbidden, full or unresponsive.
 
+import { Buffer } from 'socket:buffer'
+
 const DATABASE_TIMEOUT_MS = 20_000
 
 /**
@@ -90,6 +92,22 @@ async function transact({ database, table }, mode, ask) {
     return Array.isArray(asked) ? asked.map(each => each.result) : (asked.result ?? null)
   } finally {
     connection.close()
+  }
+}
+
+/** @type {(datagrams: Uint8Array[]) => {bytes: Uint8Array, sizes: number[]}} as one value */
+export function joinDatagrams(datagrams) {
+  return { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
+}
+
+/** @type {(value: any) => Uint8Array[] | undefined} nothing if it is damaged */
+export function splitDatagrams(value) {
+  try {
+    let at = 0
+    const datagrams = value.sizes.map(size => Buffer.from(value.bytes.subarray(at, (at += size))))
+    return at === value.bytes.length ? datagrams : undefined
+  } catch {
+    return undefined
   }
 }
 

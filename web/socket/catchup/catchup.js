@@ -1,55 +1,69 @@
 // Fetches the events that the program lacks.
 //
 // An event that a server holds reaches the program, however long that was away. Only the device
-// knows what it lacks, so it reads each room's list of packets from the servers (walk.js).
-// Each join of a room begins such a walk. The peer joins at each heartbeat, and we do after a
-// mishap. A server sends us only the first fragments of a large event unasked, so an unfinished
-// event begins walks too. This file has what the walks of all rooms share.
+// knows what it lacks, so it reads each room's list of packets from the servers (walk.js), and
+// downloads the payloads that the program wants (downloads.js). Each join of a room begins a walk.
+// The peer joins at each heartbeat, and we do after a mishap.
 //
-// Only a listing proves that we lack nothing. So a walk also follows an own event, after which the
-// user often closes the program, and a run of live packets, which a small cache may soon evict.
+// Only a listing proves that we lack nothing. So a walk also follows
+//
+// * an own event, after which the user often closes the program;
+// * a run of live packets, which a small cache may soon evict;
+// * live fragments that make no event that we can trust;
+// * a loss during a download, because a full queue drops live events too.
 
 import { Buffer } from 'socket:buffer'
 import { PUBLISH, TICK_MS, findAt, steadyMs } from '../base/base.js'
-import { shortenId, shortenRoom } from '../base/saved.js'
+import { findEventId, shortenId, shortenRoom } from '../base/saved.js'
 import { describeArrival } from '../inbox/intake.js'
 import { PAGE_HOPS } from '../inbox/ttls.js'
-import { liftRateLimit } from '../messages/reassembly.js'
-import { isLost } from '../servers/servers.js'
-import { decodeListing, isListing, readClockMs, servesPages } from './pages.js'
+import { Downloads } from './downloads.js'
+import { HeardPackets } from './heard.js'
+import { decodeListing, isListing } from './pages.js'
+import { Requests } from './requests.js'
+import { Sources } from './sources.js'
 import { Walk } from './walk.js'
-import { RequestWindow } from './window.js'
 
-const POLL_TICKS = [0, 1, 2, 3, 5, 8, 13, 21] // after the newest fragment of an unfinished event
 const LIVE_PACKETS = 16 // each identity of a server sends its own copy
 const LISTED_AFTER_MS = 1500 // a server counts whole seconds
+const FRAGMENT_WALKS = 3 // a server lists a packet only after its next commit
+const CONGESTION_WALK_MS = 2000
 
 export class CatchUp {
-  window = new RequestWindow()
+  heard = new HeardPackets()
+  sources
+  requests
+  downloads
   #core
   #parts
-  /** @type {WeakMap<Partner, Source>} for the entries, and the servers of addIndexedPeer() */
-  #sources = new WeakMap()
   /** @type {Map<string, Walk>} by room */
   #walks = new Map()
   #epoch = 0 // of the memory, for which the walks were made
   /** @type {Set<Waiter>} */
   #waiters = new Set()
-  /** @type {WeakSet<Partner>} the servers that have responded without offering pages */
-  #pageless = new WeakSet()
+  /** @type {Map<Walk, number>} the packets that have come unasked since it last began */
+  #livePackets = new Map()
+  /** @type {Map<string, {walk: Walk, ticks: number}>} the events of live fragments, by short ID */
+  #liveEvents = new Map()
   /** @type {Map<string, unknown>} the timer of the walk after an own event, by room */
   #planned = new Map()
+  #isCongested = false
+  #congestionWalkMs = 0
 
   /** @param {WalkParts} parts */
   constructor(parts) {
     const { core, inbox, intake } = parts
     this.#core = core
     this.#parts = parts
-    inbox.onDue = room => this.#resumeWalks(walk => walk === this.#findWalk(room))
+    this.sources = new Sources(core)
+    this.requests = new Requests(core)
+    this.downloads = new Downloads(parts, this)
+    inbox.onDue = room => this.walk(room)
     intake.offerToWalk = (arrived, data) => this.#offer(arrived, data)
-    intake.onSpoilt = room => this.#findWalk(room)?.rewind()
     intake.onOwnEvent = packet => this.#followOwnEvent(packet)
   }
+
+  // --- walks ---
 
   /** @type {(room: {subclusterId: Uint8Array}) => Walk | undefined} */
   #findWalk(room) {
@@ -62,7 +76,31 @@ export class CatchUp {
     this.#followMemory()
     if (!this.#parts.intake.isOpen(room)) return
     if (!this.#findWalk(room)) this.#walks.set(shortenRoom(room), new Walk(this.#parts, this, room))
-    this.#findWalk(room).begin()
+    this.requests.hurry()
+    this.walk(room)
+  }
+
+  /** @param {{subclusterId: Uint8Array}} room one that has been joined */
+  walk(room) {
+    const walk = this.#findWalk(room)
+    this.#livePackets.delete(walk)
+    walk?.begin()
+  }
+
+  /** @type {(room: RoomIds, keys: string[]) => void} its next walk brings these owed events */
+  refetch(room, keys) {
+    this.#findWalk(room)?.refetch(keys)
+  }
+
+  /** @type {(room: RoomIds, text: string) => void} that an owed event has failed to come */
+  tell(room, text) {
+    const walk = this.#findWalk(room)
+    if (walk) walk.tellOfOwed(text)
+    else this.#parts.notices.report(room, text)
+  }
+
+  get isReading() {
+    return [...this.#walks.values()].some(each => each.isReading)
   }
 
   /** Each user has times of their own, so a new one begins all walks anew. */
@@ -73,18 +111,27 @@ export class CatchUp {
     this.#epoch = memory.epoch
     const walks = [...this.#walks.values()]
     this.#walks.clear()
+    this.#livePackets.clear()
     for (const walk of walks) walk.end()
     for (const walk of walks) this.begin(walk.room)
   }
 
-  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether a walk has requested it */
+  // --- what arrives ---
+
+  /** @type {(arrived: Arrived, data: Uint8Array) => boolean} whether we have requested it */
   #offer(arrived, data) {
-    const walk = this.#findWalk(arrived.packet)
+    const { packet, from, hops, ttl } = arrived
+    const walk = this.#findWalk(packet)
     /** @type {Partner} */
-    const sender = findAt(this.#core.peers, arrived.from)
-    const isOfPage = arrived.hops >= PAGE_HOPS && sender?.indexed
-    if (walk && !isOfPage && !(arrived.ttl < TICK_MS)) walk.livePackets += 1
-    return Boolean(isOfPage && walk?.take(arrived, data))
+    const sender = findAt(this.#core.peers, from)
+    const isOfPage = hops >= PAGE_HOPS && sender?.indexed
+    const isTaken = isOfPage && (walk?.take(arrived, data) || this.downloads.take(arrived, data))
+    if (isTaken) this.requests.notePacket(data)
+    if (walk && !isOfPage) this.heard.add(packet)
+    if (isOfPage || !walk || ttl < TICK_MS) return Boolean(isTaken)
+    this.#livePackets.set(walk, (this.#livePackets.get(walk) ?? 0) + 1)
+    if (packet.index >= 0) this.#liveEvents.set(findEventId(packet), { walk, ticks: 0 })
+    return false
   }
 
   /** @type {Wrapper} for the program's `firewall`; a packet that it refuses is no loss */
@@ -95,6 +142,16 @@ export class CatchUp {
     return isAdmitted
   }
 
+  /** @type {Wrapper} for `_onSync` */
+  takeListings = async (onSync, packet, port, address) => {
+    if (!isListing(packet)) return onSync(packet, port, address)
+    const listing = decodeListing(packet)
+    this.#followMemory()
+    if (listing) this.requests.readListing(listing, { address, port })
+  }
+
+  // --- further reasons for a walk ---
+
   /** @param {Decoded} packet the first one of the event */
   async #followOwnEvent(packet) {
     const event = this.#parts.outbox.find(shortenId(packet))?.event
@@ -104,33 +161,73 @@ export class CatchUp {
     if (this.#planned.has(id)) this.#core._clearTimeout(this.#planned.get(id))
     const walkNow = () => {
       this.#planned.delete(id)
-      this.#resumeWalks(walk => walk === this.#walks.get(id))
+      this.walk(packet)
     }
     this.#planned.set(id, this.#core._setTimeout(walkNow, waitMs))
   }
 
+  noteCongestion() {
+    this.#isCongested = true
+  }
+
+  /** Runs once a tick. */
+  check() {
+    this.#followMemory()
+    this.#checkLiveEvents()
+    const areAllDue = this.#isCongested && steadyMs() >= this.#congestionWalkMs + CONGESTION_WALK_MS
+    if (areAllDue) this.#congestionWalkMs = steadyMs()
+    this.#isCongested &&= !areAllDue
+    for (const walk of this.#walks.values()) {
+      const isAwaited = this.#listWaiters(walk.room).length > 0
+      const hasNews = this.#livePackets.get(walk) >= LIVE_PACKETS
+      if (areAllDue || walk.isDue || isAwaited || hasNews) this.walk(walk.room)
+    }
+    this.downloads.check()
+    if (!this.sources.arePageless) return
+    this.#release([...this.#waiters], 'unsupported')
+    this.downloads.rejectAll('unsupported')
+  }
+
+  /** Anybody can send a head, so an unannounced event is owed only once it is listed. */
+  #checkLiveEvents() {
+    for (const [id, event] of this.#liveEvents) {
+      event.ticks += 1
+      const isOver = event.ticks > FRAGMENT_WALKS || this.#parts.memory.ledger.knows(id)
+      if (isOver) this.#liveEvents.delete(id)
+      else event.walk.isDue = true
+    }
+  }
+
+  // --- caughtUp() ---
+
   /**
-   * Waits for the end of a walk whose last page we request from now on.
+   * Waits for the end of a walk whose last page we request from now on, and for its downloads.
    * @type {(subclusterId: Uint8Array) => Promise<CatchUpOutcome>}
    */
   async awaitEnd(subclusterId) {
     if (this.#core.closing) return 'closed'
     const outcome = await new Promise(settle => {
       this.#waiters.add({ subclusterId, calledMs: steadyMs(), settle })
-      this.#resumeWalks(walk => this.#listWaiters(walk.room).length > 0)
+      this.walk({ subclusterId })
     })
     if (outcome === 'complete') await this.#parts.inbox.drain({ subclusterId })
     return outcome
   }
 
-  /** @type {(room: RoomIds) => Waiter[]} */
+  /** @type {(room: RoomIds) => Waiter[]} those that still need a walk */
   #listWaiters({ subclusterId }) {
-    return [...this.#waiters].filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+    const unlisted = [...this.#waiters].filter(each => !each.isListed)
+    return unlisted.filter(each => !Buffer.compare(each.subclusterId, subclusterId))
   }
 
   /** @type {(room: RoomIds, askedMs: number) => void} a walk has requested its last page then */
   noteEnd(room, askedMs) {
-    const served = this.#listWaiters(room).filter(each => each.calledMs <= askedMs)
+    for (const each of this.#listWaiters(room)) each.isListed = each.calledMs <= askedMs
+  }
+
+  /** The downloads call this, because they follow each walk. */
+  releaseWaiters() {
+    const served = [...this.#waiters].filter(each => each.isListed && !this.downloads.isBusy(each))
     this.#release(served, 'complete')
   }
 
@@ -145,89 +242,9 @@ export class CatchUp {
   /** @type {Wrapper} */
   endWaits = close => {
     this.#release([...this.#waiters], 'closed')
-    return close()
-  }
-
-  /** Runs once a tick. */
-  check() {
-    const isGrowing = ({ grownMs }) =>
-      POLL_TICKS.includes(Math.floor((Date.now() - grownMs) / TICK_MS))
-    const isAwaited = room => this.#listWaiters(room).length > 0
-    const isUnfinished = room => this.#parts.largeEvents.listUnfinished(room).some(isGrowing)
-    this.#followMemory()
-    this.#resumeWalks(
-      ({ room, livePackets }) =>
-        livePackets >= LIVE_PACKETS || isAwaited(room) || isUnfinished(room)
-    )
-
-    const servers = this.#core.peers.filter(each => each.indexed)
-    const lacksPages = servers.length > 0 && servers.every(each => this.#pageless.has(each))
-    if (lacksPages) this.#release([...this.#waiters], 'unsupported')
-  }
-
-  /** @param {(walk: Walk) => boolean} isDue */
-  #resumeWalks(isDue) {
-    if (!this.#core.natType) return // the peer would drop the responses
-    for (const walk of this.#walks.values()) if (!walk.isUnderWay && isDue(walk)) walk.begin()
-  }
-
-  /** @type {(pong: Decoded, from: Endpoint) => void} */
-  readPong(pong, from) {
-    /** @type {Partner} */
-    const server = findAt(this.#core.peers, from)
-    // A relay sends connection pongs in the names of our partners.
-    if (!server?.indexed || pong.message.isConnection) return
-    if (!servesPages(pong)) {
-      this.#sources.delete(server)
-      this.#pageless.add(server)
-      return
-    }
-    this.#pageless.delete(server)
-    if (!this.#sources.has(server)) this.#sources.set(server, makeSource(server))
-    const news = { cookie: pong.clock, aheadMs: readClockMs(pong) - steadyMs() }
-    Object.assign(this.#sources.get(server), news)
-  }
-
-  /** @type {(listing: Listing, from: Endpoint) => void} */
-  readListing(listing, from) {
-    this.#followMemory()
-    if (this.#parts.memory.isPending) return
-    const walk = [...this.#walks.values()].find(each => each.isAnsweredBy(listing, from))
-    if (!walk) return
-    liftRateLimit(this.#core, from) // we have asked for these packets
-    walk.readListing(listing)
-  }
-
-  /** @returns {Source[]} those that respond, and admit us */
-  listSources() {
-    const live = this.#core.peers.filter(each => this.#sources.has(each))
-    return live.filter(each => !isLost(this.#core, each)).map(each => this.#sources.get(each))
-  }
-
-  countWalks() {
-    return [...this.#walks.values()].filter(each => each.isUnderWay).length
-  }
-}
-
-/**
- * If the device's clock is set back, all skews change at once. With a stale one, a server would
- * look as if its own clock had been set back.
- * @type {(server: Partner) => Source}
- */
-function makeSource(server) {
-  return {
-    server,
-    get skewS() {
-      return Math.round((this.aheadMs + steadyMs() - Date.now()) / 1000)
-    }
-  }
-}
-
-/** @type {(catchUp: CatchUp) => Wrapper} */
-export function takeListings(catchUp) {
-  return async (onSync, packet, port, address) => {
-    if (!isListing(packet)) return onSync(packet, port, address)
-    const listing = decodeListing(packet)
-    if (listing) catchUp.readListing(listing, { address, port })
+    this.downloads.close()
+    const result = close()
+    this.requests.endAll()
+    return result
   }
 }

@@ -1,120 +1,110 @@
-// The passes over a room's past, which a walk makes before it reads on.
+// The passes over a room's past, which a walk makes before it reads on. They move no bookmark.
 //
-// An errand lists the room at each source from a time of its own, and moves none of the room's
-// times. A recall fetches the owed events that have got a handler. A replay fetches nothing: it
-// makes the listed events unknown, so that the walk then brings them in their order among the
-// missed ones.
+// A refetch brings owed events that have got a handler. It names them by their IDs, so its pages
+// have nothing else. A replay fetches nothing: it makes the listed events unknown, so that the walk
+// then brings them in their order among the missed ones.
 
-import { shortenRoom } from '../base/saved.js'
-import { nameTopic } from '../inbox/inbox.js'
-import { FIRST_CURSOR } from './pages.js'
+import { SHORT_ID_DIGITS } from '../base/saved.js'
+import { INCOMPLETE_S } from './pages.js'
 
 class Errand {
   /** Whether a server could not tell that it has listed everything. */
   isInDoubt = false
-  /** Whether a packet has never arrived, so that the next start must try again. */
-  hasSkipped = false
-  /** Whether no server has an event that the program has been owed. */
-  isLoss = false
-  /** @type {Map<Source, string | null>} null after the last page */
-  cursors = new Map()
+  /** @type {Map<string, {cursor: string, hasMore: boolean}>} by the address of the archive */
+  positions = new Map()
 
   /** @param {Source} source */
-  hasRead(source) {
-    return this.cursors.get(source) === null
+  hasRead({ address }) {
+    return this.positions.get(address)?.hasMore === false
   }
 
   /** @type {(source: Source, listing: Listing) => void} */
-  finishPage(source, { cursor, hasMore, completeS }) {
-    this.cursors.set(source, hasMore ? cursor : null)
+  finishPage({ address }, { cursor, hasMore, completeS }) {
+    this.positions.set(address, { cursor, hasMore })
     this.isInDoubt ||= completeS === 0
   }
 
   beginAgain() {
-    this.cursors.clear()
+    this.positions.clear()
     this.isInDoubt = false
   }
 }
 
-export class Recall extends Errand {
-  #room
+/** A server of 0.21.0 lists all packets from the time of the oldest mark, and we choose ours. */
+export class Refetch extends Errand {
   #parts
-  #keys
-  #topics
-  #sinceS
-  #hasLarge
-  /** Whether we have forgotten the IDs of some packets, and must choose them by their name. */
-  #isBlind
-  #checked = 0 // so many of the keys have come
+  #progress
+  /** @type {Map<string, string>} by key, the short ID of a packet of each event */
+  #ids = new Map()
+  /** @type {Set<string>} those that no server has listed */
+  #unlisted
+  #sinceS = Infinity
 
   /**
-   * @param {RoomIds} room
-   * @param {string[]} keys
-   * @param {Pick<Parts, 'memory' | 'inbox'>} parts
+   * @param {string[]} keys of at most CHOSEN_IDS owed events
+   * @param {WalkParts} parts
+   * @param {Progress} progress
    */
-  constructor(room, keys, parts) {
+  constructor(keys, parts, progress) {
     super()
-    const { ledger } = parts.memory
-    const marks = keys.map(key => ledger.findOwed(key))
-    this.#room = room
     this.#parts = parts
-    this.#keys = keys
-    this.#topics = new Set(marks.map(each => each.topic))
-    this.#sinceS = marks.reduce((least, each) => Math.min(least, each.sinceS), Infinity)
-    this.#hasLarge = marks.some(each => each.firstId)
-    this.#isBlind = marks.some(each => each.firstId && !ledger.findKey(each.firstId))
+    this.#progress = progress
+    for (const key of keys) {
+      const { firstId = key, sinceS } = parts.memory.ledger.findOwed(key)
+      this.#ids.set(key, firstId)
+      this.#sinceS = Math.min(this.#sinceS, sinceS)
+    }
+    this.#unlisted = new Set(this.#ids.values())
   }
 
   get isDone() {
-    const keys = this.#keys
-    while (this.#checked < keys.length && !this.#parts.inbox.lacks(keys[this.#checked])) {
-      this.#checked += 1
-    }
-    return this.#checked === keys.length
+    return this.#listLacking().length === 0
   }
 
-  /** @type {(source: Source) => Partial<PageRequest>} */
+  #listLacking() {
+    return [...this.#ids.keys()].filter(key => this.#parts.inbox.lacks(key))
+  }
+
+  /** @type {(source: Source) => Omit<PageRequest, 'room'>} */
   resumeAt(source) {
-    const cursor = this.cursors.get(source) ?? FIRST_CURSOR
-    return { cursor, sinceS: this.#sinceS, omitsBulk: !this.#hasLarge }
-  }
-
-  /** @param {string} id a short one */
-  wants(id) {
-    const { memory, inbox } = this.#parts
-    const key = memory.ledger.findKey(id) ?? id
-    if (inbox.lacks(key)) return this.#topics.has(memory.ledger.findOwed(key).topic)
-    return this.#isBlind && !memory.ledger.knows(id)
-  }
-
-  /** @param {Decoded} packet */
-  accepts({ usr1 }) {
-    return this.#topics.has(nameTopic({ id: shortenRoom(this.#room) }, usr1.toString('hex')))
-  }
-
-  /** Returns false if it begins again, further back, because a server's clock may have moved. */
-  end() {
-    const { memory, inbox } = this.#parts
-    const left = this.hasSkipped ? [] : this.#keys.filter(key => inbox.lacks(key))
-    const isLoss = left.some(key => !memory.ledger.findOwed(key).isQuiet)
-    if (isLoss && this.#sinceS > 0 && !this.#isBlind) {
-      this.#sinceS = 0
-      this.beginAgain()
-      return false
+    return {
+      cursor: this.positions.get(source.address)?.cursor,
+      sinceS: Math.max(this.#sinceS, this.#progress.findFloorS(source)),
+      ids: [...this.#ids.values()].filter(id => id.length === SHORT_ID_DIGITS) // or it is a topic
     }
-    for (const key of left) memory.ledger.mark(key, 0)
-    memory.planCommit()
-    this.isLoss = isLoss
-    inbox.endRecall(this.#room)
-    return true
+  }
+
+  /** @type {(id: string, isNew: boolean) => boolean} the ledger may have forgotten a fragment */
+  wants(id, isNew) {
+    const { memory, inbox, largeEvents } = this.#parts
+    const key = memory.ledger.findKey(id) ?? id
+    return isNew || (this.#ids.has(key) && inbox.lacks(key) && !largeEvents.has(id))
+  }
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  finishPage(source, listing) {
+    for (const id of listing.ids) this.#unlisted.delete(id)
+    super.finishPage(source, listing)
+  }
+
+  /** @returns {boolean} whether the program misses an event that no server has any more */
+  end() {
+    const gone = this.#listLacking().filter(key => this.#unlisted.has(this.#ids.get(key)))
+    return gone.map(key => this.#parts.inbox.giveUp(key)).includes(true)
   }
 }
 
+/**
+ * A server that reaches back less far than the replay may simply be new. So we then ask it as for
+ * a first visit, whether the room has lost any event.
+ */
 export class Replay extends Errand {
   isDone = false
   #fromMs
   #ledger
   #progress
+  #mayHaveLoss = false
+  #hasLoss = false
 
   /**
    * @param {Memory} memory
@@ -127,20 +117,29 @@ export class Replay extends Errand {
     this.#progress = progress
   }
 
-  /** @type {(source: Source) => Partial<PageRequest>} */
-  resumeAt(source) {
-    const sinceS = Math.max(Math.floor(this.#fromMs / 1000) + source.skewS, 0)
-    return { cursor: this.cursors.get(source) ?? FIRST_CURSOR, sinceS }
+  /** @type {(source: Source) => Omit<PageRequest, 'room'>} */
+  resumeAt({ address, skewS }) {
+    const sinceS = Math.max(Math.floor(this.#fromMs / 1000) + skewS, 0)
+    return { cursor: this.positions.get(address)?.cursor, sinceS, isFirstVisit: this.#mayHaveLoss }
   }
 
-  wants = () => false
-  accepts = () => true
-  end = () => true
+  wants() {
+    return false
+  }
 
   /** @type {(source: Source, listing: Listing) => void} */
   finishPage(source, listing) {
-    this.#progress.rewind(this.resumeAt(source).sinceS)
+    const { sinceS } = this.resumeAt(source)
+    this.#progress.rewind(sinceS)
     for (const id of listing.ids) this.#ledger.reopen(id)
-    super.finishPage(source, listing)
+    const mustAsk = !this.#mayHaveLoss && listing.reachS > sinceS
+    this.#mayHaveLoss ||= mustAsk
+    this.#hasLoss ||= listing.reachS === INCOMPLETE_S
+    super.finishPage(source, { ...listing, hasMore: listing.hasMore || mustAsk })
+  }
+
+  /** @returns {boolean} whether the replay lacks an event */
+  end() {
+    return this.#hasLoss
   }
 }

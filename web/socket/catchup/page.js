@@ -16,6 +16,8 @@ const COPIES_MAX = 8 // of a packet that never arrives, because of a firewall or
 const FIELDS_AT = 23 // in a datagram, after the hops and the ttl
 
 export class Page {
+  /** @type {any} the errand whose page it is, if any */
+  errand
   /** @type {Map<string, PageSlot>} by short ID */
   #lacked = new Map()
   /** @type {string[]} */
@@ -40,9 +42,9 @@ export class Page {
     return [...this.#lacked].filter(([, each]) => each.contents.length > 0).map(([id]) => id)
   }
 
-  /** @param {string} id */
-  countCopies(id) {
-    return this.#lacked.get(id)?.copies ?? 0
+  /** @param {string} id of a packet that we have lacked */
+  hasCome(id) {
+    return this.#lacked.get(id).contents.length > 0
   }
 
   /** @param {string[]} ids of packets that we lack */
@@ -50,11 +52,9 @@ export class Page {
     for (const id of ids) this.#lacked.get(id).isRequested = true
   }
 
-  /** @param {Listed[]} sent the packets that the server says it has sent */
-  noteSent(sent) {
-    for (const id of new Set(sent.map(each => each.id))) {
-      if (this.#lacked.has(id)) this.#lacked.get(id).copies += 1
-    }
+  /** @param {string[]} ids of the packets that the server says it has sent */
+  noteSent(ids) {
+    for (const id of new Set(ids)) this.#lacked.get(id).copies += 1
   }
 
   /**
@@ -69,13 +69,13 @@ export class Page {
     for (const id of this.#lacked.keys()) if (!counts.has(id)) this.#lacked.delete(id)
     this.#ids = ids
     this.#counts = counts
-    const hasCome = id => this.#lacked.get(id)?.contents.length >= counts.get(id)
-    const isMissing = ({ id }) => !hasCome(id) && isWanted(id, counts.get(id) > 1)
+    const isComplete = id => this.#lacked.get(id)?.contents.length >= counts.get(id)
+    const isMissing = ({ id }) => !isComplete(id) && isWanted(id, counts.get(id) > 1)
     const missing = ids.map((id, index) => ({ id, index })).filter(isMissing)
     for (const { id } of missing) {
       if (!this.#lacked.has(id)) this.#lacked.set(id, { copies: 0, contents: [], held: [] })
     }
-    const lacking = missing.filter(({ id }) => this.countCopies(id) < COPIES_MAX)
+    const lacking = missing.filter(({ id }) => this.#lacked.get(id).copies < COPIES_MAX)
     this.#gaps = new Set(lacking.map(each => each.id))
     this.#releaseInOrder()
     return { lacking, hopeless: missing.filter(({ id }) => !this.#gaps.has(id)) }

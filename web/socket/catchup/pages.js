@@ -1,4 +1,5 @@
-// Encodes the requests for pages, and decodes their listings. core/cache/pages.pxd has the format.
+// Encodes the requests for pages, and decodes their listings. docs/internals/protocol.md has the
+// formats.
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
@@ -9,14 +10,21 @@ import { readTrailer } from '../servers/verdict.js'
 export const FIRST_CURSOR = '00'.repeat(8)
 const EARLIEST_S = 1 // as `sinceS`; a server may echo it, and 0 would mean a retention
 export const TOKEN_BYTES = 8
+export const PAGE_PACKETS = 64 // also the span of the fragments of one request
+export const CHOSEN_IDS = 64 // in one request
 export const INCOMPLETE_S = 2 ** 32 - 1 // as `reachS`: a first visit lacks packets
 const SERVES_PAGES = 0x80 // among the traits in a pong
 const REQUEST_LABEL = 8 // in `usr1`
 const LISTING_LABEL = 2
 const HAS_STATE = 1 // the flags of a request
 const FIRST_VISIT = 2
-const OMITS_BULK = 4
 const OMITS_IDS = 8
+const OMITS_PAYLOADS = 16
+const WANTS_FRAGMENTS = 32
+const CHOOSES_EVENTS = 64
+const EVENT_ID_DIGITS = 16
+export const HAS_HEAD = 2 // the states in the response to a request for fragments
+export const LACKS_HEAD = 3
 const CLOCK_AT = 26 // in the packet ID of a pong: six bytes of milliseconds
 const LISTING =
   /^(?<token>.{16})(?<cursor>.{16})(?<more>..)(?<sent>..)(?<listed>(.{16})*)(?<times>.{24})$/
@@ -36,19 +44,39 @@ export function isListing({ usr1 }) {
   return usr1.length === 1 && usr1[0] === LISTING_LABEL
 }
 
-/** @type {(room: RoomIds, request: PageRequest, omitsIds: boolean) => Promise<Uint8Array>} */
-export function encodeRequest(room, request, omitsIds) {
-  const { token, cursor, wanted, cookie, sinceS, hasState, isFirstVisit, omitsBulk } = request
+/**
+ * A server of 0.21.0 takes a request for fragments or for chosen events for that of a plain page.
+ * @param {PageRequest} request
+ * @param {{token: string, cookie: number, wanted: number[], first?: number}} copy `wanted` are
+ *   positions in the page, or indexes of fragments. Only a burst has a `first` one.
+ * @returns {Promise<Uint8Array>}
+ */
+export function encodeRequest(request, { token, cookie, wanted, first }) {
+  const { room, cursor = FIRST_CURSOR, sinceS = 0, hasState, isFirstVisit, head, ids } = request
   const flags =
     (hasState ? HAS_STATE : 0) |
     (isFirstVisit ? FIRST_VISIT : 0) |
-    (omitsBulk ? OMITS_BULK : 0) |
-    (omitsIds ? OMITS_IDS : 0)
-  const bits = wanted.reduce((sum, { index }) => sum | (1n << BigInt(index)), 0n)
-  const text =
-    token + cursor + toHex(bits, 8) + toHex(cookie, 4) + toHex(Math.max(sinceS, EARLIEST_S), 4)
-  const message = Buffer.from(text + toHex(flags, 1), 'hex')
+    (first === undefined ? 0 : OMITS_IDS) |
+    (head ? WANTS_FRAGMENTS : OMITS_PAYLOADS) |
+    (ids ? CHOOSES_EVENTS : 0)
+  const fields = [
+    token,
+    cursor,
+    encodeBits(head ? [] : wanted, 0),
+    toHex(cookie, 4),
+    toHex(Math.max(sinceS, EARLIEST_S), 4),
+    toHex(flags, 1),
+    ...(head ? [head.slice(0, EVENT_ID_DIGITS), toHex(first, 4), encodeBits(wanted, first)] : []),
+    ...(ids ?? [])
+  ]
+  const message = Buffer.from(fields.join(''), 'hex')
   return Packet.encode(new Packet({ type: SYNC, ...room, usr1: [REQUEST_LABEL], message }))
+}
+
+/** @type {(indexes: number[], first: number) => string} the lowest bit stands for `first` */
+function encodeBits(indexes, first) {
+  const bits = indexes.reduce((sum, index) => sum | (1n << BigInt(index - first)), 0n)
+  return toHex(bits, PAGE_PACKETS / 8)
 }
 
 /** @type {(value: number | bigint, bytes: number) => string} */
@@ -63,6 +91,7 @@ export function decodeListing({ message }) {
   const { token, cursor, more, sent, listed, times } = fields
   const ids = (listed.match(/.{16}/g) ?? []).map(id => id.slice(0, SHORT_ID_DIGITS))
   const [completeS, sinceS, reachS] = times.match(/.{8}/g).map(each => parseInt(each, 16))
-  const hasMore = more !== '00'
-  return { token, cursor, hasMore, sent: parseInt(sent, 16), ids, completeS, sinceS, reachS }
+  const ofPage = { cursor, hasMore: more !== '00', ids, completeS, sinceS, reachS }
+  const ofFragments = { state: parseInt(more, 16), hasFirst: BigInt(`0x${cursor}`) % 2n === 1n }
+  return { token, sent: parseInt(sent, 16), ...ofPage, ...ofFragments }
 }

@@ -12,9 +12,9 @@ import { wrap } from '../base/base.js'
 // Socket hashes no name that begins with `#`. An event may also be called `newListener`.
 const KEY_PREFIX = '#event '
 const ADDERS = ['on', 'addListener', 'prependListener']
+const ONCE_ADDERS = ['once', 'prependOnceListener']
 const OTHER_METHODS = [
-  'once',
-  'prependOnceListener',
+  ...ONCE_ADDERS,
   'off',
   'removeListener',
   'removeAllListeners',
@@ -27,6 +27,8 @@ const OTHER_METHODS = [
 const keysByHash = new WeakMap()
 /** @type {WeakMap<Bus, ((hash: string) => void)[]>} by room */
 const handlerWatchers = new WeakMap()
+/** @type {WeakMap<Bus, WeakMap<Function, Set<string>>>} the keys that a handler takes on demand */
+const onDemandKeys = new WeakMap()
 /** @type {{emitter: Bus, room: Bus, key: string, hash?: string}[]} */
 const unhashed = []
 /** @type {Promise<void> | undefined} */
@@ -39,6 +41,7 @@ let hashing
 export function watchHandlers(room, onHandler) {
   if (!handlerWatchers.has(room)) {
     handlerWatchers.set(room, [])
+    noteOnDemand(room)
     repairEmitter(room, room)
     wrap(room, '_emit', (fire, event, ...values) => {
       if (event === '#join') repairEmitter(values[0], room)
@@ -68,6 +71,20 @@ export function repairPeersEmitter(peer) {
     return peer
   })
   repairEmitter(peer)
+}
+
+/** @param {Bus} room its methods then take `{ onDemand: true }` after the handler */
+function noteOnDemand(room) {
+  const keys = new WeakMap()
+  onDemandKeys.set(room, keys)
+  const readOptions = (add, key, handler, options) => {
+    const result = add(key, handler)
+    if (!keys.has(handler)) keys.set(handler, new Set())
+    if (options?.onDemand) keys.get(handler).add(key)
+    else keys.get(handler).delete(key)
+    return result
+  }
+  for (const method of [...ADDERS, ...ONCE_ADDERS]) wrap(room, method, readOptions)
 }
 
 /** @type {(emitter: Bus, room?: Bus) => void} */
@@ -131,7 +148,17 @@ export function listHandlers(emitter, hash) {
   return key ? emitter.rawListeners(key) : []
 }
 
+/** @type {(room: Bus, hash: string) => boolean} whether an announcement would not do */
+export function wantsBytes(room, hash) {
+  const key = keysByHash.get(room).get(hash)
+  const isOnDemand = handler => onDemandKeys.get(room).get(handler)?.has(key)
+  const isOfMember = member => listHandlers(member, hash).length > 0
+  return (
+    (key && !room.listeners(key).every(isOnDemand)) || [...room.peers.values()].some(isOfMember)
+  )
+}
+
 /** @type {(emitter: Bus) => string[]} of the names that have, or have had, a handler */
 export function listHashes(emitter) {
-  return [...keysByHash.get(emitter).keys()]
+  return [...(keysByHash.get(emitter)?.keys() ?? [])]
 }

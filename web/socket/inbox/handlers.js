@@ -2,7 +2,7 @@
 
 import { Buffer } from 'socket:buffer'
 import { Encryption } from 'socket:network'
-import { listHandlers } from './emitters.js'
+import { listHandlers, wantsBytes } from './emitters.js'
 
 /** @type {(peer: Bus, event: string, listener: (...values: any[]) => void) => void} */
 export function replaceSocketsListener(peer, event, listener) {
@@ -22,6 +22,7 @@ export function openMessage(peer, core, packet, peerId) {
   if (!value) return undefined
   const { sig, usr1, usr2 } = packet
   if (sig.length > 1 && attempt(() => Encryption.verify(value, sig, usr2))) packet.verified = true
+  packet.size = value.length
   const member = room.peers.get(packet.streamFrom || peerId)
   return { room, member, name: usr1.toString('hex'), value, packet }
 }
@@ -35,9 +36,10 @@ function attempt(action) {
   }
 }
 
-/** @param {Opened} message */
-export function hasHandler({ room, member, name }) {
-  return listHandlers(room, name).length > 0 || listHandlers(member, name).length > 0
+/** @param {Opened} message an announcement has no value, so it must suit all handlers */
+export function hasHandler({ room, member, name, value }) {
+  const isHeard = listHandlers(room, name).length > 0 || listHandlers(member, name).length > 0
+  return isHeard && Boolean(value || !wantsBytes(room, name))
 }
 
 /**

@@ -5,8 +5,10 @@
 //
 // * If a handler fails, the event stays owed, and the next start brings it again.
 // * An event without a handler waits here, if there is space. Otherwise, and in a later start, only
-//   its mark is left, and a walk recalls the event as soon as it has a handler (errands.js).
-// * Events of one name come oldest first, so recalled ones precede those that wait.
+//   its mark is left, and a walk fetches it by its ID as soon as it has a handler (errands.js).
+// * Events of one name come oldest first, so refetched ones precede those that wait.
+// * A bulky event comes as its announcement first. If a handler wants the bytes, a download brings
+//   the whole event in its stead (downloads.js), and all handlers get that.
 // * No event waits for the promise of an earlier one.
 // * A copy waits no longer than its ttl, and only a server can tell whether the event lasts longer
 //   than that copy. After six hours, a copy does not show its event's ttl, so it waits a second.
@@ -18,22 +20,23 @@
 import { isOnline, steadyMs } from '../base/base.js'
 import { SHORT_ID_DIGITS, shortenRoom } from '../base/saved.js'
 import { VERIFIED } from '../memory/ledger.js'
-import { awaitHandlers, listHandlers, listHashes, watchHandlers } from './emitters.js'
+import { awaitHandlers, listHandlers, listHashes, wantsBytes, watchHandlers } from './emitters.js'
 import { callHandlers, hasHandler } from './handlers.js'
 import { Queue } from './queue.js'
 
 const WAITING_BYTES = 32_000_000
 const EVENT_OVERHEAD_BYTES = 2000
-const OWED_ID_DIGITS = 16
-const RECALL_WAIT_MS = 5000 // without a recalled event
+const REFETCH_WAIT_MS = 5000 // without a refetched event
 const OVERSLEPT_MS = 1000
 const OLD_COPY_WAIT_MS = 1000
 
 export class Inbox {
   /** Of the intake. Each room has a further one behind it. */
   queue = new Queue()
-  /** @type {(room: Bus) => void} the room has owed events that a walk should recall */
+  /** @type {(room: Bus) => void} the room has owed events that a walk should fetch */
   onDue = () => {}
+  /** @type {() => unknown} */
+  onDownloadDue = () => {}
   #core
   #memory
   /** @type {Map<string, Tray>} by room */
@@ -134,10 +137,12 @@ export class Inbox {
     const owed = this.#memory.ledger.findOwed(key)
     const isHeard = hasHandler(event)
     const isSame = owed?.rank === rank && owed.topic === nameTopic(tray, name)
-    if (owed?.rank === rank && (isSame ? this.#waiting.has(key) : !isHeard)) return
+    if (owed?.rank === rank && !isSame && !isHeard) return
+    if (!isSame || event.isOnServer) this.#owe(event, tray)
+    const isHere = event.value ? this.#hasBytes(key) : this.#waiting.has(key)
+    if (isSame && isHere) return
 
-    if (!isSame) this.#owe(event, tray)
-    if (isSame && tray.isRecalling) tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    if (isSame && tray.isRefetching) tray.holdsUntilMs = steadyMs() + REFETCH_WAIT_MS
     const isHolding = tray.holdsUntilMs > 0 || awaitHandlers()
     const mustQueue = isHolding && tray.waitingNames.has(name) && !isSame && !ttl?.isCommand
     if (!isHeard || mustQueue || isOverdue(event)) return this.#postpone(event, tray)
@@ -151,14 +156,27 @@ export class Inbox {
     this.#deliver(event, tray)
   }
 
-  /** @type {(event: InboxEvent, tray: Tray) => void} */
-  #owe({ key, rank, ttl, room, name, packet, firstId, isOwn }, tray) {
-    const { sinceS } = this.#memory.visits.open(room)
-    const id = packet.packetId.toString('hex').slice(0, OWED_ID_DIGITS)
-    const isQuiet = Boolean(isOwn || (ttl && (ttl.isCommand || !ttl.isGuessed)))
-    const topic = nameTopic(tray, name)
-    this.#memory.ledger.mark(key, { topic, rank, sinceS, id, firstId, isQuiet })
+  /** @type {(event: OwedEvent, tray: Tray) => void} */
+  #owe({ key, rank, ttl, room, name, trace, isQuiet }, tray) {
+    const { ledger, visits } = this.#memory
+    const owed = ledger.findOwed(key)
+    const mark = {
+      topic: nameTopic(tray, name),
+      rank,
+      sinceS: (owed ?? visits.open(room)).sinceS,
+      isQuiet: Boolean(isQuiet || (ttl && (ttl.isCommand || !ttl.isGuessed))),
+      isUnfinished: trace.wasWhole ? undefined : owed?.isUnfinished,
+      ...trace
+    }
+    if (JSON.stringify(mark) === JSON.stringify(owed)) return // or it would lose its turn
+    ledger.mark(key, mark)
     this.#memory.planCommit()
+    if (trace.head && !trace.wasWhole) this.onDownloadDue()
+  }
+
+  /** @param {OwedEvent} event of which we know only the head */
+  oweRest(event) {
+    this.#owe(event, this.#findTray(event.room))
   }
 
   /** @type {(event: InboxEvent, tray: Tray) => void} */
@@ -205,6 +223,11 @@ export class Inbox {
   }
 
   /** @param {string} key */
+  #hasBytes(key) {
+    return Boolean(this.#waiting.get(key)?.value)
+  }
+
+  /** @param {string} key */
   #stopWaiting(key) {
     if (this.#waiting.has(key)) this.#waitingBytes -= measureEvent(this.#waiting.get(key))
     this.#waiting.delete(key)
@@ -222,7 +245,7 @@ export class Inbox {
    */
   #noteHandlers(tray, names) {
     for (const name of names) tray.dueNames.add(name)
-    tray.holdsUntilMs = steadyMs() + RECALL_WAIT_MS
+    tray.holdsUntilMs = steadyMs() + REFETCH_WAIT_MS
     if (tray.isReviewDue) return
     tray.isReviewDue = true
     this.#core._setTimeout(() => tray.queue.add(() => this.#review(tray)), 0)
@@ -235,7 +258,8 @@ export class Inbox {
     tray.isReviewDue = false
     const lacksEvents = this.#listLacking(tray).length > 0
     if (lacksEvents) this.onDue(tray.room)
-    await this.#release(tray, (lacksEvents || tray.isRecalling) && isOnline())
+    this.onDownloadDue()
+    await this.#release(tray, (lacksEvents || tray.isRefetching) && isOnline())
   }
 
   /** @type {(tray: Tray, awaitsOlder: boolean) => Promise<void>} */
@@ -258,7 +282,12 @@ export class Inbox {
 
   /** Runs once a tick. */
   check() {
-    for (const event of this.#waiting.values()) if (isOverdue(event)) this.#drop(event)
+    for (const event of this.#waiting.values()) {
+      const tray = !event.value && hasHandler(event) && this.#findTray(event.room)
+      if (isOverdue(event)) this.#drop(event)
+      // The program has removed the handler that wanted the bytes.
+      else if (tray && !tray.holdsUntilMs) this.#noteHandlers(tray, [event.name])
+    }
     for (const tray of this.#trays.values()) {
       if (!tray.holdsUntilMs || steadyMs() < tray.holdsUntilMs) continue
       tray.queue.add(() => this.#release(tray, false))
@@ -267,38 +296,80 @@ export class Inbox {
 
   // --- events of which only the mark is left ---
 
-  /** @type {(key: string) => boolean} whether an event is owed, and is not here */
+  /** @type {(key: string) => boolean} whether an event is owed, and is not here as needed */
   lacks(key) {
-    return !this.#waiting.has(key) && Boolean(this.#memory.ledger.findOwed(key))
+    const event = this.#waiting.get(key)
+    const isHere = event && (event.value || !wantsBytes(event.room, event.name))
+    return !isHere && Boolean(this.#memory.ledger.findOwed(key))
   }
 
-  /** @type {(tray: Tray) => string[]} their keys */
+  /** @type {(tray: Tray) => string[]} the keys of those that need no download */
   #listLacking(tray) {
     const heard = [...tray.dueNames].filter(name => listHandlers(tray.room, name).length > 0)
-    const owed = heard.flatMap(name => this.#memory.ledger.listOwed(nameTopic(tray, name)))
-    return owed.filter(key => this.lacks(key))
+    return heard.flatMap(name => {
+      const downloads = new Set(this.#listDownloadsOf(tray, name))
+      const owed = this.#memory.ledger.listOwed(nameTopic(tray, name))
+      return owed.filter(key => this.lacks(key) && !downloads.has(key))
+    })
   }
 
-  /** @type {(room: RoomIds) => string[]} the keys of the events that a walk must now recall */
-  beginRecall(room) {
+  /** @returns {{room: Bus, key: string, head: string}[]} those whose bytes the handlers need */
+  listDownloads() {
+    const { ledger } = this.#memory
+    return [...(ledger.hasDebts ? this.#trays.values() : [])].flatMap(tray => {
+      const { room } = tray
+      const names = new Set([room, ...room.peers.values()].flatMap(listHashes))
+      const keys = [...names].flatMap(name => this.#listDownloadsOf(tray, name))
+      return keys.map(key => ({ room, key, head: ledger.findOwed(key).head }))
+    })
+  }
+
+  /**
+   * Only the whole event shows whether a member's handler gets it, so that is worth one download.
+   * @type {(tray: Tray, name: string) => string[]} their keys
+   */
+  #listDownloadsOf(tray, name) {
+    const { ledger } = this.#memory
+    const isHeard = listHandlers(tray.room, name).length > 0
+    const needsBytes = wantsBytes(tray.room, name)
+    if (!isHeard && !needsBytes) return []
+    return ledger.listOwed(nameTopic(tray, name)).filter(key => {
+      const { head, isAnnounced, wasWhole } = ledger.findOwed(key)
+      const isWanted = isHeard ? needsBytes || !isAnnounced : !wasWhole
+      return head && isWanted && !this.#hasBytes(key)
+    })
+  }
+
+  /** @type {(key: string) => boolean} whether the program misses this owed event */
+  giveUp(key) {
+    const mark = this.#memory.ledger.findOwed(key)
+    if (!mark) return false
+    this.#stopWaiting(key)
+    this.#memory.ledger.mark(key, 0)
+    this.#memory.planCommit()
+    return !mark.isQuiet && !mark.isUnfinished
+  }
+
+  /** @type {(room: RoomIds) => string[]} the keys of the events that a walk must now fetch */
+  beginRefetch(room) {
     const tray = this.#trays.get(shortenRoom(room))
     const keys = tray ? this.#listLacking(tray) : []
     tray?.dueNames.clear()
-    if (keys.length > 0) tray.isRecalling = true
+    if (keys.length > 0) tray.isRefetching = true
     return keys
   }
 
-  /** @param {RoomIds} room another walk must begin its recall again */
-  abortRecall(room) {
+  /** @param {RoomIds} room another walk must begin its refetch again */
+  abortRefetch(room) {
     const tray = this.#findTray(room)
-    tray.isRecalling = false
+    tray.isRefetching = false
     this.#noteHandlers(tray, listHashes(tray.room))
   }
 
   /** @param {RoomIds} room */
-  endRecall(room) {
+  endRefetch(room) {
     const tray = this.#trays.get(shortenRoom(room))
-    tray.isRecalling = false
+    tray.isRefetching = false
     tray.isReviewDue = true
     tray.queue.add(() => this.#review(tray))
   }
@@ -316,5 +387,5 @@ function isOverdue({ ttl, staleMs }) {
 
 /** @param {InboxEvent} event it has its payload sealed and open */
 function measureEvent({ value }) {
-  return 2 * value.length + EVENT_OVERHEAD_BYTES
+  return 2 * (value?.length ?? 0) + EVENT_OVERHEAD_BYTES
 }

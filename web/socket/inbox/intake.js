@@ -6,10 +6,11 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet, sha256 } from 'socket:network'
-import { PUBLISH, steadyMs } from '../base/base.js'
+import { PUBLISH, findAt, steadyMs } from '../base/base.js'
 import { SHORT_ID_DIGITS, shortenId } from '../base/saved.js'
 import { CLEARLY_SIGNED, UNVERIFIED, VERIFIED } from '../memory/ledger.js'
-import { composeMessage } from '../messages/assembly.js'
+import { makeEventId, readAnnouncement } from '../messages/announcements.js'
+import { composeMessage, isBulkyHead, nameHead } from '../messages/assembly.js'
 import { hasTrueIds, liftRateLimit } from '../messages/reassembly.js'
 import { openMessage } from './handlers.js'
 import { readTtl } from './ttls.js'
@@ -19,14 +20,15 @@ const QUEUED_PACKETS = 16_384 // a walk fetches the further ones
 export class Intake {
   /** @type {(arrived: Arrived, data?: Uint8Array) => boolean} whether a walk takes the packet */
   offerToWalk = () => false
-  /** @type {(room: RoomIds) => void} a walk must list the room's packets again */
-  onSpoilt = () => {}
+  /** @type {(first: Decoded, message?: Opened) => void} without a message, it has not opened */
+  onWhole = () => {}
   /** @type {(first: Decoded) => void} */
   onOwnEvent = () => {}
   #peer
   #core
   #memory
   #inbox
+  #outbox
   #largeEvents
   #clusterId
   #admitted = new WeakSet()
@@ -35,13 +37,14 @@ export class Intake {
 
   /**
    * @param {Bus} peer
-   * @param {{core: Core, memory: Memory, inbox: Inbox, largeEvents: LargeEvents}} parts
+   * @param {Pick<Parts, 'core' | 'memory' | 'inbox' | 'outbox' | 'largeEvents'>} parts
    */
-  constructor(peer, { core, memory, inbox, largeEvents }) {
+  constructor(peer, { core, memory, inbox, outbox, largeEvents }) {
     this.#peer = peer
     this.#core = core
     this.#memory = memory
     this.#inbox = inbox
+    this.#outbox = outbox
     this.#largeEvents = largeEvents
     this.#clusterId = Buffer.from(core.clusterId ?? '')
   }
@@ -83,7 +86,7 @@ export class Intake {
     if (!packet.verified && packet.message instanceof Uint8Array) {
       const { ledger } = this.#memory
       await this.#memory.awaitLoad()
-      const key = await makeEventKey(packet)
+      const key = toKey(await sha256(packet.message))
       if (ledger.findRank(key) > 0 || ledger.findOwed(key)) return undefined
     }
     return deliver(packet, ...rest)
@@ -99,43 +102,136 @@ export class Intake {
     this.#inbox.queue.add(() => this.#read(arrived))
   }
 
+  /** @param {string} head the ID of an event's first packet; our own event needs no download */
+  addFromOutbox(head) {
+    this.#inbox.queue.add(() => this.#readFromOutbox(toKey(head)))
+  }
+
+  /** @type {(id: string) => Promise<boolean>} whether the outbox has this event */
+  async #readFromOutbox(id) {
+    const event = this.#outbox.findEvent(id)
+    const packets = event?.parts.map(each => Packet.decode(each.data)) ?? []
+    packets.sort((one, other) => one.index - other.index)
+    if (!event || (packets[0].index >= 0 && packets.length !== packets[0].message.indexes + 1))
+      return false // a saved state has only the unconfirmed packets
+    const arrived = { ...describeArrival(packets[0], this.#core), isOwn: true, isPulled: true }
+    await this.#readEvent(packets, { ...arrived, atMs: arrived.atMs - event.ageMs })
+    return true
+  }
+
   /** @type {(arrived: Arrived, own?: Decoded[]) => Promise<void>} */
   async #read(arrived, own) {
-    const { packet, isFetched } = arrived
-    const { ledger } = this.#memory
+    const { packet, isFetched, isPulled } = arrived
     await this.#memory.awaitLoad()
     if (own || packet.index < 0) return this.#readEvent(own ?? [packet], arrived)
-    const id = shortenId(packet)
-    const isRecalled = isFetched && ledger.findOwed(ledger.findKey(id))
-    const packets = (isRecalled || !ledger.knows(id)) && (await this.#largeEvents.add(arrived))
+    if (!isFetched && !isPulled && this.#memory.ledger.knows(shortenId(packet))) return
+    const packets = await this.#largeEvents.add(arrived)
     if (packets) await this.#readEvent(packets, arrived)
+    else if (packet.index <= 1) await this.#readStart(arrived)
   }
+
+  // --- the start of an event ---
+
+  /**
+   * From its head on, an event has a mark. So no walk need come back for it.
+   * @param {Arrived} arrived
+   */
+  async #readStart(arrived) {
+    const [head, first] = this.#largeEvents.findStart(arrived.packet)
+    if (!head || (isBulkyHead(head) && (await this.#readFromOutbox(shortenId(head))))) return
+    const room = this.#peer.subclusters.get(head.subclusterId.toString('base64'))
+    const event = { room, name: head.usr1.toString('hex'), ttl: readTtl(head, arrived) }
+    const packet = readAnnouncement(this.#core, [head, first])
+    if (packet) await this.#announce({ ...event, packet }, [head, first], arrived)
+    else if (head.srpTrust) this.#oweRest(event, head)
+  }
+
+  /**
+   * If only a member has sent it, no server may have it yet. A walk then still fetches its head.
+   * @type {(event: object, start: Decoded[], arrived: Arrived) => Promise<void>}
+   */
+  async #announce(event, [head, first], { from }) {
+    const { ledger } = this.#memory
+    const key = toKey(head.usr4.toString('hex'))
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, from)
+    const isOnServer = Boolean(sender?.indexed)
+    this.#largeEvents.trust(head)
+    if (isOnServer) ledger.noteHead(key, shortenId(head))
+    if (first.srpTrust) ledger.notePackets(key, [shortenId(first)])
+    const trace = { ...traceHead(head), isAnnounced: true }
+    const copy = { value: null, key, rank: VERIFIED, trace, isOnServer, isQuiet: !isOnServer }
+    await this.#inbox.offer(/** @type {InboxEvent} */ ({ ...event, ...copy }))
+  }
+
+  /** @type {(event: Pick<OwedEvent, 'room' | 'name' | 'ttl'>, head: Decoded) => void} */
+  #oweRest(event, head) {
+    const { ledger } = this.#memory
+    const key = ledger.findKey(shortenId(head)) ?? shortenId(head)
+    const owed = ledger.findOwed(key)
+    // 0.21.0 has noted no head for a bulky event.
+    const isTraced = owed && (owed.head || key === shortenId(head) || !isBulkyHead(head))
+    if (isTraced || ledger.findRank(key) > 0) return
+    const { rank = UNVERIFIED, isQuiet } = owed ?? {}
+    this.#inbox.oweRest({ ...event, key, rank, isQuiet, trace: traceHead(head) })
+  }
+
+  // --- whole events ---
 
   /** @type {(packets: Decoded[], arrived: Arrived) => Promise<void>} */
   async #readEvent(packets, arrived) {
-    const { ledger } = this.#memory
     const [head] = packets
-    const isLarge = packets.length > 1
-    if (!isLarge && this.#inbox.isRedundant(shortenId(head))) return
-    const whole = isLarge ? await composeMessage(this.#core, packets) : head.copy()
+    const { isOwn, isFetched, isPulled } = arrived
+    const isSplit = packets.length > 1
+    if (!isSplit && !isPulled && this.#inbox.isRedundant(shortenId(head))) return
+    const opened = await this.#open(packets, arrived)
+    if (isSplit && !opened) this.#largeEvents.noteSpoilt(packets)
+    this.onWhole(head, opened?.message)
+    if (!opened) return
+
+    const { message, key, rank, isAnnounced } = opened
+    await this.#notePackets(packets, arrived, opened)
+    const firstId = shortenId(head) !== key && (isSplit || isFetched) ? shortenId(head) : undefined
+    const trace = isBulkyHead(head)
+      ? { ...traceHead(head), isAnnounced, wasWhole: true }
+      : { firstId }
+    const copy = { key, rank, trace, isOnServer: isFetched, isQuiet: isOwn }
+    await this.#inbox.offer({ ...message, ...copy, ttl: readTtl(head, arrived) })
+  }
+
+  /**
+   * Returns nothing unless a member has sealed the payload, and has announced no other.
+   * @type {(packets: Decoded[], arrived: Arrived) => Promise<OpenedEvent | undefined>}
+   */
+  async #open(packets, arrived) {
+    const [head] = packets
+    const whole = packets.length > 1 ? await composeMessage(this.#core, packets) : head.copy()
     const decoded = whole?.message instanceof Uint8Array && (await this.#decode(whole, arrived))
     const isVerified = Boolean(decoded?.verified)
     const message = decoded && openMessage(this.#peer, this.#core, decoded)
-    if (!message) {
-      if (isLarge && this.#largeEvents.noteSpoilt(packets)) this.onSpoilt(head)
-      return
-    }
-    const key = await makeEventKey(whole)
-    const ids = packets.map(shortenId)
-    const isFetchedAsIs = arrived.isFetched && !isVerified && ids[0] === key
-    const areTrue = isLarge && (arrived.isOwn || (await hasTrueIds(packets, isVerified)))
-    if (isLarge ? areTrue : isFetchedAsIs || (arrived.isOwn && !isVerified))
-      ledger.notePackets(key, ids)
-    const editions = isLarge ? this.#largeEvents.dropEditions(packets) : []
-    for (const each of editions) ledger.notePackets(key, each)
+    if (!message) return undefined
+    const hash = await sha256(whole.message)
+    decoded.id = makeEventId(head, hash)
+    const announced = isBulkyHead(head) ? readAnnouncement(this.#core, packets) : undefined
+    if (announced && announced.id !== decoded.id) return undefined
     const rank = isVerified ? VERIFIED : decoded.verified ? CLEARLY_SIGNED : UNVERIFIED
-    const ttl = readTtl(head, arrived)
-    await this.#inbox.offer({ ...message, key, rank, ttl, firstId: ids[1], isOwn: arrived.isOwn })
+    return { message, key: toKey(hash), rank, isAnnounced: Boolean(announced) }
+  }
+
+  /**
+   * Notes the IDs that a walk may skip from now on.
+   * @type {(packets: Decoded[], arrived: Arrived, event: OpenedEvent) => Promise<void>}
+   */
+  async #notePackets(packets, { isOwn, isFetched }, { key, rank }) {
+    const { ledger } = this.#memory
+    const [firstId, ...ids] = packets.map(shortenId)
+    if (packets.length === 1) {
+      const isTrue = isOwn || (isFetched && firstId === key)
+      if (isTrue && rank !== VERIFIED) ledger.notePackets(key, [firstId])
+    } else if (isOwn || (await hasTrueIds(packets, rank === VERIFIED))) {
+      ledger.noteHead(key, firstId)
+      ledger.notePackets(key, ids)
+    }
   }
 
   /** @type {(packet: Decoded, arrived: Arrived) => Promise<Decoded | undefined>} */
@@ -151,9 +247,14 @@ export class Intake {
   }
 }
 
-/** @type {(whole: Decoded) => Promise<string>} */
-async function makeEventKey({ message }) {
-  return (await sha256(message)).slice(0, SHORT_ID_DIGITS)
+/** @type {(digits: string) => string} for the hash of a sealed payload, or the ID of a packet */
+function toKey(digits) {
+  return digits.slice(0, SHORT_ID_DIGITS)
+}
+
+/** @type {(head: Decoded) => Trace} */
+function traceHead(head) {
+  return { firstId: shortenId(head), head: nameHead(head) }
 }
 
 /** @type {(packet: Decoded, from: Endpoint) => Arrived} the peer changes hops and timestamp */

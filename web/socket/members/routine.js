@@ -134,7 +134,7 @@ export class Routine {
     }
     if (!sendJoin) return
     if (this.#needsJoin(found, met)) sendJoin()
-    else this.#walkAfterNews(room, [...found.values()])
+    else this.#walkAfterNews(room, found)
   }
 
   /** @type {(data: Promise<Uint8Array>, entry: Entry) => Promise<void>} */
@@ -224,13 +224,17 @@ export class Routine {
   }
 
   /**
-   * A walk reads one identity, so each one gets its turn after a room's packets have changed.
-   * @type {(room: RoomRoutine, found: Roster[]) => void}
+   * A walk reads one archive, so each one gets its turn after it has got a packet that we have not.
+   * @type {(room: RoomRoutine, found: Map<Entry, Roster>) => void}
    */
   #walkAfterNews(room, found) {
-    const digests = found.map(roster => roster.digest).join()
+    const { heard } = this.#parts.catchUp
+    const digests = [...found.values()]
+      .map(each => heard.subtractFrom(room.join, each.digest))
+      .join()
     if (digests === room.digests) return
-    Object.assign(room, { digests, walksDue: found.length - 1 })
+    const archives = new Set([...found.keys()].map(entry => entry.address))
+    Object.assign(room, { digests, walksDue: archives.size - 1 })
     if (room.walkedAt !== this.#heartbeats) this.#walk(room)
   }
 

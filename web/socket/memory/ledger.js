@@ -6,7 +6,8 @@
 //
 //   unknown     A walk fetches it.
 //   owed        It has been here, but its handlers have not succeeded. Its mark has its name, and
-//               tells how to find it again. Nobody fetches it until it has a handler.
+//               tells how to find it again. Nobody fetches it until it has a handler. An event is
+//               owed from its head on, and that head's short ID stands in for an unknown key.
 //   delivered   Its mark is the rank of the best copy that a handler has got.
 //
 // A start calls the handlers of an event only once, so it hides the debt from that call on. A saved
@@ -88,9 +89,10 @@ export class Ledger {
     return this.#owed.size > 0
   }
 
-  /** @type {(key: string, mark: Owed | number) => void} 0 makes the event unknown */
+  /** @type {(key: string, mark: Mark) => void} 0 makes the event unknown */
   mark(key, mark) {
-    this.#unlist(key, this.journals.events.get(key))
+    const earlier = this.journals.events.get(key)
+    if (earlier?.topic !== mark?.topic) this.#unlist(key, earlier) // or else it keeps its turn
     this.#list(key, mark)
     this.journals.events.set(key, mark)
   }
@@ -158,7 +160,8 @@ export class Ledger {
   }
 
   /**
-   * One mark stands for all forgotten owed events of a topic. Its key is the topic.
+   * One mark stands for all forgotten owed events of a topic, so that a later handler gets the
+   * notice. Its key is the topic.
    * @param {[string, Mark][]} forgotten
    */
   #sumUp(forgotten) {
@@ -174,7 +177,7 @@ export class Ledger {
       }
       const sum = this.findOwed(topic) ?? { sinceS, isQuiet }
       const both = { sinceS: Math.min(sum.sinceS, sinceS), isQuiet: sum.isQuiet && isQuiet }
-      this.mark(topic, { topic, rank: UNVERIFIED, firstId: topic, ...both })
+      this.mark(topic, { topic, rank: UNVERIFIED, ...both })
     }
   }
 
@@ -186,13 +189,17 @@ export class Ledger {
     return typeof ofHead === 'string' ? ofHead : this.journals.packets.get(id)
   }
 
-  /** @type {(key: string, ids: string[]) => void} the short IDs of all its packets */
+  /** @type {(key: string, id: string) => void} a debt under the head's short ID moves to the key */
+  noteHead(key, id) {
+    const mark = this.journals.events.get(id)
+    if (mark && !mark.head) return
+    if (mark && !this.findOwed(key) && this.findRank(key) === 0) this.mark(key, mark)
+    this.mark(id, key)
+  }
+
+  /** @type {(key: string, ids: string[]) => void} the short IDs of its other packets */
   notePackets(key, ids) {
-    const { events, packets } = this.journals
-    for (const [index, id] of ids.entries()) {
-      const journal = index === 0 && ids.length > 1 ? events : packets
-      if (!this.findKey(id) && !journal.get(id)) journal.set(id, key)
-    }
+    for (const id of ids) if (!this.findKey(id)) this.journals.packets.set(id, key)
   }
 
   /** @type {(id: string) => boolean} whether a packet with this short ID can be no news */
@@ -203,7 +210,8 @@ export class Ledger {
   /** @type {(id: string) => boolean} the same, unless a server has two packets with this ID */
   knows(id) {
     const key = this.findKey(id)
-    return key ? this.#findBestRank(key) > 0 : this.#findBestRank(id) === VERIFIED
+    if (key) return this.#findBestRank(key) > 0
+    return this.#findBestRank(id) === VERIFIED || this.findOwed(id)?.firstId === id
   }
 
   /** @param {string} key */

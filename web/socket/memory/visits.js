@@ -6,8 +6,8 @@
 //   sinceS     The next start lists the packets from there on. The server puts it some hours before
 //              the first unread one, for what other servers had sooner. 0 lists all.
 //   floorS     The ledger may have forgotten earlier packets, so no walk lists them again.
-//   heldS      Walks use this earlier floor instead, because we were fetching a large event.
 //   againS     During a replay, we have read the room again up to this time.
+//   cursors    By a server's address, where the next start continues if that server still can.
 //
 // A server's clock may have been ahead, or another server's may be behind. The next request would
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
@@ -21,6 +21,8 @@ import { KEPT_S } from './readers.js'
 import { addToSavedState, shortenRoom } from '../base/saved.js'
 
 const ROOMS_MAX = 256
+const CURSORS_MAX = 8 // of a room
+const CURSOR = /^[0-9a-f]{16}$/
 const TIME_MAX = 2 ** 32 - 1
 const SKEW_SLACK_S = 60 // a smaller change may be a delay, and `sinceS` covers it
 
@@ -108,6 +110,7 @@ export class Visits {
 
 /** @type {(times: Times, sinceS: number) => void} for a replay */
 export function rewindTimes(times, sinceS) {
+  delete times.cursors
   for (const name of ['sinceS', 'floorS', 'againS']) {
     times[name] = Math.min(times[name] ?? times.completeS, sinceS)
   }
@@ -115,7 +118,7 @@ export function rewindTimes(times, sinceS) {
 
 /**
  * Returns one of the times for a server whose clock now has this skew.
- * @type {(times: Partial<Times>, name: keyof Times, skewS: number) => number}
+ * @type {(times: Partial<Times>, name: 'sinceS' | 'completeS' | 'floorS', skewS: number) => number}
  */
 export function readTimeS(times, name, skewS) {
   const setBackS = Math.round((times.skewS ?? skewS) - skewS)
@@ -123,11 +126,15 @@ export function readTimeS(times, name, skewS) {
   return isMoved ? Math.max(times[name] - setBackS, 1) : times[name]
 }
 
-/** @type {(times: Times, skewS: number) => number} no walk lists earlier packets */
-export function readFloorS(times, skewS) {
-  const names = /** @type {const} */ (['floorS', 'heldS'])
-  const given = names.filter(name => Number.isInteger(times[name]))
-  return Math.min(...given.map(name => readTimeS(times, name, skewS)))
+/** @type {(times: Times, address: string) => string | undefined} */
+export function readCursor({ cursors }, address) {
+  return CURSOR.test(cursors?.[address]) ? cursors[address] : undefined
+}
+
+/** @type {(times: Times, address: string, cursor: string) => void} */
+export function writeCursor(times, address, cursor) {
+  const others = Object.entries(times.cursors ?? {}).filter(([each]) => each !== address)
+  times.cursors = Object.fromEntries([...others, [address, cursor]].slice(-CURSORS_MAX))
 }
 
 /**

@@ -6,18 +6,22 @@
 // * A message leaves when it is whole, so each one here lacks a packet.
 // * At most UNFINISHED_PACKETS wait. Beyond that, the message that has been idle longest is lost.
 // * Anybody who knows the room's ID can send a packet. So one with a higher `srpTrust` takes the
-//   place of another, and only the ID of one with some trust counts as known.
+//   place of another, and only the ID of a fragment with some trust counts as known.
 // * A message that stays idle for the whole lifetime expires.
 
 import { shortenId, shortenRoom } from '../base/saved.js'
 
 const UNFINISHED_PACKETS = 50_000 // six messages of the largest size
-const PAYLOAD_BYTES = 1024 // of a fragment
+export const PAYLOAD_BYTES = 1024 // of a fragment
+export const SEALING_BYTES = 160 // so much longer than its content is a sealed payload
+// An event with more fragments is bulky. It gives way to all others, and only its start comes
+// unasked.
+export const BULKY_FRAGMENTS = 64
 
 export class Assembly {
   /** @type {Map<string, Unfinished>} by room and head, the longest idle first */
   #messages = new Map()
-  /** @type {Set<string>} the short IDs of the packets with some trust */
+  /** @type {Set<string>} the short IDs of the fragments with some trust */
   #ids = new Set()
   #packets = 0
   #lifetimeMs
@@ -25,7 +29,7 @@ export class Assembly {
 
   /**
    * @param {number} lifetimeMs
-   * @param {(message: Unfinished) => void} onLoss is called if a message has to give way
+   * @param {(message: Unfinished) => void} [onLoss] is called if a message has to give way
    */
   constructor(lifetimeMs, onLoss) {
     this.#lifetimeMs = lifetimeMs
@@ -37,19 +41,14 @@ export class Assembly {
     return this.#ids.has(id)
   }
 
-  /** Whether half of the space is taken. */
-  get isCrowded() {
-    return this.#packets > UNFINISHED_PACKETS / 2
+  /** @type {(name: string) => Map<number, Decoded> | undefined} by index */
+  findParts(name) {
+    return this.#messages.get(name)?.parts
   }
 
   /** @type {(packet: Decoded, index: number) => Decoded | undefined} one of the same message */
   findPart(packet, index) {
-    return this.#messages.get(nameMessage(packet))?.parts.get(index)
-  }
-
-  /** @returns {Unfinished[]} */
-  list() {
-    return [...this.#messages.values()]
+    return this.findParts(nameMessage(packet))?.get(index)
   }
 
   /**
@@ -74,13 +73,13 @@ export class Assembly {
     message.grownMs = packet.timestamp
     while (message.parts.has(message.run)) message.run += 1
     this.#packets += 1
-    if (packet.srpTrust) this.#ids.add(shortenId(packet))
+    if (packet.srpTrust && packet.index > 0) this.#ids.add(shortenId(packet))
     this.#messages.delete(name)
     this.#messages.set(name, message)
 
     const length = message.parts.get(0)?.message.indexes + 1
     if (message.run >= length) {
-      this.remove(message)
+      this.#remove(message)
       return Array.from({ length }, (_, index) => message.parts.get(index))
     }
     if (this.#packets > UNFINISHED_PACKETS) this.#loseIdlest()
@@ -89,20 +88,20 @@ export class Assembly {
 
   #loseIdlest() {
     const [idlest] = this.#messages.values()
-    this.remove(idlest)
-    this.#onLoss(idlest)
+    this.#remove(idlest)
+    this.#onLoss?.(idlest)
   }
 
   /** Runs once a tick. */
   expire() {
     for (const message of this.#messages.values()) {
       if (Date.now() - message.grownMs <= this.#lifetimeMs) return
-      this.remove(message)
+      this.#remove(message)
     }
   }
 
   /** @param {Unfinished} message */
-  remove({ name, parts }) {
+  #remove({ name, parts }) {
     this.#messages.delete(name)
     for (const packet of parts.values()) this.#uncount(packet)
   }
@@ -116,12 +115,22 @@ export class Assembly {
 
 /** @type {(packet: Decoded) => string} the whole ID of the head of its message */
 export function nameHead({ index, packetId, previousId }) {
-  return (index === 0 ? packetId : previousId).toString('hex')
+  return (index > 0 ? previousId : packetId).toString('hex')
 }
 
 /** @type {(packet: Decoded) => string} */
 export function nameMessage(packet) {
-  return `${shortenRoom(packet)} ${nameHead(packet)}`
+  return nameEvent(packet, nameHead(packet))
+}
+
+/** @type {(room: {subclusterId: Uint8Array}, head: string) => string} as nameMessage() */
+export function nameEvent(room, head) {
+  return `${shortenRoom(room)} ${head}`
+}
+
+/** @param {Decoded} packet */
+export function isBulkyHead({ index, message }) {
+  return index === 0 && message.indexes > BULKY_FRAGMENTS
 }
 
 /** @type {(name: string, packet: Decoded) => Unfinished} */

@@ -56,8 +56,7 @@ export function decryptMeta(core) {
     const roomKey = findRoomKey(core, packet)
     const text = decryptText(roomKey, packet.message, srp)
     if (packet.verified && !isSendersText(roomKey, packet.message, text)) delete packet.verified
-    const time = Number.isFinite(added.ts) ? { ts: added.ts } : {}
-    if (packet.verified) packet.meta = parseMeta(text, time) ?? time
+    if (packet.verified) packet.meta = parseSignedMeta(text, added.ts)
     else packet.meta = parseMeta(text, added) ?? unescapeJson(packet.meta)
     return deliver(packet, ...rest)
   }
@@ -70,6 +69,17 @@ export function decryptMeta(core) {
 function isSendersText(roomKey, sealed, text) {
   if (isCommitting(sealed)) return isCommittedTo(roomKey, sealed, text)
   return !text || sealed.length > SMALL_MESSAGE_BYTES
+}
+
+/** @type {(roomKey: Uint8Array, start: Uint8Array, head: any) => unknown} of an announcement */
+export function readSignedMeta(roomKey, start, { meta, ts }) {
+  return parseSignedMeta(decryptText(roomKey, start, meta.srp), meta.ts || ts)
+}
+
+/** @type {(text: string, ts: unknown) => unknown} */
+function parseSignedMeta(text, ts) {
+  const time = Number.isFinite(ts) ? { ts } : {}
+  return parseMeta(text, time) ?? time
 }
 
 /** @type {(meta: unknown) => string} empty if there is nothing to send */

@@ -4,26 +4,19 @@
 // and evicts the head of a very large event before the rest is there. rc.8 also drops an unfinished
 // direct message when another one begins. So both kinds wait in an Assembly instead.
 //
-// The saved state lists the fragments of unfinished events in `data`, after the cached packets.
-//
-// A stranger can forge a part of an event. A walk therefore skips only a part that it has fetched
-// itself, or whose ID is the hash that follows from its head. If a whole event does not open, a
-// walk fetches it once more, and if the server's copy does not open either, the program gets a
-// notice.
+// A stranger can forge a part of an event. A walk therefore skips only a part that we have fetched
+// ourselves, or whose ID is the hash that follows from its head. If a whole event does not open,
+// only the server's copy of each part counts from then on. If that fails too, the event is damaged.
 
-import { Buffer } from 'socket:buffer'
 import { sha256 } from 'socket:network'
-import { Assembly, composeMessage, nameHead, nameMessage } from './assembly.js'
+import { Assembly, BULKY_FRAGMENTS, composeMessage, nameMessage } from './assembly.js'
 import { deriveFragmentId } from './fragments.js'
 import { endpointOf, findAt, setNewest } from '../base/base.js'
-import { SHORT_ID_DIGITS, shortenId } from '../base/saved.js'
 
-// Servers and members pass on so many fragments of an event unasked, and walks fetch the others.
-// An event that has no more enters the cache when it is whole.
-export const GOSSIPED_FRAGMENTS = 64
 const EVENT_LIFETIME_MS = 8 * 86_400_000 // longer than a server keeps the first fragments
 const MESSAGE_LIFETIME_MS = 600_000 // longer than a sender repeats a direct message
 const FAILED_EVENTS = 1024
+const LIVE_HEAD_MS = 30_000 // by then, the archives have an event that has come live
 // The values of `srpTrust`. No hash covers the name and the signature, which come from the head.
 const HASHED = 1
 const FETCHED = 2
@@ -31,41 +24,17 @@ const FETCHED = 2
 export class LargeEvents {
   #core
   #eviction
-  #notices
-  #assembly = new Assembly(EVENT_LIFETIME_MS, event => this.#giveUp(event))
+  #assembly = new Assembly(EVENT_LIFETIME_MS) // a download brings what it drops
   /** @type {Map<string, number>} the trust that the parts of a failed event need, by its name */
   #failed = new Map()
 
   /**
    * @param {Core} core
-   * @param {{eviction: Eviction, notices: Notices, ledger: Ledger}} parts
+   * @param {Eviction} eviction
    */
-  constructor(core, { eviction, notices, ledger }) {
+  constructor(core, eviction) {
     this.#core = core
     this.#eviction = eviction
-    this.#notices = notices
-    this.#restore(ledger)
-  }
-
-  /** @param {Ledger} ledger takes the unfinished events out of the cache of a saved state */
-  #restore(ledger) {
-    const { data } = this.#core.cache
-    const isPast = packet => ledger.knows(nameHead(packet).slice(0, SHORT_ID_DIGITS))
-    const fragments = [...data.values()].filter(each => each.index >= 0 && !isPast(each))
-    for (const packet of fragments) if (this.#assembly.fits(packet)) this.#assembly.add(packet)
-    for (const [id] of this.#listEntries()) data.delete(id)
-  }
-
-  /** @returns {[string, Decoded][]} as in the cache */
-  #listEntries() {
-    const packets = this.#assembly.list().flatMap(({ parts }) => [...parts.values()])
-    return packets.map(each => [each.packetId.toString('hex'), each])
-  }
-
-  /** @type {Wrapper} */
-  addToState = getState => {
-    const state = getState()
-    return { ...state, data: [...state.data, ...this.#listEntries()] }
   }
 
   /** @param {string} id a short one */
@@ -73,19 +42,44 @@ export class LargeEvents {
     return this.#assembly.has(id)
   }
 
-  get isCrowded() {
-    return this.#assembly.isCrowded
+  /** @type {(packet: Decoded) => Decoded[]} the head and fragment 1 of its event, if here */
+  findStart(packet) {
+    return [0, 1].map(index => this.#assembly.findPart(packet, index))
   }
 
-  /** @type {(room: RoomIds) => Unfinished[]} */
-  listUnfinished({ subclusterId }) {
-    return this.#assembly.list().filter(each => !Buffer.compare(each.subclusterId, subclusterId))
+  /** @param {Decoded} head one that its sender has signed */
+  trust(head) {
+    head.srpTrust ??= HASHED
+  }
+
+  /**
+   * Only a head that we trust tells the number of fragments. Returns nothing for a damaged event.
+   * @type {(name: string) => number[] | undefined} the indexes that an event lacks
+   */
+  listLacking(name) {
+    if (this.#failed.get(name) === Infinity) return undefined
+    const parts = this.#assembly.findParts(name)
+    if (!parts?.get(0)?.srpTrust) return [0, 1]
+    return [...Array(parts.get(0).message.indexes + 1).keys()].filter(index => !parts.has(index))
+  }
+
+  /** @type {(name: string) => number | undefined} how much of an unfinished event is here */
+  measureShare(name) {
+    const parts = this.#assembly.findParts(name)
+    return parts?.has(0) ? Math.min(parts.size / (parts.get(0).message.indexes + 1), 1) : undefined
+  }
+
+  /** @param {string} name whether its head has just come unasked */
+  isFresh(name) {
+    const head = this.#assembly.findParts(name)?.get(0)
+    return head?.srpTrust !== FETCHED && Math.abs(Date.now() - head?.timestamp) < LIVE_HEAD_MS
   }
 
   /** @type {(arrived: Arrived) => Promise<Decoded[] | undefined>} its event, once it is whole */
-  async add({ packet, from, isFetched }) {
+  async add({ packet, from, isFetched, isPulled }) {
     const rival = this.#assembly.findPart(packet, packet.index)
-    if (isFetched) packet.srpTrust = FETCHED
+    // A pulled packet that no server has just sent is from our storage, which may have damaged it.
+    if (isFetched || isPulled) packet.srpTrust = isFetched ? FETCHED : HASHED
     else if (!rival?.srpTrust)
       await prove(packet, this.#assembly.findPart(packet, packet.index - 1))
     const isBarred = (packet.srpTrust ?? 0) < this.#failed.get(nameMessage(packet))
@@ -107,57 +101,23 @@ export class LargeEvents {
     const sender = findAt(core.peers, from)
     const head = this.#assembly.findPart(packet, 0)
     const fragments = Math.max(head?.message.indexes ?? 0, packet.index)
-    const isServed = sender?.indexed && fragments > GOSSIPED_FRAGMENTS && packet.index > 0
+    const isServed = sender?.indexed && fragments > BULKY_FRAGMENTS && packet.index > 0
     if (!isServed && packet.hops < core.maxHops) core.mcast(packet, [from])
   }
 
   /** @param {Decoded[]} packets of a whole event */
   #retire(packets) {
-    const isGossiped = packets.at(-1).index <= GOSSIPED_FRAGMENTS
+    const isGossiped = packets.at(-1).index <= BULKY_FRAGMENTS
     for (const packet of packets) {
       if (isGossiped) this.#eviction.keep(packet)
       else this.#eviction.remember(packet)
     }
   }
 
-  /**
-   * Drops the unfinished editions of an event (sending/editions.js).
-   * @param {Decoded[]} packets of a whole event that has opened
-   * @returns {string[][]} for each edition, the short IDs that a walk may skip from now on
-   */
-  dropEditions(packets) {
-    const listParts = ({ parts }) => [...parts.values()]
-    const isEdition = event => listParts(event).every(each => isPartOf(each, packets))
-    const editions = this.listUnfinished(packets[0]).filter(isEdition)
-    for (const each of editions) this.#assembly.remove(each)
-    // A head has trust only if a walk has fetched it, but the ID of a fragment may prove it too.
-    const isProven = (part, { parts }) =>
-      part.srpTrust || (part.index === 0 && parts.get(1)?.srpTrust)
-    return editions.map(event =>
-      listParts(event)
-        .filter(each => isProven(each, event))
-        .map(shortenId)
-    )
-  }
-
-  /**
-   * Returns whether a walk should fetch the event again.
-   * @param {Decoded[]} packets of a whole event that does not open
-   */
+  /** @param {Decoded[]} packets of a whole event that does not open */
   noteSpoilt(packets) {
-    const [head] = packets
-    const name = nameMessage(head)
     const isFinal = packets.every(each => each.srpTrust === FETCHED)
-    setNewest(this.#failed, name, isFinal ? Infinity : FETCHED, FAILED_EVENTS)
-    if (isFinal) this.#notices.report(head, 'a large event is damaged or forged, so it is lost.')
-    return !isFinal
-  }
-
-  /** @param {Unfinished} event */
-  #giveUp(event) {
-    setNewest(this.#failed, event.name, Infinity, FAILED_EVENTS)
-    const text = 'too many large events are unfinished at once, so one of them is lost.'
-    this.#notices.report(event, text)
+    setNewest(this.#failed, nameMessage(packets[0]), isFinal ? Infinity : FETCHED, FAILED_EVENTS)
   }
 
   /** Runs once a tick. */
@@ -172,15 +132,6 @@ async function prove(fragment, before) {
   if (!earlierId || !(fragment.message instanceof Uint8Array)) return
   const trueId = await deriveFragmentId(earlierId, fragment.message)
   if (fragment.packetId.equals(trueId)) fragment.srpTrust = HASHED
-}
-
-/** @type {(part: Decoded, packets: Decoded[]) => boolean} whether a whole event has its content */
-function isPartOf({ index, message }, packets) {
-  const other = packets[index]?.message
-  if (index === 0) return JSON.stringify({ ...message, ts: other.ts }) === JSON.stringify(other)
-  return (
-    [message, other].every(each => each instanceof Uint8Array) && !Buffer.compare(message, other)
-  )
 }
 
 /**

@@ -15,7 +15,7 @@ const STATEMENT_LABEL = 'srpnode\0message' // the key also signs other statement
 const MASKED_BIT = 0x80 // in the last byte; Ed25519 never sets it
 
 /** @type {(roomKey: Uint8Array, type: number, fields: Decoded, sealed: Uint8Array) => Uint8Array} */
-function makeStatement(roomKey, type, { clusterId, usr1, usr3, usr4 }, sealed) {
+export function makeStatement(roomKey, type, { clusterId, usr1, usr3, usr4 }, sealed) {
   const named = type === STREAM ? [clusterId, usr1, usr3, usr4] : [clusterId, usr1]
   const withLengths = named.flatMap(field => [[field.length], field])
   const covered = Buffer.concat([[type], ...withLengths, sealed].map(part => Buffer.from(part)))

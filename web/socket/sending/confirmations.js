@@ -164,11 +164,9 @@ export class Confirmations {
     // The peer takes only so many packets a minute from a sender, but we have asked for these.
     if (followsUpload) this.#core.rates.delete(`C:${endpointOf(from)}`)
     let needsUpload = followsUpload
-    const events = new Set()
     for (const [id, state] of states) {
       const packet = this.#outbox.find(id)
       if (!packet) continue
-      events.add(packet.event)
       packet.mayBeKnown = false
       if (state !== LACKING && isStuck(packet)) askAfresh(packet.event)
       if (state === CONFIRMED) this.#outbox.confirm(packet)
@@ -176,7 +174,6 @@ export class Confirmations {
       else if (state === LACKING) this.#noteLack(packet, followsUpload)
       needsUpload ||= state === LACKING
     }
-    for (const each of events) this.#outbox.noteProgress(each)
     if (needsUpload) this.#uploads.sendTo(server)
     return true
   }

@@ -6,11 +6,10 @@ import { measureAgeMs } from '../base/ages.js'
 import { PUBLISH, TYPE_AT, findAt } from '../base/base.js'
 import { HAS_NO_TTL, HAS_TTL, countDownTtl, readGivenTtl } from './deadlines.js'
 import { shortenId } from '../base/saved.js'
+import { PAYLOAD_BYTES, SEALING_BYTES } from '../messages/assembly.js'
 import { checkMessageSize, trackSending } from '../messages/sent.js'
 
 const KEEP_EVENT = Symbol('keep') // in the fields of an event
-const PAYLOAD_PER_PACKET = 1024
-const SEALING_BYTES = 160
 
 /**
  * An event is stored when its `emit()` resolves, and `sent()` takes the result.
@@ -45,7 +44,7 @@ export function admitEvents(core, outbox, uploads) {
 
 /** @type {(bytes: number, meta: unknown) => number} a `meta` needs a head */
 function estimatePackets(bytes, meta) {
-  const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_PER_PACKET)
+  const fragments = Math.ceil((bytes + SEALING_BYTES) / PAYLOAD_BYTES)
   return fragments > 1 || meta ? fragments + 1 : 1
 }
 

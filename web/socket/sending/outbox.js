@@ -22,13 +22,12 @@ import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
 import { reportError, setNewest, waitOneTick } from '../base/base.js'
 import { addToSavedState, findEventId, shortenId } from '../base/saved.js'
+import { BULKY_FRAGMENTS } from '../messages/assembly.js'
 import { makeSendError } from '../messages/sent.js'
 import { Calendar } from './calendar.js'
-import { makeNewEdition, needsNewEdition } from './editions.js'
 import { Losses } from './losses.js'
-import { RestoredCopies } from './restored.js'
 import { OutboxStorage } from './storage.js'
-import { BULKY_FRAGMENTS, OVERDUE_MS, REPORTED_TTL_MS, WaitingEvent, isTooLate } from './waiting.js'
+import { OVERDUE_MS, REPORTED_TTL_MS, WaitingEvent, isTooLate } from './waiting.js'
 
 const WAITING_PACKETS = 10_000 // at most 14 MB
 const WAITING_BULKY_PACKETS = 32_000 // four events of the largest size
@@ -40,7 +39,6 @@ const UNSTORED =
   'neither localStorage nor IndexedDB takes an event. Keep the program open until it is sent.'
 
 export class Outbox {
-  restoredCopies = new RestoredCopies()
   /** @type {Map<string, WaitingEvent>} by its ID, oldest first */
   #own = new Map()
   /** @type {Map<string, WaitingPacket>} those of `#own` by short ID, also the confirmed ones */
@@ -104,6 +102,12 @@ export class Outbox {
   find(id) {
     const own = this.#packets.get(id)
     return own?.isWaiting ? own : this.#carried.get(id)
+  }
+
+  /** @type {(id: string) => WaitingEvent | undefined} an own one of the current user */
+  findEvent(id) {
+    const event = this.#own.get(id)
+    return event && this.mayLeave(event) ? event : undefined
   }
 
   /** @param {WaitingEvent} event */
@@ -236,19 +240,10 @@ export class Outbox {
     if (event.packets.size === 0) this.#end(event, 'confirmed')
   }
 
-  /** @param {WaitingEvent} event a server has told us about some of its packets */
-  noteProgress(event) {
-    const begunMs = event.isPartlyThere ? (event.begunMs ?? Date.now()) : undefined
-    if (begunMs === event.begunMs) return
-    event.begunMs = begunMs
-    this.#storage.writeBegun(event)
-  }
-
   /** @param {WaitingEvent} event */
   #checkAge(event) {
     if (isTooLate(event)) this.#expire(event)
     else if (this.#calendar.isOver(event.addedMs)) this.#giveUp(event)
-    else if (needsNewEdition(event)) this.#track(this.#renew(event))
   }
 
   /** @param {WaitingEvent} event the positions of one outage share a report */
@@ -266,19 +261,6 @@ export class Outbox {
     this.#withdraw(event)
     this.#end(event, 'unconfirmed')
     this.#losses.note('aged', event)
-  }
-
-  /** @param {WaitingEvent} event it stays in the storage until its successor is there */
-  async #renew(event) {
-    const { addedMs, user } = event
-    this.#withdraw(event)
-    event.begunMs = undefined
-    const datagrams = await makeNewEdition(event)
-    const [edition] = this.#restore(datagrams.map(data => ({ data, addedMs, user })))
-    event.settle(edition.outcome)
-    await this.#storage.put(edition)
-    this.#end(event, 'confirmed')
-    if (edition.isUnstored) await this.#storage.put(edition)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
@@ -322,7 +304,6 @@ export class Outbox {
     if (this.#listUnheld().some(each => each.seemsLost)) this.#oweUnheard()
     this.#checkUnstored()
     this.#losses.check()
-    this.restoredCopies.expire()
     this.#ticks += 1
     const mustReread = this.#storage.hasUnread && this.#adoptions === 0
     if (this.#ticks % (mustReread ? REREAD_TICKS : ADOPTION_TICKS) === 0) this.#adopt()
@@ -472,9 +453,7 @@ export class Outbox {
       this.#own.set(id, event)
       events.add(event)
     }
-    for (const each of events) each.begunMs ??= this.#storage.readBegunMs(each.id)
     for (const each of events) this.#checkAge(each)
-    for (const each of events) if (each.isBulky) this.restoredCopies.add(each)
     const byAge = ([, one], [, other]) => one.addedMs - other.addedMs
     if (events.size > 0) this.#own = new Map([...this.#own].sort(byAge))
     return events

@@ -16,7 +16,6 @@
 //                          the event. A claim that is left without its event shows a loss.
 //                          `isPending` says that IndexedDB has not confirmed the event.
 //   srpSpare               padding, which gives way to a claim if localStorage is full
-//   srpBegun CLUSTER ID    `begunMs` of an event of which a server has only a part
 //   srpUser CLUSTER        the user of the last token, until a logout
 //
 // In IndexedDB, the key of an event is the JSON of {cluster, id, addedMs, ttlMs, user}. Its value
@@ -24,8 +23,8 @@
 
 import { Buffer } from 'socket:buffer'
 import { Packet } from 'socket:network'
-import { warnOnce } from '../base/base.js'
-import { Database } from '../base/database.js'
+import { waitAtMost, warnOnce } from '../base/base.js'
+import { Database, joinDatagrams, splitDatagrams } from '../base/database.js'
 import {
   listKeys,
   parseItem,
@@ -40,7 +39,7 @@ import { OVERDUE_MS, isTooLate, reportsStoredExpiry } from './waiting.js'
 
 const PACKET_KEY = 'srpOutbox '
 const CLAIM_KEY = 'srpClaim '
-const BEGUN_KEY = 'srpBegun '
+const OBSOLETE_KEY = 'srpBegun ' // of 0.21.0
 const SPARE_KEY = 'srpSpare'
 const CLAIM_CHARACTERS = 512 // with its key
 const STORED_CHARACTERS = 2_500_000 // half of the usual quota; the rest is the program's
@@ -48,6 +47,8 @@ const SPARE_CHARACTERS = 250_000 // of these, which only events of one packet ta
 const CLAIM_MS = 100_000 // the timers of a hidden window may fire only once a minute
 const CLAIMS_MAX = 64 // the newest events are the last to be confirmed, so their claims suffice
 const READS_MAX = 3 // of a record that IndexedDB lists, but cannot read
+const WRITE_WAIT_MS = 500
+const WRITE_WAIT_PER_PACKET_MS = 0.5 // as for 2 MB a second
 const UNREAD = 'IndexedDB does not respond, so stored events wait until it does.'
 
 const USER_KEY = 'srpUser '
@@ -61,6 +62,7 @@ export class OutboxStorage {
   exists = useStorage(Boolean) // Node.js has none
   /** Whether IndexedDB may have a wanted event that the last `adopt()` could not load. */
   hasUnread = false
+  #core
   #cluster
   #calendar
   #losses
@@ -80,6 +82,7 @@ export class OutboxStorage {
    * @param {{cluster: string, calendar: Calendar, losses: Losses}} parts
    */
   constructor(core, { cluster, calendar, losses }) {
+    this.#core = core
     this.#cluster = cluster
     this.#calendar = calendar
     this.#losses = losses
@@ -136,16 +139,31 @@ export class OutboxStorage {
     else await this.#putElsewhere(event)
   }
 
-  /** @param {WaitingEvent} event it may end while IndexedDB is writing */
+  /**
+   * The program's next emit may wait for this one. So if IndexedDB is slow, localStorage stands in.
+   * @param {WaitingEvent} event it may end while IndexedDB is writing
+   */
   async #putElsewhere(event) {
-    const { id, user = this.lastUser } = event
+    const { id, user = this.lastUser, parts } = event
     this.#claim(id, { user, isPending: true })
-    const isWritten = await this.#writeRecord(event)
+    const writing = this.#writeRecord(event).then(isWritten => this.#endWrite(event, isWritten))
+    const waitMs = WRITE_WAIT_MS + WRITE_WAIT_PER_PACKET_MS * parts.length
+    if (!(await waitAtMost(this.#core, writing, waitMs))) this.#standIn(event)
+  }
+
+  /** @type {(event: WaitingEvent, isWritten: boolean) => void} */
+  #endWrite(event, isWritten) {
+    const { id, user = this.lastUser } = event
     if (!this.#keys.has(id)) return
+    event.isUnstored = !isWritten && !this.#writePackets(event)
     if (isWritten) this.#removePackets(event)
     if (isWritten) this.#claim(id, { user })
-    else if (this.#writePackets(event)) this.#unclaim(id)
-    else event.isUnstored = true
+    else if (!event.isUnstored) this.#unclaim(id)
+  }
+
+  /** @param {WaitingEvent} event if it does not fit, its claim shows a loss at the next start */
+  #standIn(event) {
+    if (this.#keys.has(event.id) && this.#writePackets(event)) this.#unclaim(event.id)
   }
 
   /** @type {(event: WaitingEvent) => boolean} whether localStorage has taken all packets */
@@ -168,8 +186,7 @@ export class OutboxStorage {
   /** @type {(event: WaitingEvent) => Promise<boolean>} whether IndexedDB has taken the event */
   async #writeRecord({ id, addedMs, ttlMs, user = this.lastUser, parts }) {
     const key = JSON.stringify({ cluster: this.#cluster, id, addedMs, ttlMs, user })
-    const datagrams = parts.map(each => each.data)
-    const value = { bytes: Buffer.concat(datagrams), sizes: datagrams.map(each => each.length) }
+    const value = joinDatagrams(parts.map(each => each.data))
     this.#removeRecord(id)
     this.#keys.set(id, key)
     const isWritten = Boolean(await this.#database.write(key, value))
@@ -190,19 +207,12 @@ export class OutboxStorage {
     if (this.#claims.size > CLAIMS_MAX) this.#unclaim(oldestId)
   }
 
-  /** @param {WaitingEvent} event */
-  writeBegun({ id, begunMs }) {
-    if (begunMs === undefined) removeItem(this.#nameItem(BEGUN_KEY, id))
-    else writeItem(this.#nameItem(BEGUN_KEY, id), String(begunMs))
-  }
-
   // --- removing ---
 
   /** @param {WaitingEvent} event */
   remove(event) {
     this.#removePackets(event)
     this.#removeElsewhere(event.id)
-    removeItem(this.#nameItem(BEGUN_KEY, event.id))
   }
 
   /** @param {string} id */
@@ -271,11 +281,6 @@ export class OutboxStorage {
     return false
   }
 
-  /** @type {(id: string) => number | undefined} */
-  readBegunMs(id) {
-    return parseItem(this.#nameItem(BEGUN_KEY, id))
-  }
-
   /** @returns {Promise<Map<string, StoredEvent> | undefined>} those in IndexedDB, by key */
   async #listRecords() {
     const keys = await this.#database.listKeys()
@@ -331,9 +336,7 @@ export class OutboxStorage {
     this.#calendar.readClock()
     for (const [id, fields] of this.#claims) this.#claim(id, fields)
     if (!readItem(SPARE_KEY)) writeItem(SPARE_KEY, ' '.repeat(CLAIM_CHARACTERS))
-    for (const key of listKeys(BEGUN_KEY)) {
-      if (this.#calendar.isOver(parseItem(key) || 0)) removeItem(key)
-    }
+    for (const key of listKeys(OBSOLETE_KEY)) removeItem(key)
   }
 
   /** @type {(key: string, event: StoredEvent, value: unknown, take: Function) => void} */
@@ -406,17 +409,8 @@ function parsePacket(key, text) {
 
 /** @type {(event: StoredEvent, value: any) => StoredPacket[] | undefined} none if it is damaged */
 function splitRecord({ id, addedMs, user }, value) {
-  try {
-    const { bytes, sizes } = value
-    const packets = []
-    let at = 0
-    for (const size of sizes) {
-      packets.push({ data: Buffer.from(bytes.subarray(at, at + size)), addedMs, user })
-      at += size
-    }
-    const isWhole = packets.every(({ data }) => findEventId(Packet.decode(data)) === id)
-    return isWhole && at === bytes.length ? packets : undefined
-  } catch {
-    return undefined
-  }
+  const datagrams = splitDatagrams(value)
+  const isOfEvent = packet => packet && findEventId(packet) === id
+  const isWhole = datagrams?.every(data => isOfEvent(Packet.decode(data)))
+  return isWhole ? datagrams.map(data => ({ data, addedMs, user })) : undefined
 }

@@ -3,19 +3,16 @@
 import { Packet } from 'socket:network'
 import { measureAgeMs, startAge } from '../base/ages.js'
 import { shortenId } from '../base/saved.js'
+import { BULKY_FRAGMENTS } from '../messages/assembly.js'
 
-/** An event with more fragments is bulky: it travels at a pace, and gives way to all others. */
-export const BULKY_FRAGMENTS = 64
 export const OVERDUE_MS = 5000 // a confirmation normally takes less
 const SEEMS_LOST_MS = 3000
 const FRESH_MS = 500
 export const REPORTED_TTL_MS = 60_000
 
 export class WaitingEvent {
-  /** @type {WaitingPacket[]} all its packets, because a new edition needs them (editions.js) */
+  /** @type {WaitingPacket[]} all its packets */
   parts = []
-  /** @type {{ts: number, indexes: number} | undefined} the content of a large event's head */
-  head
   /** @type {Map<string, WaitingPacket>} those without a confirmation, by short ID */
   packets = new Map()
   /** @type {Set<WaitingPacket>} those of which a server needs a copy (uploads.js) */
@@ -36,9 +33,7 @@ export class WaitingEvent {
   isAwaited = false
   /** @type {boolean | undefined} as in SavedPacket, for an event of another start or window */
   wasOverdue
-  /** @type {number | undefined} since when a server has only a part of it, as by `Date.now()` */
-  begunMs
-  /** @type {(outcome: Outcome | Promise<Outcome>) => void} */
+  /** @type {(outcome: Outcome) => void} */
   settle
   /** @type {Promise<Outcome>} */
   outcome = new Promise(resolve => (this.settle = resolve))
@@ -70,12 +65,6 @@ export class WaitingEvent {
     return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
   }
 
-  /** Whether a server is known to have some of its packets, but not all. */
-  get isPartlyThere() {
-    const hasBegun = this.begunMs !== undefined || this.packets.size < this.parts.length
-    return (hasBegun || this.#has(each => each.hasArrived)) && this.#has(each => !each.hasArrived)
-  }
-
   /** Whether its expiry is worth an `#error`. A server may drop a position before we have asked. */
   get reportsExpiry() {
     if (this.wasOverdue !== undefined) return reportsStoredExpiry(this.ttlMs, this.wasOverdue)
@@ -94,7 +83,6 @@ export class WaitingEvent {
     this.parts.push(waiting)
     this.packets.set(waiting.id, waiting)
     this.unshared.add(waiting)
-    if (packet.index === 0) this.head = packet.message
     this.ttlMs = packet.ttl
     this.isBulky ||= packet.index > BULKY_FRAGMENTS
     return waiting
