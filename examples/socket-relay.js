@@ -7976,7 +7976,9 @@ class Sharing {
 //
 // An event is stored whole or not at all, and never in place of another. A small one goes to
 // localStorage and a bulky one to IndexedDB, and each takes what the other cannot. Whatever we
-// delete here without a confirmation goes to losses.js.
+// delete here without a confirmation goes to losses.js. If localStorage has been full since the
+// first start, there is no space for a claim, so no later start can report an event that was only
+// in memory. While IndexedDB cannot list its events, they and `sent(peer)` keep waiting.
 //
 // In localStorage:
 //   srpOutbox CLUSTER ID   a packet, as JSON with these fields:
@@ -9328,6 +9330,7 @@ class Ledger {
 //
 // * The visits are stored only after the marks of all events that they have passed.
 // * An event's mark says `delivered` only after the program has had the time to store the event.
+//   Without a promise, that is STORING_MS, and more behind a burst.
 //   A command's mark is committed before its handler runs instead.
 // * With a saved state, the state has the visits and all marks but those of commands.
 // * If the storage fails or stalls, nothing waits for long, and events come again.
@@ -9841,6 +9844,7 @@ function findStale(labels) {
 // A server's clock may have been ahead, or another server's may be behind. The next request would
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
 // back by as much as this has fallen. If the device's clock was set instead, we only read more.
+// That can cause a needless notice, if the archive began or lost events within that step.
 //
 // The saved state has them as `config.srpVisits`, by room. Without one, see bookmarks.js.
 
@@ -10992,6 +10996,11 @@ class Queue {
 // those it has a minute. So only the sender knows, and it says so in `usr3` (sending/deadlines.js).
 // Nothing signs that mark, so it decides only how an event is delivered, and never whether it is
 // new. A copy without the mark may be that of an event without a ttl, which outlasts it.
+//
+// So a sender without this module can cause two errors. Its event without a ttl counts as a command
+// if it is fetched in the last ten minutes of its six hours. And a late handler may get the notice
+// for an event whose longer ttl has ended.
+// If a lost packet holds up a walk, an event with a ttl of over six hours can come a minute late.
 
 const PAGE_HOPS = 16 // of a copy from a server's page
 const RETAINED_TTL_MS = 60_000
@@ -11924,7 +11933,8 @@ class HeardPackets {
 // The packets of the page that a walk is reading. They reach the inbox in the order of the page.
 //
 // A packet behind a gap is held until the gap is filled or given up. If the page changes meanwhile,
-// the packet is dropped, and a later page brings it again.
+// the packet is dropped, and a later page brings it again. After COPIES_MAX requests we give a gap
+// up: the program gets the notice, and the next start tries again.
 //
 // A server takes two packets with one ID for different if their content differs. So if a page lists
 // an ID twice, we need both, until one has proved to be the true one.
@@ -12240,7 +12250,8 @@ class Partials {
 //
 // Each listing also tells how far back the server reaches. If the room has lost a packet that had
 // arrived after our last page, we may lack it, and the program gets the notice. The server itself
-// judges a first visit, and a replay of all events.
+// judges a first visit, and a replay of all events. So the notice is needless if the lost packet
+// had reached us live after our last page, as when the server's disk took no commit.
 //
 // A listing may say that the next start shall list everything. If it also says so to a reader with
 // a saved state, that is no `cache_retention`, but a linked server that has never been read. So we

@@ -4,6 +4,9 @@ read         With this page, the reader has all packets up to then. 0: older one
 next since   Where its next start begins. 0: at the oldest packet.
 reach        The room has lost no packet that has arrived from then on. A reader whose last
              `read` is earlier tells its program that it has missed events.
+
+Two losses can go without that notice. After a crash, damage to the last commit looks like an
+unfinished write. And the visit that finds a wrong checksum may end before the writer has noted it.
 """
 from libc.stdint cimport int64_t, uint32_t
 

@@ -1,7 +1,8 @@
 // The packets of the page that a walk is reading. They reach the inbox in the order of the page.
 //
 // A packet behind a gap is held until the gap is filled or given up. If the page changes meanwhile,
-// the packet is dropped, and a later page brings it again.
+// the packet is dropped, and a later page brings it again. After COPIES_MAX requests we give a gap
+// up: the program gets the notice, and the next start tries again.
 //
 // A server takes two packets with one ID for different if their content differs. So if a page lists
 // an ID twice, we need both, until one has proved to be the true one.

@@ -13,7 +13,8 @@
 //
 // Each listing also tells how far back the server reaches. If the room has lost a packet that had
 // arrived after our last page, we may lack it, and the program gets the notice. The server itself
-// judges a first visit, and a replay of all events.
+// judges a first visit, and a replay of all events. So the notice is needless if the lost packet
+// had reached us live after our last page, as when the server's disk took no commit.
 //
 // A listing may say that the next start shall list everything. If it also says so to a reader with
 // a saved state, that is no `cache_retention`, but a linked server that has never been read. So we

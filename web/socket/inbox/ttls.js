@@ -4,6 +4,11 @@
 // those it has a minute. So only the sender knows, and it says so in `usr3` (sending/deadlines.js).
 // Nothing signs that mark, so it decides only how an event is delivered, and never whether it is
 // new. A copy without the mark may be that of an event without a ttl, which outlasts it.
+//
+// So a sender without this module can cause two errors. Its event without a ttl counts as a command
+// if it is fetched in the last ten minutes of its six hours. And a late handler may get the notice
+// for an event whose longer ttl has ended.
+// If a lost packet holds up a walk, an event with a ttl of over six hours can come a minute late.
 
 import { Packet } from 'socket:network'
 import { COMMAND_TTL_MS } from '../memory/ledger.js'

@@ -6,6 +6,7 @@
 //
 // * The visits are stored only after the marks of all events that they have passed.
 // * An event's mark says `delivered` only after the program has had the time to store the event.
+//   Without a promise, that is STORING_MS, and more behind a burst.
 //   A command's mark is committed before its handler runs instead.
 // * With a saved state, the state has the visits and all marks but those of commands.
 // * If the storage fails or stalls, nothing waits for long, and events come again.

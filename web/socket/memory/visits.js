@@ -12,6 +12,7 @@
 // A server's clock may have been ahead, or another server's may be behind. The next request would
 // then skip packets. So `skewS` says how far that clock was ahead of the device's, and the times go
 // back by as much as this has fallen. If the device's clock was set instead, we only read more.
+// That can cause a needless notice, if the archive began or lost events within that step.
 //
 // The saved state has them as `config.srpVisits`, by room. Without one, see bookmarks.js.
 

@@ -2,7 +2,9 @@
 //
 // An event is stored whole or not at all, and never in place of another. A small one goes to
 // localStorage and a bulky one to IndexedDB, and each takes what the other cannot. Whatever we
-// delete here without a confirmation goes to losses.js.
+// delete here without a confirmation goes to losses.js. If localStorage has been full since the
+// first start, there is no space for a claim, so no later start can report an event that was only
+// in memory. While IndexedDB cannot list its events, they and `sent(peer)` keep waiting.
 //
 // In localStorage:
 //   srpOutbox CLUSTER ID   a packet, as JSON with these fields:
