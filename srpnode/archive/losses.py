@@ -1,5 +1,7 @@
 """Remembers which rooms have lost packets, so that only their readers get `events_missed`.
 
+An eviction, a purge, damage and the end of the retention are *losses*. The end of a ttl is none.
+
 A loss is kept under a *key*: a hash of the room's name, above the bits of its slot. It outlasts the
 room. A slot alone is a key too, of the losses that all its rooms share. Those come from links and
 from earlier releases, which know only slots, and from rooms whose row had to leave the table.
