@@ -4,9 +4,9 @@ import pytest
 
 from srpnode.archive import files, salvage
 from srpnode.archive.writer import Writer
-from tests.archive.events import fetch, is_told, read, send_lines
+from tests.archive.events import fetch, is_told, read, send_lines, send_photo
 from tests.support.core.archived import DAY_S, HOUR_S, Server
-from tests.support.core.walker import Walker, tags
+from tests.support.core.walker import HAS_HEAD, OMITS_PAYLOADS, Walker, tags
 from tests.support.core.world import named
 
 LINES = 100
@@ -69,6 +69,19 @@ def test_a_walk_gets_both_files_in_order_and_the_notice_only_at_the_end(server):
     server.save()
     assert (get(server, 0), is_told(server, 0)) == (server.lines[0] + newer, True)
     assert not list(server.folder.glob(f"{files.DAMAGED}*"))
+
+
+def test_a_photo_of_either_file_is_announced_and_can_be_fetched(server):
+    old = send_photo(server, 2, 70_000)
+    server.wait(DAY_S)
+    begin_salvage(server)
+    new = send_photo(server, 2, 70_000)
+    walker = Walker(server, subcluster=named("room 2"))
+
+    assert walker.walk(flags=OMITS_PAYLOADS) == old[:2] + new[:2]
+    for head in old[0], new[0]:
+        assert walker.request_parts(head, 66) == (HAS_HEAD, [66, 67, 68], [66, 67, 68])
+        assert walker.request_parts(head, 66, wanted=0) == (HAS_HEAD, [66, 67, 68], [])
 
 
 def test_the_retention_and_the_ttls_end_on_time(server):

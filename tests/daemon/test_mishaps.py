@@ -16,6 +16,7 @@ from tests.daemon.surroundings import run_before_main
 from tests.support.base import needs
 from tests.support.base.c_files import built
 from tests.support.base.waiting import eventually
+from tests.support.servers.command import srpnode
 from tests.support.servers.status import read_archive
 from tests.support.wire.sending import fetch_room, is_told_of_loss, list_room, send_confirmed
 
@@ -178,6 +179,18 @@ def test_readers_and_the_operator_are_told_of_a_lost_log(node, spoil, keeps_even
         assert is_told_of_loss(node, visited_s)
         assert read_archive(node)["has_loss"]
         assert list_room(node) == sent or not keeps_events
+
+
+def test_a_backup_says_that_the_log_is_lost(node):
+    node.start()
+    send_confirmed(node, 3)
+    node.end(signal.SIGKILL)
+    files.log_of(node.database).unlink()
+
+    done = srpnode("backup", str(node.directory / "backup"), "-c", str(node.file))
+
+    assert done.returncode != 0
+    assert "is damaged or gone" in done.stderr
 
 
 def test_a_kill_after_the_log_was_emptied_is_no_loss(node):
