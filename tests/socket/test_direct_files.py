@@ -97,6 +97,7 @@ def test_a_message_may_be_as_large_as_an_event(model):
 
 def test_emits_for_a_silent_member_do_not_wait_and_an_overflow_is_reported(model):
     script = """
+    device.hashMs = 0 // so that only a wait takes time
     at(12, () => tell('first'))
     at(16, async () => {
       const startMs = Date.now()
