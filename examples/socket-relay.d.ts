@@ -1,6 +1,8 @@
 /*! From srpnode 0.22.0. SPDX-License-Identifier: Apache-2.0 */
 export type Emitter = {
     on: (event: string, listener: (...values: any[]) => unknown) => unknown;
+    once: (event: string, listener: (...values: any[]) => unknown) => unknown;
+    off: (event: string, listener: (...values: any[]) => unknown) => unknown;
     emit: (event: string, value: any, options?: object) => Promise<any>;
 };
 export type Member = Emitter & {
@@ -46,8 +48,8 @@ export type Token = string | (() => string | Promise<string>) | null | undefined
  *   the output of `srpnode info --json`
  * @param {{token?: Token, replay?: boolean | number, clearSignatures?: boolean | 'accept'}}
  *   [settings] `token` is for a private server. `replay` also brings the events that earlier starts
- *   have had: all that the server still has, or those of so many milliseconds. Pass it whenever the
- *   program's own store is empty.
+ *   have had, except commands: all that the server still has, or those of so many milliseconds.
+ *   Pass it whenever the program's own store is empty.
  *   `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
  *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,

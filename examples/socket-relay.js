@@ -21,6 +21,8 @@ const outboxes = new WeakMap() // by peer
 /**
  * @typedef {object} Emitter
  * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} on
+ * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} once
+ * @property {(event: string, listener: (...values: any[]) => unknown) => unknown} off
  * @property {(event: string, value: any, options?: object) => Promise<any>} emit
  */
 /** @typedef {Emitter & {peerId: string, [key: string]: any}} Member */
@@ -49,8 +51,8 @@ const outboxes = new WeakMap() // by peer
  *   the output of `srpnode info --json`
  * @param {{token?: Token, replay?: boolean | number, clearSignatures?: boolean | 'accept'}}
  *   [settings] `token` is for a private server. `replay` also brings the events that earlier starts
- *   have had: all that the server still has, or those of so many milliseconds. Pass it whenever the
- *   program's own store is empty.
+ *   have had, except commands: all that the server still has, or those of so many milliseconds.
+ *   Pass it whenever the program's own store is empty.
  *   `clearSignatures` keeps Socket's own weak signatures and its clear `meta`, for a room
  *   whose members have not all updated. With 'accept', they count, but we do not send them.
  * @returns {Promise<Peer>} the peer that `network()` returns. Its `#error` also tells of a refusal,
@@ -9085,6 +9087,7 @@ const COMMAND_MARKS = 32_768
 const BRIEF_MARKS = 4096
 const PACKET_MARKS = 65_536
 const SUMMED_TOPICS = 1024
+const RENEWED_COMMANDS = 128 // half a segment, so that the journal gets some space
 const GUESS_SLACK_MS = 2000 // a server counts whole seconds
 
 class Ledger {
@@ -9190,8 +9193,10 @@ class Ledger {
    * @param {[string, Command][]} forgotten
    */
   #renewCommands(forgotten) {
-    const valid = forgotten.filter(([, { endMs }]) => endMs > Date.now())
-    if (2 * valid.length > forgotten.length) return // the journal must get some space
+    const nowMs = Date.now()
+    const isValid = ({ endMs }) => endMs > nowMs && endMs <= nowMs + COMMAND_TTL_MS
+    const valid = forgotten.filter(([, mark]) => isValid(mark))
+    if (valid.length > RENEWED_COMMANDS) return
     for (const [key, mark] of valid) this.journals.commands.set(key, mark)
   }
 

@@ -295,11 +295,8 @@ def test_a_full_memory_of_cursors_keeps_the_mark_of_a_command(model):
       table.set(key, { atMs: Date.now(), entries })
     }
     """
-    ann = """at(8, async () => {
-      for (const text of TEN) await room.emit('cursor', text, { ttl: 15_000 })
-      await room.emit('open', 'door', { ttl: 600_000 })
-    })""".replace("TEN", str(TEN))
-    bob = "hear('open'); room.on('cursor', () => {})"
+    ann = "at(8, () => room.emit('open', 'door', { ttl: 600_000 }))"
+    bob = "hear('open')"
 
     run = play_visits(model, ann, bob, (20, 30, 40), fill + REPLAY)
 

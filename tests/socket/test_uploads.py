@@ -151,7 +151,11 @@ def test_a_full_outbox_refuses_a_new_event_and_keeps_the_old_ones(model):
 def test_a_photo_and_a_line_that_are_emitted_offline_outlast_the_program(model, start):
     habit = f"""
     at(12, () => emitPhoto({2 * MB}).then(() => room.emit('said', 'line')))
-    afterRestart(0, async () => note([await codeOf(sent(peer)), countRecords()]))"""
+    afterRestart(0, async () => {{
+      const code = await codeOf(sent(peer))
+      await sleep(0.1) // the deletion takes a commit
+      note([code, countRecords()])
+    }})"""
     members = [replace(PHONE, start=start), PHONE]
 
     run = send(model, habit, members=members, disruptions=CLOSED_OFFLINE)

@@ -35,6 +35,7 @@ const COMMAND_MARKS = 32_768
 const BRIEF_MARKS = 4096
 const PACKET_MARKS = 65_536
 const SUMMED_TOPICS = 1024
+const RENEWED_COMMANDS = 128 // half a segment, so that the journal gets some space
 const GUESS_SLACK_MS = 2000 // a server counts whole seconds
 
 export class Ledger {
@@ -140,8 +141,10 @@ export class Ledger {
    * @param {[string, Command][]} forgotten
    */
   #renewCommands(forgotten) {
-    const valid = forgotten.filter(([, { endMs }]) => endMs > Date.now())
-    if (2 * valid.length > forgotten.length) return // the journal must get some space
+    const nowMs = Date.now()
+    const isValid = ({ endMs }) => endMs > nowMs && endMs <= nowMs + COMMAND_TTL_MS
+    const valid = forgotten.filter(([, mark]) => isValid(mark))
+    if (valid.length > RENEWED_COMMANDS) return
     for (const [key, mark] of valid) this.journals.commands.set(key, mark)
   }
 
