@@ -9,9 +9,11 @@ More demand must not lower the work that gets done. So the reader prefers what i
 * A listing whose sender may have stopped waiting comes later still. It is served only if the reader
   has nothing better to do.
 
-Dropping the last listings keeps the queue short, so the others get their responses in time.
+The last listings are set aside, which keeps the queue short and cheap to sort. A crowd asks in
+waves, and the reader serves the newest of them between two waves.
 """
 
+from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -23,7 +25,7 @@ STALE_MS = 5000  # any sender has asked again by then
 LISTING_RANK = 4  # so many other questions of each address go before a listing
 LATE_RANK = 8
 LISTINGS_MAX = 256  # that wait for a further turn
-WAITING_MAX = 4096
+WAITING_MAX = 4096  # other questions; and as many listings that are set aside
 
 
 class Waiting(NamedTuple):
@@ -38,10 +40,11 @@ class Turns:
     def __init__(self, read_ms: Callable[[], int]) -> None:
         self._read_ms = read_ms
         self.waiting: list[Waiting] = []
+        self._aside: deque[Waiting] = deque(maxlen=WAITING_MAX)
         self.dropped = 0
 
     def take_turn(self, serve: Callable[[Waiting, int], None]) -> bool:
-        """Returns whether the time has run out. `serve` gets the time, and may add to `waiting`."""
+        """Returns whether more is due at once. `serve` gets the time, and may add to `waiting`."""
         queue = _order(self.waiting, self._read_ms())
         self.waiting = []
         began_ms = now_ms = self._read_ms()  # the other threads may have had the core meanwhile
@@ -54,13 +57,18 @@ class Turns:
             else:
                 serve(waiting, now_ms)
                 now_ms = self._read_ms()
-        return False
+        count = min(len(self._aside), LISTINGS_MAX)
+        self.waiting += [self._aside.pop() for _ in range(count)]
+        return count > 0
 
     def _keep(self, rest: list[Waiting]) -> None:
-        listings = [each for each in rest if each.is_listing][:LISTINGS_MAX]
-        others = [each for each in rest if not each.is_listing][:WAITING_MAX]
-        self.waiting += others + listings
-        self.dropped += len(rest) - len(listings) - len(others)
+        listings = [each for each in rest if each.is_listing]
+        others = [each for each in rest if not each.is_listing]
+        self.waiting += others[:WAITING_MAX] + listings[:LISTINGS_MAX]
+        aside = listings[LISTINGS_MAX:]
+        self.dropped += len(others[WAITING_MAX:])
+        self.dropped += max(len(self._aside) + len(aside) - WAITING_MAX, 0)
+        self._aside += aside
 
 
 def _order(waiting: list[Waiting], now_ms: int) -> list[Waiting]:

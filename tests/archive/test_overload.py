@@ -78,12 +78,11 @@ def test_an_address_that_wants_many_packets_leaves_others_their_listings(server)
     assert other.peer.address in take_turn(server)[:6]
 
 
-def test_a_late_listing_is_served_if_nothing_else_waits(server):
-    (walker,) = gather(server, 1)
-    for _ in range(200):
+def test_late_listings_are_served_if_nothing_else_waits(server):
+    for walker in gather(server, 120) * 3:
         walker.request()
 
-    assert sum(len(take_turn(server)) for _ in range(8)) == 200
+    assert sum(len(take_turn(server)) for _ in range(16)) == 360
 
 
 def test_pages_leave_a_part_of_the_limit_on_work_to_confirmations(server):
