@@ -1,7 +1,8 @@
 """All users of a real node return at once, and catch up: python -m bench.returning
 
 Each user is in three rooms of five members. Their events wait in an archive on a cold disk. The
-users are those of bench/support/socket_crowd.py, and arrive within two seconds. Meanwhile each one
+users are those of bench/support/socket_crowd.py, and return within two seconds. The node still knows
+them, as after a short outage, so its limit on newcomers does not spread them out. Meanwhile each one
 sends an event a minute, and has its heartbeats. The node has its default limits, and control groups
 with 512 MB and a share of a core. This needs root.
 """
@@ -32,7 +33,7 @@ MEMORY_BYTES = 512_000_000
 ROOMS = 3  # of each user
 MEMBERS = 5  # of each room
 ARRIVAL_S = 2
-SETTLING_S = 3
+NEWCOMERS_PER_S = 900
 EVENT_S = 60  # between two events of a user, on average
 FILL = """
 import asyncio, pathlib, pickle, sys
@@ -72,7 +73,7 @@ class Crowd:
 
     async def catch_up(self, user: User, rooms: list[bytes]) -> None:
         await asyncio.sleep(random.uniform(0, ARRIVAL_S))
-        await user.connect(rooms)
+        user.join(rooms)
         self._tasks.create_task(self._chat(user, rooms))
         walks = {room: self._tasks.create_task(user.walk(room)) for room in rooms}
         self._tasks.create_task(self._keep_alive(user, dict(walks)))
@@ -110,6 +111,11 @@ def assign_rooms(users: int) -> list[list[bytes]]:
     return rooms
 
 
+async def introduce(position: int, user: User) -> None:
+    await asyncio.sleep(position / NEWCOMERS_PER_S)
+    await user.connect([])
+
+
 async def run_crowd(users: list[User], rooms: list[list[bytes]], limit_s: int) -> Crowd:
     with suppress(TimeoutError):
         async with asyncio.timeout(limit_s) as end, asyncio.TaskGroup() as tasks:
@@ -126,12 +132,12 @@ async def measure(system: Built, options: argparse.Namespace, group: Path) -> No
     events = [(payer, make_event(room)) for payer, room in itertools.islice(numbered, count)]
     await system.fill(iter(events), count)
     system.start(is_full=False)
-    await asyncio.sleep(SETTLING_S)
-    system.chill()
-    limit_cpu(group.name, options.core)
     async with AsyncExitStack() as clients:
         kind = OldUser if options.old_module else User
         users = [system.make_user(clients, lambda: None, kind) for _ in rooms]
+        await asyncio.gather(*map(introduce, itertools.count(), users))
+        system.chill()
+        limit_cpu(group.name, options.core)
         gc.disable()  # a collection would make all users time out
         before_s = system.read_cpu_s()
         crowd = await run_crowd(users, rooms, options.seconds)
