@@ -1,10 +1,10 @@
 """All users of a real node return at once, and catch up: python -m bench.returning
 
 Each user is in three rooms of five members. Their events wait in an archive on a cold disk. The
-users are those of bench/support/socket_crowd.py, and return within two seconds. The node still knows
-them, as after a short outage, so its limit on newcomers does not spread them out. Meanwhile each one
-sends an event a minute, and has its heartbeats. The node has its default limits, and control groups
-with 512 MB and a share of a core. This needs root.
+users are those of bench/support/socket_crowd.py, and return within two seconds. The node still
+knows them, as after a short outage, so its limit on newcomers does not spread them out. Meanwhile
+each one sends an event a minute, and has its heartbeats. The node has its default limits, and
+control groups with 512 MB and a share of a core. This needs root.
 """
 
 import argparse
