@@ -200,17 +200,20 @@ def test_a_message_goes_out_only_once_soon_after_the_round_trip_has_jumped(
 
 
 @pytest.mark.one_version
-def test_one_stall_of_the_line_does_not_delay_the_next_detour(model):
-    script = cut_direct_paths(30) + "\nat(21, () => tell('stalled')); at(35, () => tell('next'))"
-    stall = disrupt("stall", 18, 8)
+def test_earlier_stalls_of_the_line_do_not_delay_the_next_detour(model):
+    """Each earlier message meets a stall, so none of them yields a sample."""
+    script = f"""{cut_direct_paths(140)}
+    for (let second = 21; second < 140; second += 20) at(second, () => tell('stalled'))
+    at(145, () => tell('next'))"""
+    stalls = [disrupt("stall", at_s, 14) for at_s in range(18, 130, 20)]
 
     run = play(
-        model, SCRIPT + script, members=[HOME] * 2, disruptions=[stall], is_idle=True, length_s=45
+        model, SCRIPT + script, members=[HOME] * 2, disruptions=stalls, is_idle=True, length_s=160
     )
 
-    text, _, heard_ms = list_noted(run.journals[1], "heard")[1]
+    text, _, heard_ms = list_noted(run.journals[1], "heard")[-1]
     assert text == "next"
-    assert heard_ms - run.journals[0].started_ms < 35_000 + 3000
+    assert heard_ms - run.journals[0].started_ms < 145_000 + 3000
 
 
 def test_an_idle_channel_is_silent(model):

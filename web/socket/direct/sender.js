@@ -168,13 +168,19 @@ export class Sender {
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
     if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
-      if (this.isStalled) this.#roundTrip.noteEndOfStall()
+      if (this.isStalled) this.#measureAfterStall()
       this.#timeouts = 0
       this.#restartTimer()
     }
     const refused = kind === KIND.refusal && this.#parts.get(awaitedSeq)
     if (refused) this.#hooks.onRefused(refused.message)
     this.flush()
+  }
+
+  /** Without a sample, rare messages that each meet a stall would lengthen the timeout for good. */
+  #measureAfterStall() {
+    this.#roundTrip.noteEndOfStall()
+    this.probe()
   }
 
   get #floor() {
