@@ -155,8 +155,8 @@ def test_rc8_does_not_take_an_expired_packet_again_that_came_from_a_cache():
 
 def test_a_linked_server_that_is_no_entry_learns_that_we_keep_to_our_rooms(model):
     habit = """
-    peer.on('#send', ({ type, message, usr2, usr4 }, _port, address) => {
-      if (type === 2 && message.pingId) note([address, usr2[0], usr4[0]])
+    peer.on('#send', ({ type, message, nextId, usr4 }, _port, address) => {
+      if (type === 2 && message.pingId) note([address, nextId[0], usr4[0]])
     })"""
     listing = [f"return connect(options, entries.slice({at}, {at + 2}))" for at in (0, 2)]
     members = [replace(PHONE, start=start) for start in listing]

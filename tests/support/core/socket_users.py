@@ -67,8 +67,8 @@ ROOMS = 3
 PORTS = 3511, 3512
 ADDRESS, PORT, SYMMETRIC = 15, 7, 5
 MIXED_NATS = PORT, SYMMETRIC, PORT, SYMMETRIC, ADDRESS, PORT
-# As in the module's proof.js.
-MODULE_MARKS = {"usr2": b"\x01", "usr4": b"\x02", "next_id": b"\x01", "previous_id": b"\x01"}
+# As in the module's proof.js, but these users do not postpone punches.
+MODULE_MARKS = {"usr4": b"\x02", "next_id": b"\x01"}
 TIMEOUT_STEPS = 40, 60, 90, 135, 200, 300  # of the requests for a page
 OTHER_HASH = "0" * 40  # a user's true summary would differ from the node's in any case
 FULL_PACKETS = 6604

@@ -5,8 +5,7 @@ import { Packet, sha256 } from 'socket:network'
 import { PONG, TYPE_AT, findAt } from '../base/base.js'
 import { KEEPS_TO_ROOMS } from '../members/gossip.js'
 
-const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
-const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
+const HAS_MODULE = 1 // in `nextId`: we request our missed events, and repeat our unsent ones
 const POSTPONES_PUNCHES = 2 // in `previousId`: we read the marks of direct/postponed.js
 
 /**
@@ -53,8 +52,7 @@ export class Prover {
   prove(data, to) {
     const pong = data[TYPE_AT] === PONG && Packet.decode(data)
     if (!pong?.message?.pingId) return undefined
-    pong.usr2 = Buffer.from([HAS_OUTBOX])
-    pong.nextId = Buffer.from([REQUESTS_PAGES])
+    pong.nextId = Buffer.from([HAS_MODULE])
     pong.previousId = Buffer.from([POSTPONES_PUNCHES])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     pong.message.cacheSize = countCurrent(this.#core)
