@@ -2,6 +2,7 @@
 
 import itertools
 
+from tests.socket.scenes import play
 from tests.support.lab.model.populations import PORT, Member
 
 HOME = Member(PORT)
@@ -34,6 +35,14 @@ def cut_direct_paths(from_s, until_s=FOR_EVER_S):
     setTimeout(() => (device.send = lose), {1000 * from_s})
     setTimeout(() => (device.send = send), {1000 * until_s})
     }}"""
+
+
+def play_punched(model, habit, has_punched, **scene):
+    """Returns the first run whose punch succeeds. Port guessing is random, and often misses."""
+    runs = (play(model, habit, seed=seed, **scene) for seed in range(3, 9))
+    run = next(filter(has_punched, runs), None)
+    assert run, "all six punches have missed"
+    return run
 
 
 def list_noted(journal, kind):

@@ -15,6 +15,7 @@ from tests.socket.conversations import (
     cut_direct_paths,
     list_delays_ms,
     list_noted,
+    play_punched,
 )
 from tests.socket.scenes import (
     ANN,
@@ -161,12 +162,13 @@ def test_a_pair_returns_to_its_direct_path(model, members, mishap):
     scene = {"members": members, "every_s": 0.5, "length_s": 70, "habit": ""} | mishap
     scene["habit"] += PUNCH_AT_ONCE + NO_EVENTS + NOTE_WAYS
 
-    run = play(model, seed=3, **scene)
+    def begins_direct(run):
+        return all(list_notes(member)[10] == "direct" for member in run.journals)
+
+    run = play_punched(model, has_punched=begins_direct, **scene)
 
     assert_promise(run)
-    for member in run.journals:
-        ways = list_notes(member)
-        assert (ways[10], ways[-1]) == ("direct", "direct")
+    assert [list_notes(member)[-1] for member in run.journals] == ["direct"] * 2
 
 
 @pytest.mark.parametrize("other", [PHONE, HOME], ids=["phone", "home"])

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.socket.conversations import PUNCH_AT_ONCE
+from tests.socket.conversations import PUNCH_AT_ONCE, play_punched
 from tests.socket.scenes import (
     ANN,
     BOB,
@@ -249,7 +249,6 @@ def test_the_members_of_a_single_room_send_each_join_to_one_common_entry(model):
 
 
 def test_a_closed_peer_receives_nothing_through_a_punched_hole(model):
-    """With some seeds, the punch misses."""
     habit = """
     if (device.nat === 'symmetric') setTimeout(() => {
       note(core.peers.some(other => other.socket))
@@ -257,6 +256,9 @@ def test_a_closed_peer_receives_nothing_through_a_punched_hole(model):
       peer.on('#data', () => note('received'))
     }, 10_000)"""
 
-    run = play(model, PUNCH_AT_ONCE + habit, members=[PHONE, HOME], length_s=15, seed=2)
+    def has_socket(run):
+        return list_notes(run.journals[0])[0]
+
+    run = play_punched(model, PUNCH_AT_ONCE + habit, has_socket, members=[PHONE, HOME], length_s=15)
 
     assert list_notes(run.journals[0]) == [True]

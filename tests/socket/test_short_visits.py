@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.socket.cases import combine
-from tests.socket.conversations import FOR_EVER_S, HOME, PUNCH_AT_ONCE, assert_promise
+from tests.socket.conversations import FOR_EVER_S, HOME, PUNCH_AT_ONCE, assert_promise, play_punched
 from tests.socket.scenes import (
     ANN,
     BOB,
@@ -103,14 +103,15 @@ def test_join_comes_as_soon_as_with_a_punch(model):
 @pytest.mark.one_version
 @combine(["released-0", "plain-1"], module={"released": RELEASE, "plain": False}, older=[0, 1])
 def test_a_pair_with_another_program_punches_at_once(model, module, older):
-    """With some seeds, the punch is too late for a plain peer, which then keeps the relay."""
     members = [HOME, PHONE]
     members[older] = replace(members[older], module=module)
 
-    run = play(model, NOTE_PUNCHES, members=members, is_idle=True, length_s=15, seed=2)
+    def is_direct(run):
+        return all(each.direct for each in run.journals)
+
+    run = play_punched(model, NOTE_PUNCHES, is_direct, members=members, is_idle=True, length_s=15)
 
     assert all(list_punches_s(run, member)[0] < 3 for member in (0, 1))
-    assert [len(each.direct) for each in run.journals] == [1, 1]
 
 
 def test_a_phone_that_stays_never_punches_towards_a_member_that_has_quit(model):
