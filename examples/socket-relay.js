@@ -4405,13 +4405,19 @@ class Sender {
     if (isFresh) this.#noteLosses(awaitedSeq)
     if (hasProgressed) this.#waitedMs = 0
     if (hasProgressed || (isFresh && (this.isStalled || this.#parts.size === 0))) {
-      if (this.isStalled) this.#roundTrip.noteEndOfStall()
+      if (this.isStalled) this.#measureAfterStall()
       this.#timeouts = 0
       this.#restartTimer()
     }
     const refused = kind === KIND.refusal && this.#parts.get(awaitedSeq)
     if (refused) this.#hooks.onRefused(refused.message)
     this.flush()
+  }
+
+  /** Without a sample, rare messages that each meet a stall would lengthen the timeout for good. */
+  #measureAfterStall() {
+    this.#roundTrip.noteEndOfStall()
+    this.probe()
   }
 
   get #floor() {
@@ -6641,8 +6647,7 @@ function readToken(text) {
 // --- access/proof.js ---
 // Proves the access token to the servers.
 
-const HAS_OUTBOX = 1 // in `usr2`: the server need not invite an upload of our unsent events
-const REQUESTS_PAGES = 1 // in `nextId`: the server need not look for our missed events
+const HAS_MODULE = 1 // in `nextId`: we request our missed events, and repeat our unsent ones
 const POSTPONES_PUNCHES = 2 // in `previousId`: we read the marks of direct/postponed.js
 
 /**
@@ -6689,8 +6694,7 @@ class Prover {
   prove(data, to) {
     const pong = data[TYPE_AT] === PONG && Packet.decode(data)
     if (!pong?.message?.pingId) return undefined
-    pong.usr2 = Buffer.from([HAS_OUTBOX])
-    pong.nextId = Buffer.from([REQUESTS_PAGES])
+    pong.nextId = Buffer.from([HAS_MODULE])
     pong.previousId = Buffer.from([POSTPONES_PUNCHES])
     pong.usr4 = Buffer.from([KEEPS_TO_ROOMS])
     pong.message.cacheSize = countCurrent(this.#core)
@@ -13222,6 +13226,7 @@ function listen(core) {
 // _onSync, mcast, rates, catchup.js      The peer never asks for the events that it has missed.
 //   firewall
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
+//                        postponed.js    A short visit pays for port guessing with each member.
 // _onIntro,              ways.js         A pair that has taken the relay never punches again.
 //   _onConnection
 // _onConnection          pool.js         A partner that returns to a punch socket gets another one.

@@ -38,7 +38,7 @@ def cut_direct_paths(from_s, until_s=FOR_EVER_S):
 
 
 def play_punched(model, habit, has_punched, **scene):
-    """Returns the first run whose punch succeeds. Port guessing is random, and often misses."""
+    """Returns the first run whose punch succeeds. Port guessing is random, and can miss."""
     runs = (play(model, habit, seed=seed, **scene) for seed in range(3, 9))
     run = next(filter(has_punched, runs), None)
     assert run, "all six punches have missed"

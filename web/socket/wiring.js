@@ -80,6 +80,7 @@
 // _onSync, mcast, rates, catchup.js      The peer never asks for the events that it has missed.
 //   firewall
 // _onIntro               retries.js      An idle pair repeats a failing punch every minute.
+//                        postponed.js    A short visit pays for port guessing with each member.
 // _onIntro,              ways.js         A pair that has taken the relay never punches again.
 //   _onConnection
 // _onConnection          pool.js         A partner that returns to a punch socket gets another one.
