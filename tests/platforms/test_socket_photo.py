@@ -73,8 +73,9 @@ GALLERY = """const tiles = JSON.parse(localStorage.getItem('tiles') ?? '[]')
   let packets = 0
   peer.on('#data', ({ type }) => (packets += type === 5))
   room.on('line', async () => console.log(`has the line after ${tiles.length} tiles`))
-  room.on('photo', async (bytes, { id, verified }) => {
+  room.on('photo', async (bytes, { id, size, verified }) => {
     if (verified && !bytes) tiles.push(id)
+    if (size > 1e6) localStorage.setItem('large', id)
     localStorage.setItem('tiles', JSON.stringify(tiles))
   }, { onDemand: true })
   const describe = bytes => bytes.every((byte, at) => byte === photo[at]) && bytes.length
@@ -86,12 +87,12 @@ BROWSE = """console.log(`has caught up with ${packets} packets`)
   const cancel = { signal: controller.signal, onProgress: () => controller.abort() }
   await download(room, tiles[1], cancel).catch(error => console.log(`ends with ${error.name}`))
   // The line goes down for what is left, so that the last tick has stored the fragments.
-  await download(room, tiles[199], { onProgress: share => {
+  await download(room, localStorage.getItem('large'), { onProgress: share => {
     if (share < 0.5 || peer.peer.firewall) return
     peer.peer.firewall = () => false
     setTimeout(() => console.log('has half of it'), 3000)
   } })"""
-CONTINUE = """const size = describe(await download(room, tiles[199]))
+CONTINUE = """const size = describe(await download(room, localStorage.getItem('large')))
   console.log(`has downloaded ${size} with ${packets} packets, and ends`)"""
 
 

@@ -143,6 +143,10 @@ class Talk:
         """The time and the room of each."""
         return self._list_notes(self.run.journals[member], "events_missed")
 
+    def list_gone(self, member: int) -> list[tuple[float, str]]:
+        """The time and the room of each download that has found its event gone."""
+        return self._list_notes(self.run.journals[member], "gone")
+
     def list_failures(self, member: int) -> list[tuple[float, str]]:
         """The time and the text of each event whose handler has rejected."""
         return self._list_notes(self.run.journals[member], "failed")

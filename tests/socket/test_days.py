@@ -23,6 +23,7 @@ FIXED_DAYS = [2, *mark_long(15, 100, 132, 133, 138, 508)]
 FIXED_AGED_DAYS = [2, *mark_long(3, 1059, 1092, 2046, 5053)]
 FIXED_WEEKS = [
     34,  # a full disk
+    60,  # large photos, and a member that takes them on demand
     17753,  # over seven days, with a stalled disk, and events that cross a link after six days' cut
     # A small cache and a stalled disk; noise, a read-only disk and a newcomer; a cut link; a last
     # visit while the disk is read-only.

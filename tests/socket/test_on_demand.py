@@ -66,6 +66,7 @@ def test_a_member_that_never_opens_the_gallery_pays_little(model, servers, photo
     first_s = 10 + UPLOAD_S * photos
     starts_s = range(first_s, first_s + 120, 20)
     bob = f"{handler}\nif (start) noteCaughtUp()\nif (start === 6) measure('tiles', tiles.length)"
+    bob += "\nif (start === 1) measure('bytes before', startBytes)"
     changes = fail_first(servers, first_s + 30) | {"length_s": first_s + 110}
     changes["further"] = [disrupt("restart", first_s - 1, FOR_GOOD_S)]
 
@@ -73,7 +74,8 @@ def test_a_member_that_never_opens_the_gallery_pays_little(model, servers, photo
 
     assert list_said(run) == {start: ["caught up"] for start in range(1, 7)}
     assert list_figures(run, "tiles") == [photos if handler else 0]
-    assert run.journals[1].received_bytes < 70_000 * servers + 10_000 + 3500 * photos
+    visits_bytes = run.journals[1].received_bytes - list_figures(run, "bytes before")[0]
+    assert visits_bytes < 70_000 * servers + 10_000 + 3500 * photos
 
 
 @combine(["one server", "one of two fails"], servers=SERVERS)

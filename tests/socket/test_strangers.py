@@ -150,3 +150,29 @@ def test_a_forged_fragment_does_not_hide_a_photo(model, forgery):
     heard = play_stranger(model, ann, f"beforeTheWalk(async () => {{ {forgery} }})", (20, 30))
 
     assert heard == {1: ["lock 2500 verified"]}
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        "{ usr1: await hash('other') }",
+        "{ usr4: noise(32) }",
+        "{ sig: noise(64) }",
+        "{ message: { ...head, size: head.size - 1 } }",
+        "{ message: { ...head, meta: { ...head.meta, srp: head.meta.srp.slice(1) } } }",
+    ],
+    ids=["name", "hash", "signature", "size", "meta"],
+)
+def test_an_altered_announcement_reaches_no_handler_and_does_not_hide_the_true_one(model, changes):
+    ann = "at(8, () => room.emit('photo', 'x'.repeat(70_000), { meta: { name: 'cat' } }))"
+    bob = f"""
+    for (const name of ['photo', 'other']) room.on(name, async (bytes, {{ id, size, meta }}) => {{
+      note([start, [name, bytes, size, meta.name, (await download(room, id)).length]])
+    }}, {{ onDemand: true }})
+    beforeTheWalk(async () => {{
+      const head = device.world.seen.get(0).message
+      await forge({changes}, 0)
+      await forge({{}}, 1)
+    }})"""
+
+    assert play_stranger(model, ann, bob) == {1: [["photo", None, 70_000, "cat", 70_000]]}

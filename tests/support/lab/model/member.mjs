@@ -35,6 +35,7 @@ export class Member {
   #window
   #peer
   #rooms = new Map()
+  #tiles = {} // by room
 
   /** `settings` is { entries, cluster, habit, module, token, start }. Each start takes a module. */
   constructor(host, rooms, settings, mistakes, modules) {
@@ -150,7 +151,7 @@ export class Member {
       journal.received_ms.push(clock.ms)
     }
     if (this.host.delays) await room.on(PROMPT_EVENT, hear)
-    await this.#delay(this.host.delays?.handler_s, () => this.#listen(room, hear))
+    await this.#delay(this.host.delays?.handler_s, () => this.#listen(room, name, hear))
 
     const names = { peer, core: this.#program.peer, room, roomName: name, sharedKey, options }
     this.#rooms.set(name, {
@@ -167,18 +168,36 @@ export class Member {
     })
   }
 
-  /** `device.delays` may also make the handler fail, or remove it for a while. */
-  #listen(room, hear) {
-    const { fails, pause_s: pauseS } = this.host.delays ?? {}
+  /** `device.delays` may also make the handler fail, pause, or take large events on demand. */
+  #listen(room, name, hear) {
+    const { fails, pause_s: pauseS, on_demand: onDemand } = this.host.delays ?? {}
+    const handler = onDemand ? this.#openGallery(room, name, hear) : hear
     const fail = async value => {
       this.journal.notes.push([this.clock.ms, ['failed', String(value).split(',')[0]]])
       throw new Error('the store is full')
     }
     for (const atS of pauseS ? PAUSES_AT_S : []) {
-      this.#delay(atS, () => room.off(EVENT, hear))
-      this.#delay(atS + pauseS, () => room.addListener(EVENT, hear))
+      this.#delay(atS, () => room.off(EVENT, handler))
+      this.#delay(atS + pauseS, () => room.addListener(EVENT, handler, { onDemand }))
     }
-    return room.on(EVENT, fails ? fail : hear)
+    return fails ? room.on(EVENT, fail) : room.on(EVENT, handler, { onDemand })
+  }
+
+  /** Returns a handler that stores each ID. Every start downloads the events that it still lacks. */
+  #openGallery(room, name, hear) {
+    const tiles = (this.#tiles[name] ??= new Map()) // whether each download has ended, by ID
+    const open = async id => {
+      tiles.set(id, false)
+      try {
+        hear(await this.#module.download(room, id))
+      } catch (error) {
+        if (error.code !== 'gone') throw error
+        this.journal.notes.push([this.clock.ms, ['gone', name]])
+      }
+      tiles.set(id, true)
+    }
+    for (const [id, hasEnded] of tiles) if (!hasEnded) open(id)
+    return (value, { id }) => (value ? hear(value) : void (tiles.has(id) || open(id)))
   }
 
   /** Caches events of age.mjs as if they had arrived in their time. */
