@@ -72,6 +72,15 @@ def test_a_logout_that_clears_the_storage_brings_the_lines_again_but_no_command(
     assert heard == {1: [*TEN, "command"], 3: TEN}
 
 
+def test_a_logout_that_also_drops_the_token_brings_the_lines_again(model):
+    """The rest of that start has no token, and the next login continues it."""
+    bob = """hear('line')
+    if (start === 1) after(3, () => { localStorage.clear(); setToken(peer, null) })"""
+    start = LASTING_KEY + LOG_IN.replace("USERS", "bbbb")
+
+    assert visit(model, start, 3, bob, ann=EMIT_TEN) == {1: TEN, 2: TEN}
+
+
 def test_a_device_without_local_storage_keeps_its_marks(model):
     start = "if (device.starts === 2) { localStorage.clear(); localStorage.quota = 0 }\n"
 

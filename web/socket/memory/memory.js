@@ -119,7 +119,7 @@ export class Memory {
       }
     }
     this.ledger.reindex()
-    const writer = describeReader(core, this.#signingKey, user)
+    const writer = { ...(this.#writer ?? describeReader(core, this.#signingKey)), user }
     this.#writer = writer
     this.#isRetained = false
     this.#loadVisits()

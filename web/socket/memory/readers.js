@@ -12,7 +12,8 @@
 // it has found, which so no longer serves the next user who draws one.
 //
 // A label also has the era, which ends when the program clears localStorage. That program has
-// usually emptied its own store too, so only the commands of an earlier era count.
+// usually emptied its own store too, so only the commands of an earlier era count. A start keeps
+// its era, because each of its users takes over what it has delivered.
 
 import { Buffer } from 'socket:buffer'
 import { randomBytes } from 'socket:crypto'
@@ -48,15 +49,15 @@ function nameSigner(publicKey) {
   return Buffer.from(publicKey).toString('hex')
 }
 
-/** @type {(core: Core, signingKey: Uint8Array, user: string) => Reader} */
-export function describeReader({ clusterId, peerId }, signingKey, user) {
+/** @type {(core: Core, signingKey: Uint8Array) => Omit<Reader, 'user'>} once for each start */
+export function describeReader({ clusterId, peerId }, signingKey) {
   const cluster = Buffer.from(clusterId ?? '').toString('hex')
   const index = globalThis.__args?.index
   const window = index >= 0 ? index : undefined
   const signer = nameSigner(signingKey)
   const isSignerDrawn = drawnIds.has(signer)
   const isIdDrawn = isSignerDrawn && drawnIds.has(peerId) && window !== undefined
-  return { cluster, user, window, peerId, isIdDrawn, signer, isSignerDrawn, era: openEra() }
+  return { cluster, window, peerId, isIdDrawn, signer, isSignerDrawn, era: openEra() }
 }
 
 /** @returns {string | undefined} nothing if localStorage fails */
