@@ -303,6 +303,25 @@ def test_a_full_memory_of_cursors_keeps_the_mark_of_a_command(model):
     assert list_heard(run) == {1: ["door"]}
 
 
+@one_version
+def test_expired_cursors_that_have_had_no_handler_do_not_delay_a_catch_up(model):
+    """Bob's third start finds the marks of three minutes of cursors, and of one valid command."""
+    fill = """
+    const table = indexedDB.tables.get('segments')
+    for (const { entries } of device.starts === 2 ? table.values() : []) {
+      const [, mark] = entries.find(([, each]) => each.topic) ?? []
+      for (let n = 0; mark && n < 20_000; n++) entries.push([`${n}`.padStart(12, '0'), mark])
+    }
+    """
+    ann = """at(22, () => room.emit('cursor', 'expired', { ttl: 2000 }))
+    at(23, () => room.emit('cursor', 'valid', { ttl: 60_000 }))"""
+    bob = "if (start === 2) { hear('cursor'); noteCaughtUp() }"
+
+    run = play_visits(model, ann, bob, (20, 30), fill + CONNECT, length_s=34)
+
+    assert list_heard(run) == {2: ["valid", "caught up"]}
+
+
 # --- a saved state
 
 

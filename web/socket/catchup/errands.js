@@ -5,7 +5,7 @@
 // then brings them in their order among the missed ones.
 
 import { SHORT_ID_DIGITS } from '../base/saved.js'
-import { INCOMPLETE_S } from './pages.js'
+import { CHOSEN_IDS, INCOMPLETE_S } from './pages.js'
 
 class Errand {
   /** Whether a server could not tell that it has listed everything. */
@@ -30,7 +30,10 @@ class Errand {
   }
 }
 
-/** A server of 0.21.0 lists all packets from the time of the oldest mark, and we choose ours. */
+/**
+ * For more events than a request can name, the server lists all packets from the time of the oldest
+ * mark, and we choose ours. A server of 0.21.0 always does so.
+ */
 export class Refetch extends Errand {
   #parts
   #progress
@@ -41,7 +44,7 @@ export class Refetch extends Errand {
   #sinceS = Infinity
 
   /**
-   * @param {string[]} keys of at most CHOSEN_IDS owed events
+   * @param {string[]} keys of owed events
    * @param {WalkParts} parts
    * @param {Progress} progress
    */
@@ -67,10 +70,11 @@ export class Refetch extends Errand {
 
   /** @type {(source: Source) => Omit<PageRequest, 'room'>} */
   resumeAt(source) {
+    const ids = [...this.#ids.values()].filter(id => id.length === SHORT_ID_DIGITS) // or a topic
     return {
       cursor: this.positions.get(source.address)?.cursor,
       sinceS: Math.max(this.#sinceS, this.#progress.findFloorS(source)),
-      ids: [...this.#ids.values()].filter(id => id.length === SHORT_ID_DIGITS) // or it is a topic
+      ids: ids.length <= CHOSEN_IDS ? ids : undefined
     }
   }
 

@@ -20,6 +20,7 @@ import { Progress } from './progress.js'
 
 const SERVER_LIMIT_PAUSE_MS = 400
 const NOTED_IDS = 4096
+const NAMED_COMMANDS = 1024
 export const OUT_OF_REACH = 'the server does not reach back far enough, so events may be missing.'
 export const NEVER_ARRIVES = 'some events of a server never arrive. The next start tries again.'
 
@@ -93,10 +94,20 @@ export class Walk {
     return this.#page.take(arrived, data)
   }
 
-  /** @param {string[]} keys of owed events */
+  /**
+   * Cursors without a handler leave thousands of marks, and nearly all their events have expired.
+   * So one listing costs less than naming them. It comes last, because it brings new events too.
+   * @param {string[]} keys of owed events
+   */
   refetch(keys) {
-    const makeErrand = some => new Refetch(some, this.#parts, this.#progress)
-    this.#errands.push(...splitInto(keys, CHOSEN_IDS).map(makeErrand))
+    const isCommand = key => this.#parts.memory.ledger.findOwed(key).isCommand
+    const commands = keys.filter(isCommand)
+    const others = keys.filter(key => !isCommand(key))
+    const groups =
+      commands.length > NAMED_COMMANDS
+        ? [...splitInto(others, CHOSEN_IDS), commands]
+        : splitInto(keys, CHOSEN_IDS)
+    this.#errands.push(...groups.map(some => new Refetch(some, this.#parts, this.#progress)))
   }
 
   /**

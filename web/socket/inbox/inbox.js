@@ -165,6 +165,7 @@ export class Inbox {
       rank,
       sinceS: (owed ?? visits.open(room)).sinceS,
       isQuiet: Boolean(isQuiet || (ttl && (ttl.isCommand || !ttl.isGuessed))),
+      isCommand: ttl?.isCommand || undefined,
       isUnfinished: trace.wasWhole ? undefined : owed?.isUnfinished,
       ...trace
     }
