@@ -9442,7 +9442,7 @@ class Memory {
       }
     }
     this.ledger.reindex()
-    const writer = describeReader(core, this.#signingKey, user)
+    const writer = { ...(this.#writer ?? describeReader(core, this.#signingKey)), user }
     this.#writer = writer
     this.#isRetained = false
     this.#loadVisits()
@@ -9636,7 +9636,8 @@ function convertOldState({ srpEvicted = [] }, { data }) {
 // it has found, which so no longer serves the next user who draws one.
 //
 // A label also has the era, which ends when the program clears localStorage. That program has
-// usually emptied its own store too, so only the commands of an earlier era count.
+// usually emptied its own store too, so only the commands of an earlier era count. A start keeps
+// its era, because each of its users takes over what it has delivered.
 
 const KEPT_S = 90 * 86_400 // far longer than a server reaches, so that we notice an absence
 const READERS_MAX = 32
@@ -9666,15 +9667,15 @@ function nameSigner(publicKey) {
   return Buffer.from(publicKey).toString('hex')
 }
 
-/** @type {(core: Core, signingKey: Uint8Array, user: string) => Reader} */
-function describeReader({ clusterId, peerId }, signingKey, user) {
+/** @type {(core: Core, signingKey: Uint8Array) => Omit<Reader, 'user'>} once for each start */
+function describeReader({ clusterId, peerId }, signingKey) {
   const cluster = Buffer.from(clusterId ?? '').toString('hex')
   const index = globalThis.__args?.index
   const window = index >= 0 ? index : undefined
   const signer = nameSigner(signingKey)
   const isSignerDrawn = drawnIds.has(signer)
   const isIdDrawn = isSignerDrawn && drawnIds.has(peerId) && window !== undefined
-  return { cluster, user, window, peerId, isIdDrawn, signer, isSignerDrawn, era: openEra() }
+  return { cluster, window, peerId, isIdDrawn, signer, isSignerDrawn, era: openEra() }
 }
 
 /** @returns {string | undefined} nothing if localStorage fails */
@@ -10376,6 +10377,7 @@ class Inbox {
       rank,
       sinceS: (owed ?? visits.open(room)).sinceS,
       isQuiet: Boolean(isQuiet || (ttl && (ttl.isCommand || !ttl.isGuessed))),
+      isCommand: ttl?.isCommand || undefined,
       isUnfinished: trace.wasWhole ? undefined : owed?.isUnfinished,
       ...trace
     }
@@ -11700,7 +11702,10 @@ class Errand {
   }
 }
 
-/** A server of 0.21.0 lists all packets from the time of the oldest mark, and we choose ours. */
+/**
+ * For more events than a request can name, the server lists all packets from the time of the oldest
+ * mark, and we choose ours. A server of 0.21.0 always does so.
+ */
 class Refetch extends Errand {
   #parts
   #progress
@@ -11711,7 +11716,7 @@ class Refetch extends Errand {
   #sinceS = Infinity
 
   /**
-   * @param {string[]} keys of at most CHOSEN_IDS owed events
+   * @param {string[]} keys of owed events
    * @param {WalkParts} parts
    * @param {Progress} progress
    */
@@ -11737,10 +11742,11 @@ class Refetch extends Errand {
 
   /** @type {(source: Source) => Omit<PageRequest, 'room'>} */
   resumeAt(source) {
+    const ids = [...this.#ids.values()].filter(id => id.length === SHORT_ID_DIGITS) // or a topic
     return {
       cursor: this.positions.get(source.address)?.cursor,
       sinceS: Math.max(this.#sinceS, this.#progress.findFloorS(source)),
-      ids: [...this.#ids.values()].filter(id => id.length === SHORT_ID_DIGITS) // or it is a topic
+      ids: ids.length <= CHOSEN_IDS ? ids : undefined
     }
   }
 
@@ -12729,6 +12735,7 @@ function makeSource(server) {
 
 const SERVER_LIMIT_PAUSE_MS = 400
 const NOTED_IDS = 4096
+const NAMED_COMMANDS = 1024
 const OUT_OF_REACH = 'the server does not reach back far enough, so events may be missing.'
 const NEVER_ARRIVES = 'some events of a server never arrive. The next start tries again.'
 
@@ -12802,10 +12809,20 @@ class Walk {
     return this.#page.take(arrived, data)
   }
 
-  /** @param {string[]} keys of owed events */
+  /**
+   * Cursors without a handler leave thousands of marks, and nearly all their events have expired.
+   * So one listing costs less than naming them. It comes last, because it brings new events too.
+   * @param {string[]} keys of owed events
+   */
   refetch(keys) {
-    const makeErrand = some => new Refetch(some, this.#parts, this.#progress)
-    this.#errands.push(...splitInto(keys, CHOSEN_IDS).map(makeErrand))
+    const isCommand = key => this.#parts.memory.ledger.findOwed(key).isCommand
+    const commands = keys.filter(isCommand)
+    const others = keys.filter(key => !isCommand(key))
+    const groups =
+      commands.length > NAMED_COMMANDS
+        ? [...splitInto(others, CHOSEN_IDS), commands]
+        : splitInto(keys, CHOSEN_IDS)
+    this.#errands.push(...groups.map(some => new Refetch(some, this.#parts, this.#progress)))
   }
 
   /**
