@@ -93,8 +93,9 @@ class Inbox:
             self._has_ended_purge = self._purged < limit
             if is_importing or not self._has_ended_purge:
                 purges.save(store, purge)
-        for waiting in self.purges[1:]:  # on a slow disk, the first one can take hours
-            purges.save(store, waiting.date(store.clock.now_s(), now_ms))
+        if not self._has_ended_purge:  # on a slow disk, it can take hours
+            for waiting in self.purges[1:]:
+                purges.save(store, waiting.date(store.clock.now_s(), now_ms))
 
     def _note_losses(self, store: Store, now_ms: int) -> None:
         self._noted = self._dropped.copy()

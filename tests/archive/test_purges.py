@@ -150,6 +150,18 @@ def test_a_purge_that_waits_for_another_outlasts_a_kill(server, monkeypatch):
     assert server.list_stored() == []
 
 
+def test_the_sweeps_of_several_applications_write_nothing_while_nothing_ends(server):
+    server.publish()
+    server.save()
+    commits = server.archive.report().counters["commits"]
+
+    for cluster in CLUSTER, named("game"):
+        server.archive.purge(cluster, None, DAY_S, lambda _: None)
+    server.save()
+
+    assert server.archive.report().counters["commits"] == commits
+
+
 def test_no_reader_gets_the_rest_of_a_purge_that_a_kill_has_interrupted(server, monkeypatch):
     monkeypatch.setattr(inbox, "PURGED_AT_ONCE", 2)
     server.publish(10)
