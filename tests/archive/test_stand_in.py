@@ -181,6 +181,23 @@ def test_a_purge_in_a_damaged_log_stays_in_force(server):
     begin_salvage(server, lambda path: zero_page(files.log_of(path), 0), is_killed=True)
 
     assert (read(server, 0), get(server, 0), get(server, 1)) == ([], [], server.lines[1])
+    server.is_held = False
+    server.save = lambda: None  # so that the reader looks after each single commit
+    while server.archive.report().is_importing:
+        server.archive.write()
+        assert read(server, 0) == []
+
+
+def test_a_reader_does_not_cost_an_empty_file_its_log(server):
+    server.archive._writer.opened.pace.follow_commit = lambda *_: None  # so the log keeps them
+    lines = send_lines(server, 2, 3)
+    begin_salvage(server, lambda path: path.write_bytes(b""), is_killed=True)
+
+    read(server, 2)
+    server.is_held = False
+    server.restart(is_killed=True)
+
+    assert read(server, 2) == lines
 
 
 def test_without_space_for_the_salvage_readers_get_the_packets_and_the_notice(server, monkeypatch):
