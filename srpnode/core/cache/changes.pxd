@@ -1,6 +1,6 @@
 """Tells socket-relay.js whether a room has news, so that it need not list the room to find out.
 
-Each roster has the room's *digest*. It starts at an arbitrary value, and each packet that arrives adds
+Each roster has the room's *digest*. It starts at any value, and each packet that arrives adds
 the first three bytes of its ID, and a count of one below them. So a member can compute what the
 packets that it has heard have added. If that explains the digest, the member lacks nothing.
 
