@@ -358,6 +358,21 @@ def test_a_live_photo_arrives_while_the_disk_of_the_server_fails(model):
     assert list_said(run) == {0: [7]}
 
 
+@pytest.mark.one_version
+@pytest.mark.parametrize("starts_s", [(12,), (12, 39)], ids=["in that start", "in the next"])
+def test_a_member_returns_to_the_archive_once_its_disk_works_again(model, starts_s):
+    """While the disk fails, the archive's last page has a cursor that leads into the cache."""
+    cores = TroubledServers(60, [], None, BadDisk(READ_ONLY, 0, 3, 17))
+    bob = f"""hear('line')
+    if (start === {len(starts_s)}) after({40 - starts_s[-1]}, noteCaughtUp)"""
+
+    run = play_gallery(
+        model, "at(8, () => room.emit('line', 'hi'))", bob, starts_s, cores=cores, length_s=45
+    )
+
+    assert [each for said in list_said(run).values() for each in said] == ["hi", "caught up"]
+
+
 # --- what a start costs
 
 

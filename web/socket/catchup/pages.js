@@ -8,6 +8,7 @@ import { SHORT_ID_DIGITS } from '../base/saved.js'
 import { readTrailer } from '../servers/verdict.js'
 
 export const FIRST_CURSOR = '00'.repeat(8)
+export const MEMORY_CURSOR = '00'.repeat(7) + '01' // from an archive that cannot save
 const EARLIEST_S = 1 // as `sinceS`; a server may echo it, and 0 would mean a retention
 export const TOKEN_BYTES = 8
 export const PAGE_PACKETS = 64 // also the span of the fragments of one request

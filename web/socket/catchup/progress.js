@@ -21,7 +21,7 @@
 // ask again as such a reader before we believe it.
 
 import { readCursor, readTimeS, rewindTimes, writeCursor } from '../memory/visits.js'
-import { INCOMPLETE_S } from './pages.js'
+import { INCOMPLETE_S, MEMORY_CURSOR } from './pages.js'
 
 const ROUNDING_S = 2 // a server counts ages and its wall clock in seconds that begin apart
 
@@ -115,22 +115,28 @@ export class Progress {
    * @type {(source: Source, listing: Listing) => boolean}
    */
   finishPage(source, listing) {
-    const { address, skewS } = source
     const { cursor, hasMore, completeS, sinceS, reachS } = listing
     if (this.#provisional || completeS === 0) {
       this.#provisional = hasMore ? { source, cursor } : undefined
       return false
     }
     this.#asksAsNewcomer = false
+    // With this cursor as a bookmark, we would never get back to the archive.
+    if (cursor === MEMORY_CURSOR) this.#provisional = { source, cursor }
+    else this.#moveBookmark(source, listing)
+    // The program has been told of the losses so far.
+    const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
+    const next = { ...listing, completeS: toldS, sinceS: Math.min(sinceS, this.#skippedS) }
+    this.#memory.visits.advance(this.#times, next, source.skewS)
+    this.#memory.planCommit()
+    return !hasMore
+  }
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  #moveBookmark({ address, skewS }, { cursor, hasMore, sinceS }) {
     // The server's address may have changed meanwhile.
     const bookmark = this.#bookmarks.get(address) ?? {}
     Object.assign(bookmark, hasMore ? { cursor } : { cursor, sinceS, skewS })
     if (this.#skippedS === Infinity) writeCursor(this.#times, address, cursor)
-    // The program has been told of the losses so far.
-    const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
-    const next = { ...listing, completeS: toldS, sinceS: Math.min(sinceS, this.#skippedS) }
-    this.#memory.visits.advance(this.#times, next, skewS)
-    this.#memory.planCommit()
-    return !hasMore
   }
 }
