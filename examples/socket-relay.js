@@ -10737,8 +10737,19 @@ class Intake {
     const room = this.#peer.subclusters.get(head.subclusterId.toString('base64'))
     const event = { room, name: head.usr1.toString('hex'), ttl: readTtl(head, arrived) }
     const packet = readAnnouncement(this.#core, [head, first])
-    if (packet) await this.#announce({ ...event, packet }, [head, first], arrived)
+    const isAnnounced = packet && !this.#isOwedElsewhere(head)
+    if (isAnnounced) await this.#announce({ ...event, packet }, [head, first], arrived)
     else if (head.srpTrust) this.#oweRest(event, head)
+  }
+
+  /**
+   * A member can announce the hash of another's payload, and then send nothing. That must not take
+   * over the mark of the true event.
+   * @param {Decoded} head of an announcement
+   */
+  #isOwedElsewhere(head) {
+    const owed = this.#memory.ledger.findOwed(toKey(head.usr4.toString('hex')))
+    return Boolean(owed) && owed.firstId !== shortenId(head)
   }
 
   /**
@@ -12059,6 +12070,7 @@ function isSameContent(one, other) {
 // formats.
 
 const FIRST_CURSOR = '00'.repeat(8)
+const MEMORY_CURSOR = '00'.repeat(7) + '01' // from an archive that cannot save
 const EARLIEST_S = 1 // as `sinceS`; a server may echo it, and 0 would mean a retention
 const TOKEN_BYTES = 8
 const PAGE_PACKETS = 64 // also the span of the fragments of one request
@@ -12364,23 +12376,29 @@ class Progress {
    * @type {(source: Source, listing: Listing) => boolean}
    */
   finishPage(source, listing) {
-    const { address, skewS } = source
     const { cursor, hasMore, completeS, sinceS, reachS } = listing
     if (this.#provisional || completeS === 0) {
       this.#provisional = hasMore ? { source, cursor } : undefined
       return false
     }
     this.#asksAsNewcomer = false
+    // With this cursor as a bookmark, we would never get back to the archive.
+    if (cursor === MEMORY_CURSOR) this.#provisional = { source, cursor }
+    else this.#moveBookmark(source, listing)
+    // The program has been told of the losses so far.
+    const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
+    const next = { ...listing, completeS: toldS, sinceS: Math.min(sinceS, this.#skippedS) }
+    this.#memory.visits.advance(this.#times, next, source.skewS)
+    this.#memory.planCommit()
+    return !hasMore
+  }
+
+  /** @type {(source: Source, listing: Listing) => void} */
+  #moveBookmark({ address, skewS }, { cursor, hasMore, sinceS }) {
     // The server's address may have changed meanwhile.
     const bookmark = this.#bookmarks.get(address) ?? {}
     Object.assign(bookmark, hasMore ? { cursor } : { cursor, sinceS, skewS })
     if (this.#skippedS === Infinity) writeCursor(this.#times, address, cursor)
-    // The program has been told of the losses so far.
-    const toldS = hasMore || reachS === INCOMPLETE_S ? completeS : Math.max(completeS, reachS)
-    const next = { ...listing, completeS: toldS, sinceS: Math.min(sinceS, this.#skippedS) }
-    this.#memory.visits.advance(this.#times, next, skewS)
-    this.#memory.planCommit()
-    return !hasMore
   }
 }
 

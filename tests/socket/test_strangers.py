@@ -176,3 +176,27 @@ def test_an_altered_announcement_reaches_no_handler_and_does_not_hide_the_true_o
     }})"""
 
     assert play_stranger(model, ann, bob) == {1: [["photo", None, 70_000, "cat", 70_000]]}
+
+
+@pytest.mark.parametrize("hears_from", [1, 2], ids=["at once", "late"])
+def test_a_second_announcement_of_a_payload_does_not_hide_the_first(model, hears_from):
+    """Any member can sign one, and then send no payload. Here that is Ann's own device."""
+    ann = """const { Packet } = await import('socket:network')
+    let photo
+    peer.on('#packet', packet => (photo ??= packet))
+    at(8, () => room.emit('photo', 'x'.repeat(70_000)))
+    at(11, async () => {
+      const { clusterId, subclusterId, usr1, usr2, message } = photo
+      const kind = class extends Packet {
+        static type = 5
+        constructor(fields) { super({ ...fields, type: 5 }) }
+      }
+      const fields = { clusterId, subclusterId, usr1, usr2, sig: Buffer.alloc(64) }
+      const [head, first] = await core._message2packets(kind, Buffer.from(message), fields)
+      for (const packet of [head, first]) await core.mcast(packet)
+    })"""
+    bob = f"if (start >= {hears_from}) room.on('photo', report('photo'))"
+
+    heard = play_stranger(model, ann, bob, (20, 30))
+
+    assert heard == {hears_from: ["photo 70000 verified"]}

@@ -142,8 +142,19 @@ export class Intake {
     const room = this.#peer.subclusters.get(head.subclusterId.toString('base64'))
     const event = { room, name: head.usr1.toString('hex'), ttl: readTtl(head, arrived) }
     const packet = readAnnouncement(this.#core, [head, first])
-    if (packet) await this.#announce({ ...event, packet }, [head, first], arrived)
+    const isAnnounced = packet && !this.#isOwedElsewhere(head)
+    if (isAnnounced) await this.#announce({ ...event, packet }, [head, first], arrived)
     else if (head.srpTrust) this.#oweRest(event, head)
+  }
+
+  /**
+   * A member can announce the hash of another's payload, and then send nothing. That must not take
+   * over the mark of the true event.
+   * @param {Decoded} head of an announcement
+   */
+  #isOwedElsewhere(head) {
+    const owed = this.#memory.ledger.findOwed(toKey(head.usr4.toString('hex')))
+    return Boolean(owed) && owed.firstId !== shortenId(head)
   }
 
   /**
