@@ -14,8 +14,10 @@ MODULE_WAITS_S = 0.4
 
 
 class SlowPages(pages.Pages):
+    page_s = PAGE_S
+
     def answer(self, view, question, *, may_wait):
-        World.pass_time(self.server, PAGE_S)
+        World.pass_time(self.server, self.page_s)
         return super().answer(view, question, may_wait=may_wait)
 
 
@@ -76,6 +78,21 @@ def test_an_address_that_wants_many_packets_leaves_others_their_listings(server)
     other.request()
 
     assert other.peer.address in take_turn(server)[:6]
+
+
+@pytest.mark.parametrize("addresses", [1, 3])
+def test_slow_requests_that_never_end_leave_others_their_listings(server, addresses, monkeypatch):
+    monkeypatch.setattr(SlowPages, "page_s", 0.03)  # as on a cold, slow disk
+    other, *greedy = gather(server, 1 + addresses)
+    other.request()
+
+    served = []
+    for _ in range(20):
+        for walker in greedy * 2:
+            walker.request(wanted=ALL)
+        served += take_turn(server)
+
+    assert other.peer.address in served
 
 
 def test_late_listings_are_served_if_nothing_else_waits(server):
