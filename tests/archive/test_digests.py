@@ -3,7 +3,7 @@
 import pytest
 
 from srpnode.core import codec
-from tests.support.core.archived import DAY_S, SOUND, STALLED, Server
+from tests.support.core.archived import DAY_S, HOUR_S, SOUND, STALLED, Server
 from tests.support.core.linking import cut, linked, mend, post
 from tests.support.core.polls import ROSTERS_LABEL, add_to_digest, encode_poll, read_digests
 from tests.support.core.world import SUB, Peer, named, only
@@ -121,3 +121,19 @@ def test_a_digest_changes_with_a_packet_that_a_link_brings_late(late_s, is_expla
     assert b.lacking(ids) == 0
     after = poll_linked(net, b)
     assert (after == before, after == add_to_digest(before, ids)) == (False, is_explained)
+
+
+def test_a_digest_changes_with_an_expired_packet_that_a_link_brings_to_the_end_of_a_room():
+    """No cache takes it, and it lies behind no cursor."""
+    net, a, b = linked(None, None)
+    post(net, a, 1)
+    cut(net)
+    ids = post(net, a, 1)
+    net.skip(7 * HOUR_S)
+    net.every(30, lambda: net.client(77).join(b.endpoints[0]))
+    before = poll_linked(net, b)
+
+    mend(net)
+
+    assert b.lacking(ids) == 0
+    assert poll_linked(net, b) != before
