@@ -201,13 +201,15 @@ def test_a_handler_takes_only_its_own_name_on_demand_and_also_once(model):
 
 @pytest.mark.one_version
 def test_while_no_server_responds_a_member_gets_the_whole_photo_directly(model):
-    bob = """room.on('photo', (_, tile) => open(tile).then(say), { onDemand: true })
+    """The gallery gets the bytes too, because no server could serve its later download."""
+    bob = """showTiles()
+    after(30, () => say(tiles.map(({ bytes }) => bytes && describe(bytes))))
     room.on('map', bytes => say(describe(bytes)))"""
     ann = "at(20, () => emitPhoto(1, 70_000).then(() => room.emit('map', makePhoto(2, 70_000))))"
 
     run = play_gallery(model, ann, bob, (), outages=[Outage(0, 15)], length_s=35, **HOMES)
 
-    assert list_said(run) == {0: [1, 2]}
+    assert list_said(run) == {0: [2, [1]]}
 
 
 # --- download()

@@ -171,8 +171,9 @@ def test_an_altered_announcement_reaches_no_handler_and_does_not_hide_the_true_o
     }}, {{ onDemand: true }})
     beforeTheWalk(async () => {{
       const head = device.world.seen.get(0).message
-      await forge({changes}, 0)
-      await forge({{}}, 1)
+      const server = core.peers.find(each => each.indexed)
+      await forge({changes}, 0, server)
+      await forge({{}}, 1, server)
     }})"""
 
     assert play_stranger(model, ann, bob) == {1: [["photo", None, 70_000, "cat", 70_000]]}

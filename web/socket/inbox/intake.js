@@ -133,7 +133,8 @@ export class Intake {
   // --- the start of an event ---
 
   /**
-   * From its head on, an event has a mark. So no walk need come back for it.
+   * From its head on, an event has a mark. So no walk need come back for it. Only a server's copy
+   * announces an event, because only a server can serve the download. A member sends it whole.
    * @param {Arrived} arrived
    */
   async #readStart(arrived) {
@@ -141,9 +142,11 @@ export class Intake {
     if (!head || (isBulkyHead(head) && (await this.#readFromOutbox(shortenId(head))))) return
     const room = this.#peer.subclusters.get(head.subclusterId.toString('base64'))
     const event = { room, name: head.usr1.toString('hex'), ttl: readTtl(head, arrived) }
-    const packet = readAnnouncement(this.#core, [head, first])
+    /** @type {Partner} */
+    const sender = findAt(this.#core.peers, arrived.from)
+    const packet = sender?.indexed && readAnnouncement(this.#core, [head, first])
     const isAnnounced = packet && !this.#isOwedElsewhere(head)
-    if (isAnnounced) await this.#announce({ ...event, packet }, [head, first], arrived)
+    if (isAnnounced) await this.#announce({ ...event, packet }, [head, first])
     else if (head.srpTrust) this.#oweRest(event, head)
   }
 
@@ -157,21 +160,15 @@ export class Intake {
     return Boolean(owed) && owed.firstId !== shortenId(head)
   }
 
-  /**
-   * If only a member has sent it, no server may have it yet. A walk then still fetches its head.
-   * @type {(event: object, start: Decoded[], arrived: Arrived) => Promise<void>}
-   */
-  async #announce(event, [head, first], { from }) {
+  /** @type {(event: object, start: Decoded[]) => Promise<void>} */
+  async #announce(event, [head, first]) {
     const { ledger } = this.#memory
     const key = toKey(head.usr4.toString('hex'))
-    /** @type {Partner} */
-    const sender = findAt(this.#core.peers, from)
-    const isOnServer = Boolean(sender?.indexed)
     this.#largeEvents.trust(head)
-    if (isOnServer) ledger.noteHead(key, shortenId(head))
+    ledger.noteHead(key, shortenId(head))
     if (first.srpTrust) ledger.notePackets(key, [shortenId(first)])
     const trace = { ...traceHead(head), isAnnounced: true }
-    const copy = { value: null, key, rank: VERIFIED, trace, isOnServer, isQuiet: !isOnServer }
+    const copy = { value: null, key, rank: VERIFIED, trace, isOnServer: true }
     await this.#inbox.offer(/** @type {InboxEvent} */ ({ ...event, ...copy }))
   }
 
