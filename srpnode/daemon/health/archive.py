@@ -87,4 +87,4 @@ def describe_largest(status: Facts) -> str:
 
 def _find_largest(status: Facts) -> LargestRoom | None:
     """All identities name the same room."""
-    return status["identities"][0]["largest_room"]
+    return next((each["largest_room"] for each in status["identities"]), None)

@@ -13,7 +13,7 @@
 // A start calls the handlers of an event only once, so it hides the debt from that call on. A saved
 // state has such an event as delivered, unless the call has failed.
 //
-// Four journals keep the marks, so that no kind of traffic pushes out the marks of another:
+// Four journals keep the marks, so that delivered commands never push out the marks of events:
 //
 //   events      The ordinary events, all owed ones, and the key for the ID of each head.
 //   commands    The delivered events with a ttl of up to ten minutes.
