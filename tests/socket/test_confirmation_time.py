@@ -23,3 +23,19 @@ def test_sent_resolves_with_the_next_regular_commit(model, size, gap_s):
     waits_ms = list_notes(run.journals[0])
     assert len(waits_ms) == 12
     assert max(waits_ms) < 300 + ROUND_TRIP_MS
+
+
+def test_sent_resolves_with_the_commit_that_follows_the_upload_of_a_photo(model):
+    habit = """
+    let leftMs
+    peer.on('#send', ({ type }) => type === 5 && (leftMs = Date.now()))
+    for (let number = 0; number < 4; number++) at(12 + 2.25 * number, async () => {
+      await sent(room.emit('photo', `${number}`.padEnd(100_000)))
+      note(Date.now() - leftMs)
+    })"""
+
+    run = play(model, SENDER + habit, is_idle=True, length_s=22)
+
+    waits_ms = list_notes(run.journals[0])
+    assert len(waits_ms) == 4
+    assert max(waits_ms) < 300 + 2 * ROUND_TRIP_MS

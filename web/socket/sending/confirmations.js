@@ -1,8 +1,9 @@
 // Asks the servers about each packet of the outbox, until one confirms it.
 //
-// The first question follows the event at once, and the server responds when it has saved the event.
-// In a stream of events that nobody awaits, and at a server that cannot wait, it leaves in the next
-// tick. Further ones follow after growing pauses. The response (lists.js) says that the packet is
+// The first question follows the event or its upload at once, and the server responds when it has
+// saved the event. In a stream of events that nobody awaits, and at a server that cannot wait, it
+// leaves in the next tick. Further ones follow after growing pauses. The response (lists.js) says
+// that the packet is
 //
 //   confirmed   It leaves the outbox.
 //   withheld    The server cannot write it to its disk yet. We go on asking, each server in turn,
@@ -105,7 +106,9 @@ export class Confirmations {
     const due = events.flatMap(each => [...each.packets.values()].filter(this.#isDue))
     const servers = this.#listServers(live)
     const turns = servers.map((_, turn) => due.filter(each => findTurn(each, servers) === turn))
-    for (const [turn, server] of servers.entries()) this.#ask(server, turns[turn])
+    const hasJustSent = Boolean(this.#earlyTimer)
+    for (const [turn, server] of servers.entries())
+      this.#ask(server, turns[turn], hasJustSent && awaitsCommits(server))
   }
 
   /**
@@ -129,16 +132,15 @@ export class Confirmations {
     return dueTick <= this.#servedTicks
   }
 
-  /** @type {(server: Entry, due: WaitingPacket[]) => Promise<void>} */
-  async #ask(server, due) {
+  /** @type {(server: Entry, due: WaitingPacket[], awaitsCommit: boolean) => Promise<void>} */
+  async #ask(server, due, awaitsCommit) {
     const size = takesLists(server) ? LISTED_IDS : 1
     const asked = due.slice(0, size * QUESTIONS_PER_TICK)
     for (const each of asked) this.#planNextQuestion(each)
     if (asked.length > 0) this.#askedMs = steadyMs()
-    const isEarly = Boolean(this.#earlyTimer) && awaitsCommits(server) // an event has just left
     for (let at = 0; at < asked.length; at += size) {
       const listed = asked.slice(at, at + size)
-      const question = size > 1 ? encodeList(listed, isEarly) : encodeQuestion(listed[0])
+      const question = size > 1 ? encodeList(listed, awaitsCommit) : encodeQuestion(listed[0])
       this.#core.send(await question, server.port, server.address)
     }
   }
@@ -157,6 +159,7 @@ export class Confirmations {
    * @type {(sync: Decoded, from: Endpoint) => boolean}
    */
   readResponse(sync, from) {
+    /** @type {Entry} */
     const server = findAt(this.#entries, from)
     const states = server && decodeStates(sync)
     if (!states) return false
@@ -175,7 +178,16 @@ export class Confirmations {
       needsUpload ||= state === LACKING
     }
     if (needsUpload) this.#uploads.sendTo(server)
+    if (followsUpload && awaitsCommits(server)) this.#askAfterUpload(server, [...states.keys()])
     return true
+  }
+
+  /** @type {(server: Entry, ids: string[]) => void} about the events that this batch completes */
+  #askAfterUpload(server, ids) {
+    const events = new Set(ids.flatMap(id => this.#outbox.find(id)?.event ?? []))
+    const complete = [...events].filter(each => each.isAwaited && each.hasArrived)
+    const unsaved = complete.flatMap(each => [...each.packets.values()])
+    this.#ask(server, unsaved, true)
   }
 
   /** @type {(packet: WaitingPacket, followsUpload: boolean) => void} */

@@ -61,6 +61,11 @@ export class WaitingEvent {
     return isOnItsWay || this.seemsLost
   }
 
+  /** Whether a server has all its packets, at least in its memory. */
+  get hasArrived() {
+    return !this.#has(each => !each.hasArrived)
+  }
+
   get seemsLost() {
     return this.ageMs > SEEMS_LOST_MS && this.#has(each => each.isUnheardOf)
   }
