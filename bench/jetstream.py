@@ -1,7 +1,7 @@
 """A real node beside NATS JetStream with `sync_interval: always`: python -m bench.jetstream
 
 JetStream runs with one stream and with many, and each row compares the node with the better one.
-All get a full store with the lines and photos of bench/layout.py, and a control group with the
+All get a full store with the lines and photos of support/filling.py, and a control group with the
 same memory, which includes the page cache. docs/internals/performance.md describes the rows.
 This needs root, and with the default size it writes over ten gigabytes.
 """
@@ -23,8 +23,15 @@ from typing import NamedTuple
 
 from nats.errors import ConnectionClosedError
 
-from bench.layout import ROOMS, make_datagrams
-from bench.support.relay_systems import JetStream, Publish, ShardedJetStream, Srpnode, System
+from bench.support.filling import make_datagrams, name_room
+from bench.support.relay_systems import (
+    LISTED_AFTER_S,
+    JetStream,
+    Publish,
+    ShardedJetStream,
+    Srpnode,
+    System,
+)
 from bench.support.socket_crowd import make_event
 from tests.support.base.cgroups import limit_memory, remove_group
 from tests.support.base.waiting import eventually_async
@@ -35,6 +42,7 @@ SYSTEMS: dict[str, type[Srpnode | JetStream]] = {
     "sharded": ShardedJetStream,
 }
 SEED = 1
+ROOMS = 5000
 DATAGRAM_BYTES = 1057  # in the store, on average
 LIVE_ROOMS = 100
 RECEIVERS = 5  # in each, besides the sender
@@ -51,12 +59,6 @@ class Row(NamedTuple):
 
 
 Rows = AsyncIterator[Row]
-
-
-def list_rooms() -> list[bytes]:
-    """Those of make_datagrams()."""
-    chance = random.Random(SEED)
-    return [chance.randbytes(32) for _ in range(ROOMS)]
 
 
 async def time_confirmation(publish: Publish, event: bytes) -> float:
@@ -88,6 +90,7 @@ async def send_events(system: System, rate: int, seconds: int) -> tuple[float, f
                 waits.append(publishes.create_task(time_confirmation(publish, make_event(room))))
             reached = count / (time.monotonic() - began_s)
         await eventually_async(lambda: len(received) == RECEIVERS * count, "all copies")
+        await asyncio.sleep(LISTED_AFTER_S)
         cpu_s = (system.read_cpu_s() - before_s) / count
         return cpu_s, statistics.median(wait.result() for wait in waits), reached
 
@@ -119,7 +122,7 @@ async def restart(system: System, _: int) -> Rows:
 
 
 async def replay(system: System, _: int) -> Rows:
-    rooms = iter(list_rooms())
+    rooms = map(name_room, range(ROOMS))
     system.start()
     await asyncio.sleep(SETTLING_S)
     async with AsyncExitStack() as clients:
@@ -149,7 +152,7 @@ async def measure(system: System, options: argparse.Namespace) -> Rows:
     try:
         if not system.folder.exists():
             count = options.megabytes * 10**6 // DATAGRAM_BYTES
-            await system.fill(make_datagrams(random.Random(SEED)), count)
+            await system.fill(make_datagrams(random.Random(SEED), "both", ROOMS), count)
         for name in options.rows:
             system.chill()  # or else the page cache of the filling would not count
             async for row in SCENARIOS[name](system, options.seconds):

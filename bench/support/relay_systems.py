@@ -38,8 +38,15 @@ AGE_S = 86_400  # of the oldest stored packet
 FILLED_AT_ONCE = 50_000
 FILLING_CACHE_KB = 500_000
 PUBLISHED_AT_ONCE = 2000
+LISTED_AFTER_S = 1.5  # as in web/socket/catchup/catchup.js
 STORING_S = 2  # the last confirmation says nothing of the other streams
 GO_MEMORY_SHARE = 0.75  # of the limit, at which Go collects its garbage early
+
+
+class WholeReader(User):
+    """Gets the photos too, as JetStream's readers do."""
+
+    FLAGS = 0
 
 
 class System(ABC):
@@ -140,11 +147,26 @@ class Srpnode(System):
     ) -> Publish:
         user = self.make_user(clients, on_event)
         await user.connect([room])
-        return user.publish
+        walks = await clients.enter_async_context(asyncio.TaskGroup())
+        newest = b""
+
+        async def follow(event: bytes) -> None:
+            """The module lists the room after its last event."""
+            await asyncio.sleep(LISTED_AFTER_S)
+            if event is newest:
+                await user.walk(room)
+
+        async def publish(event: bytes) -> None:
+            nonlocal newest
+            newest = event
+            walks.create_task(follow(event))
+            await user.publish(event)
+
+        return publish
 
     async def replay(self, clients: AsyncExitStack, room: bytes) -> int:
         events: list[None] = []
-        user = self.make_user(clients, lambda: events.append(None))
+        user = self.make_user(clients, lambda: events.append(None), WholeReader)
         await user.connect([room])
         await user.walk(room)
         return len(events)
