@@ -39,10 +39,10 @@ const isSender = device.address === '198.18.100.100'
 const isFirstStart = !device.hasStarted
 device.hasStarted = true
 const at = (second, action) => isSender && isFirstStart && setTimeout(action, 1000 * second)
-const emitMany = async (name, count) => {
+const emitMany = async (name, count, pauseS = 0.05) => {
   for (let number = 0; number < count; number++) {
     await room.emit('said', `${name} ${number}`)
-    await sleep(0.05)
+    await sleep(pauseS)
   }
 }
 const countWaiting = () => core.config.srpOutbox.length

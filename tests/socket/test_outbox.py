@@ -21,7 +21,8 @@ pytestmark = pytest.mark.full
 SMALL_SERVER = {"cache_max_bytes": 16_384}  # it remembers 64 IDs
 FILLERS = 80
 HOUR_S = 3600
-FILL_SERVER = f"{SENDER}at(5, () => emitMany('filler', {FILLERS}))\n"
+# That server keeps about 20 packets. At this pace, a walk lists each one before its eviction.
+FILL_SERVER = f"{SENDER}at(5, () => emitMany('filler', {FILLERS}, 0.25))\n"
 # A new server ends no first visit, and one that ends after the fillers gets a notice of their loss.
 EARLY_VISIT = {"uptime_s": 60, "is_idle": True}
 REOPENING = [replace(PHONE, start=FROM_SAVED_STATE), PHONE]
