@@ -51,12 +51,8 @@ def test_a_full_memory_does_not_pass_over_a_photo_that_a_start_has_half_fetched(
     assert list_heard(run) == {1: [3000], 2: [600_000]}
 
 
-@pytest.mark.parametrize(
-    ("idle_s", "heard"),
-    [(30, {1: [3000], 2: [200_000]}), (65, {1: [3000, "notice"]})],
-    ids=["half a minute", "over a minute"],
-)
-def test_a_full_memory_loses_a_photo_whose_upload_pauses_only_with_a_notice(model, idle_s, heard):
+@pytest.mark.parametrize("idle_s", [30, 65], ids=["half a minute", "over a minute"])
+def test_a_full_memory_does_not_lose_a_photo_whose_upload_pauses(model, idle_s):
     """Ann closes amid the photo, and returns after Bob's restart. His picture fills his memory."""
     ann = """
     const send = core.socket.send.bind(core.socket)
@@ -73,4 +69,4 @@ def test_a_full_memory_loses_a_photo_whose_upload_pauses_only_with_a_notice(mode
 
     run = play_visits(model, ann, bob, (40, idle_s + 45), FILL + CONNECT, **changes)
 
-    assert list_heard(run) == heard
+    assert list_heard(run) == {1: [3000], 2: [200_000]}
