@@ -128,7 +128,8 @@ def test_events_are_at_most_two_seconds_late_when_the_only_server_fails(model):
 
 @pytest.mark.one_version
 def test_members_on_a_lossy_line_go_on_sending_each_other_copies(model):
-    run = play(model, COUNT_COPIES + EVENTS_ONLY, members=[HOME] * 4, loss=0.15, **TALK)
+    """With some seeds, the lines drop all five copies of an event, so that a walk must bring it."""
+    run = play(model, COUNT_COPIES + EVENTS_ONLY, members=[HOME] * 4, loss=0.15, seed=2, **TALK)
 
     assert min(list_notes(each)[0] for each in run.journals) > 10
     assert measure_longest_delay_s(run) < 2
