@@ -150,6 +150,7 @@ export async function caughtUp(room) {
  *   from 0 to 1
  * @returns {Promise<Uint8Array>} It keeps waiting through an outage, and for the rest of an upload.
  *   It rejects with the signal's reason, or with the code `gone` if no server has the event,
+ *   `unavailable` if only a server that does not respond may have it,
  *   `damaged` if its bytes are not the announced ones, `unsupported` if the servers are too old,
  *   and `closed` if the peer closes first.
  */
@@ -5408,6 +5409,8 @@ const ECHO_HOPS = 16 // of a join that a server writes about a member
 const DISOWNED = 'nobody' // in `streamFrom`, which the peer prefers to a packet's own claim
 
 class Members {
+  /** @type {(room: Bus) => void} */
+  onArrival = () => {}
   #peer
   #core
   #entries
@@ -5466,6 +5469,7 @@ class Members {
     const isHeard = () => room.listenerCount('#join') > 0
     if (presence) presence.arrivals.set(room, new Arrival(fireSafely, isHeard))
     else room.peers.delete(peerId)
+    if (presence) this.onArrival(room)
     if (presence) wrap(member, 'emit', convertPayload, this.#direct.makeEmitter(peerId))
     if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
   }
@@ -11361,22 +11365,26 @@ function isLimitedFor(other, gossip) {
 //   progress    The next step follows at once.
 //   a miss      The event rests, for longer each time, and asks the next archive. If no archive
 //               has its next fragment, or nothing gets through, it is stuck: other events and
-//               caughtUp() then pass it.
+//               caughtUp() then pass it. An unfinished upload is tried again when a member
+//               arrives, who may be its sender.
 //   whole       The intake hands it to the calls and the handlers. One that does not serve them is
 //               fetched once more, and then counts as damaged.
 //   gone        Each archive lacks its head. An archive evicts only whole events, so a head without
 //               its fragments means an unfinished upload, and the end of that is no loss.
+//               While a server is silent, the calls learn only that the event is unavailable.
 //
 // A server of 0.21.0, or one whose disk fails, lists all fragments in its pages. A walk gets them.
 
 const MISS_PAUSES_MS = [0, 100, 200, 400, 800, 1600, 3000, 6000, 12_000, 30_000]
 const PATIENT_MISSES = 4 // the next commit normally comes within these
+const SILENT_SERVER_MISSES = 7 // after a start, one server responds before the other
 const HOPELESS_MISSES = 8
 const TRIAL_FRAGMENTS = 2 // after a miss
 const FUTILE_FRAGMENTS = 16 // a step ends if none of so many arrives
 const WHOLE_TRIES = 2
 const DOWNLOAD_ERRORS = {
   gone: 'No server has this event any more. Ask its sender to send it again.',
+  unavailable: 'A server does not respond, and the others lack this event. Try again later.',
   damaged: 'A large event is damaged or forged, so it is lost.',
   unsupported: 'No server sends large events on demand. Update srpnode on your servers.',
   closed: 'The peer has closed before the download has ended.'
@@ -11512,6 +11520,16 @@ class Downloads {
     this.wake()
   }
 
+  /** @param {{subclusterId: Uint8Array}} room a member has arrived there */
+  noteArrival(room) {
+    const id = shortenRoom(room)
+    for (const job of this.#jobs.values()) {
+      const isPaused = job.name.startsWith(id) && [...job.verdicts.values()].includes('unfinished')
+      if (isPaused && job.misses > PATIENT_MISSES)
+        Object.assign(job, { misses: PATIENT_MISSES, dueMs: 0 })
+    }
+  }
+
   /** Runs once a tick. */
   check() {
     this.wake()
@@ -11629,7 +11647,7 @@ class Downloads {
     job.misses += 1
     const verdicts = sources.listArchives().map(each => job.verdicts.get(each.address))
     const areAll = (...kinds) => verdicts.length > 0 && verdicts.every(it => kinds.includes(it))
-    if (areAll('gone')) return this.#giveUp(job, 'gone')
+    if (areAll('gone')) return this.#noteAbsence(job)
     if (areAll('gone', 'old')) this.#rejectCalls(job, 'unsupported')
 
     const isMissing = job.misses > 1 && areAll('gone', 'old', 'unknown', 'unfinished')
@@ -11678,9 +11696,17 @@ class Downloads {
     if (pauseMs < TICK_MS) this.#parts.core._setTimeout(() => this.wake(), pauseMs + 1)
   }
 
-  /** @type {(job: Download, code: 'gone' | 'damaged') => void} */
+  /** @param {Download} job no archive that responds has it */
+  #noteAbsence(job) {
+    if (!this.#catchUp.sources.isAnySilent) return this.#giveUp(job, 'gone')
+    const awaitsServer = job.calls.size > 0 && job.misses < SILENT_SERVER_MISSES
+    if (awaitsServer) this.#rest(job)
+    else this.#giveUp(job, 'unavailable')
+  }
+
+  /** @type {(job: Download, code: 'gone' | 'unavailable' | 'damaged') => void} */
   #giveUp(job, code) {
-    const text = code === 'gone' ? OUT_OF_REACH : DOWNLOAD_ERRORS.damaged
+    const text = code === 'damaged' ? DOWNLOAD_ERRORS.damaged : OUT_OF_REACH
     this.#rejectCalls(job, code)
     const isLoss = this.#owed.includes(job) && this.#parts.inbox.giveUp(job.key)
     if (isLoss) this.#catchUp.tell(job.room, text)
@@ -12668,7 +12694,8 @@ function noteLeast(source, sampleMs) {
 // Knows the servers that serve pages.
 //
 // A source is one identity of such a server. The identities at one address share an archive, so a
-// reader needs only one of them.
+// reader needs only one of them. A pong does not name its archive, so two nodes at one address must
+// be linked: a reader may never ask the second one.
 
 class Sources {
   #core
@@ -12703,6 +12730,13 @@ class Sources {
   get arePageless() {
     const servers = this.#core.peers.filter(each => each.indexed)
     return servers.length > 0 && servers.every(each => this.#pageless.has(each))
+  }
+
+  /** Whether a server may have an archive that we cannot ask now. */
+  get isAnySilent() {
+    const asked = new Set(this.list().map(each => each.address))
+    const servers = this.#core.peers.filter(each => each.indexed && !this.#pageless.has(each))
+    return servers.some(each => !asked.has(each.address))
   }
 
   /** @returns {Source[]} those that respond, and admit us */
@@ -13374,6 +13408,7 @@ function attachParts(peer, core, entries, credential, given) {
   parts.copies = new Copies(parts)
   parts.routine = new Routine(parts)
   parts.clones = new Clones(parts)
+  parts.members.onArrival = room => catchUp.downloads.noteArrival(room)
 
   wrapMethods(parts)
   wrapMessages(peer, parts, signing)

@@ -324,6 +324,22 @@ def test_a_download_rejects_with_a_clear_code(model):
 
 
 @pytest.mark.one_version
+def test_a_photo_is_not_gone_while_the_only_server_that_has_it_is_silent(model):
+    bob = """showTiles()
+    if (start === 2) for (const s of [0, 70]) after(s, async () => say(await open(tiles[0])))"""
+    changes = {
+        "servers": 2,
+        "outages": [Outage(1, 0, 24), Outage(0, 22, 230)],
+        "further": [disrupt("restart", 14, FOR_GOOD_S)],
+        "length_s": 280,
+    }
+
+    run = play_gallery(model, "at(8, () => emitPhoto(7, 70_000))", bob, (15, 200), **changes)
+
+    assert list_said(run) == {2: ["unavailable", 7]}
+
+
+@pytest.mark.one_version
 def test_the_sender_downloads_its_unsent_photo_without_a_server(model):
     bob = """showTiles()
     if (!start) after(3, () => {

@@ -261,6 +261,7 @@ export function attachParts(peer, core, entries, credential, given) {
   parts.copies = new Copies(parts)
   parts.routine = new Routine(parts)
   parts.clones = new Clones(parts)
+  parts.members.onArrival = room => catchUp.downloads.noteArrival(room)
 
   wrapMethods(parts)
   wrapMessages(peer, parts, signing)

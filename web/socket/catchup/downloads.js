@@ -8,11 +8,13 @@
 //   progress    The next step follows at once.
 //   a miss      The event rests, for longer each time, and asks the next archive. If no archive
 //               has its next fragment, or nothing gets through, it is stuck: other events and
-//               caughtUp() then pass it.
+//               caughtUp() then pass it. An unfinished upload is tried again when a member
+//               arrives, who may be its sender.
 //   whole       The intake hands it to the calls and the handlers. One that does not serve them is
 //               fetched once more, and then counts as damaged.
 //   gone        Each archive lacks its head. An archive evicts only whole events, so a head without
 //               its fragments means an unfinished upload, and the end of that is no loss.
+//               While a server is silent, the calls learn only that the event is unavailable.
 //
 // A server of 0.21.0, or one whose disk fails, lists all fragments in its pages. A walk gets them.
 
@@ -29,12 +31,14 @@ import { NEVER_ARRIVES, OUT_OF_REACH } from './walk.js'
 
 const MISS_PAUSES_MS = [0, 100, 200, 400, 800, 1600, 3000, 6000, 12_000, 30_000]
 const PATIENT_MISSES = 4 // the next commit normally comes within these
+const SILENT_SERVER_MISSES = 7 // after a start, one server responds before the other
 const HOPELESS_MISSES = 8
 const TRIAL_FRAGMENTS = 2 // after a miss
 const FUTILE_FRAGMENTS = 16 // a step ends if none of so many arrives
 const WHOLE_TRIES = 2
 const DOWNLOAD_ERRORS = {
   gone: 'No server has this event any more. Ask its sender to send it again.',
+  unavailable: 'A server does not respond, and the others lack this event. Try again later.',
   damaged: 'A large event is damaged or forged, so it is lost.',
   unsupported: 'No server sends large events on demand. Update srpnode on your servers.',
   closed: 'The peer has closed before the download has ended.'
@@ -170,6 +174,16 @@ export class Downloads {
     this.wake()
   }
 
+  /** @param {{subclusterId: Uint8Array}} room a member has arrived there */
+  noteArrival(room) {
+    const id = shortenRoom(room)
+    for (const job of this.#jobs.values()) {
+      const isPaused = job.name.startsWith(id) && [...job.verdicts.values()].includes('unfinished')
+      if (isPaused && job.misses > PATIENT_MISSES)
+        Object.assign(job, { misses: PATIENT_MISSES, dueMs: 0 })
+    }
+  }
+
   /** Runs once a tick. */
   check() {
     this.wake()
@@ -287,7 +301,7 @@ export class Downloads {
     job.misses += 1
     const verdicts = sources.listArchives().map(each => job.verdicts.get(each.address))
     const areAll = (...kinds) => verdicts.length > 0 && verdicts.every(it => kinds.includes(it))
-    if (areAll('gone')) return this.#giveUp(job, 'gone')
+    if (areAll('gone')) return this.#noteAbsence(job)
     if (areAll('gone', 'old')) this.#rejectCalls(job, 'unsupported')
 
     const isMissing = job.misses > 1 && areAll('gone', 'old', 'unknown', 'unfinished')
@@ -336,9 +350,17 @@ export class Downloads {
     if (pauseMs < TICK_MS) this.#parts.core._setTimeout(() => this.wake(), pauseMs + 1)
   }
 
-  /** @type {(job: Download, code: 'gone' | 'damaged') => void} */
+  /** @param {Download} job no archive that responds has it */
+  #noteAbsence(job) {
+    if (!this.#catchUp.sources.isAnySilent) return this.#giveUp(job, 'gone')
+    const awaitsServer = job.calls.size > 0 && job.misses < SILENT_SERVER_MISSES
+    if (awaitsServer) this.#rest(job)
+    else this.#giveUp(job, 'unavailable')
+  }
+
+  /** @type {(job: Download, code: 'gone' | 'unavailable' | 'damaged') => void} */
   #giveUp(job, code) {
-    const text = code === 'gone' ? OUT_OF_REACH : DOWNLOAD_ERRORS.damaged
+    const text = code === 'damaged' ? DOWNLOAD_ERRORS.damaged : OUT_OF_REACH
     this.#rejectCalls(job, code)
     const isLoss = this.#owed.includes(job) && this.#parts.inbox.giveUp(job.key)
     if (isLoss) this.#catchUp.tell(job.room, text)

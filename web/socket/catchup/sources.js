@@ -1,7 +1,8 @@
 // Knows the servers that serve pages.
 //
 // A source is one identity of such a server. The identities at one address share an archive, so a
-// reader needs only one of them.
+// reader needs only one of them. A pong does not name its archive, so two nodes at one address must
+// be linked: a reader may never ask the second one.
 
 import { findAt, steadyMs } from '../base/base.js'
 import { isLost } from '../servers/servers.js'
@@ -40,6 +41,13 @@ export class Sources {
   get arePageless() {
     const servers = this.#core.peers.filter(each => each.indexed)
     return servers.length > 0 && servers.every(each => this.#pageless.has(each))
+  }
+
+  /** Whether a server may have an archive that we cannot ask now. */
+  get isAnySilent() {
+    const asked = new Set(this.list().map(each => each.address))
+    const servers = this.#core.peers.filter(each => each.indexed && !this.#pageless.has(each))
+    return servers.some(each => !asked.has(each.address))
   }
 
   /** @returns {Source[]} those that respond, and admit us */

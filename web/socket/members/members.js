@@ -52,6 +52,8 @@ const ECHO_HOPS = 16 // of a join that a server writes about a member
 const DISOWNED = 'nobody' // in `streamFrom`, which the peer prefers to a packet's own claim
 
 export class Members {
+  /** @type {(room: Bus) => void} */
+  onArrival = () => {}
   #peer
   #core
   #entries
@@ -110,6 +112,7 @@ export class Members {
     const isHeard = () => room.listenerCount('#join') > 0
     if (presence) presence.arrivals.set(room, new Arrival(fireSafely, isHeard))
     else room.peers.delete(peerId)
+    if (presence) this.onArrival(room)
     if (presence) wrap(member, 'emit', convertPayload, this.#direct.makeEmitter(peerId))
     if (presence || this.#vanished.has(peerId)) this.#sayHello(room, peerId, { asks: true })
   }

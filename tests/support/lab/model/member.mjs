@@ -191,8 +191,9 @@ export class Member {
       try {
         hear(await this.#module.download(room, id))
       } catch (error) {
-        if (error.code !== 'gone') throw error
+        if (!['gone', 'unavailable'].includes(error.code)) throw error
         this.journal.notes.push([this.clock.ms, ['gone', name]])
+        if (error.code === 'unavailable') return
       }
       tiles.set(id, true)
     }
