@@ -70,7 +70,7 @@ def test_a_member_that_never_opens_the_gallery_pays_little(model, servers, photo
     changes = fail_first(servers, first_s + 30) | {"length_s": first_s + 110}
     changes["further"] = [disrupt("restart", first_s - 1, FOR_GOOD_S)]
 
-    run = play_gallery(model, f"at(6, () => emitPhotos({photos}))", bob, starts_s, **changes)
+    run = play_gallery(model, f"at(8, () => emitPhotos({photos}))", bob, starts_s, **changes)
 
     assert list_said(run) == {start: ["caught up"] for start in range(1, 7)}
     assert list_figures(run, "tiles") == [photos if handler else 0]
