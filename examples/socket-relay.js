@@ -2101,6 +2101,27 @@ function nameKind(value) {
   return Object.prototype.toString.call(value).slice('[object '.length, -1)
 }
 
+// --- messages/queries.js ---
+// Hands each query to the program once.
+//
+// rc.8 notes a query only after it has encoded the answer, or the copies that it passes on. That
+// takes a task for each hash, and the copy from a server's other identity often arrives meanwhile.
+
+const QUESTION = '1' // in `usr4`
+
+/** @returns {Wrapper} for `_onQuery` */
+function skipCopiesOfQueries() {
+  /** @type {Set<string>} the IDs of those that the peer is handling */
+  const pending = new Set()
+  return async (onQuery, packet, ...rest) => {
+    if (packet.usr4.toString() !== QUESTION) return onQuery(packet, ...rest)
+    const id = packet.packetId.toString('hex')
+    if (pending.has(id)) return undefined
+    pending.add(id)
+    return onQuery(packet, ...rest).finally(() => pending.delete(id))
+  }
+}
+
 // --- messages/reassembly.js ---
 // Takes the fragments that we receive away from the peer, and hands it only whole messages.
 //
@@ -13290,6 +13311,7 @@ function listen(core) {
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
+// _onQuery               queries.js      rc.8 hands a question to the program twice.
 // subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
 //   emit, _emit, peers                   event once more for each member.
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
@@ -13498,6 +13520,7 @@ function wrapMessages(peer, parts, signing) {
   replaceSocketsListener(peer, '#packet', intake.noteDecoded)
   replaceSocketsListener(peer, '#stream', parts.letters.take)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))
+  wrap(core, '_onQuery', skipCopiesOfQueries())
   wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
 

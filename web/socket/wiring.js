@@ -61,6 +61,7 @@
 // onPacket, onStream,    signatures.js,  These undo the changes above. member.on() also misses the
 //   _onStream            members.js      member's events, and the messages that precede `#join`.
 // query, onQuery         fragments.js    A question is lost unless it is all ASCII, as is a `meta`.
+// _onQuery               queries.js      rc.8 hands a question to the program twice.
 // subcluster, a room's   members.js      `#join` repeats, and nobody ever leaves. 0.5.4 encrypts an
 //   emit, _emit, peers                   event once more for each member.
 // a member's emit,       direct.js       Direct messages get lost, overtake each other, and flood
@@ -176,6 +177,7 @@ import { Partners, sortExpiredLast } from './paths/partners.js'
 import { listenOnPool } from './paths/pool.js'
 import { Prover } from './access/proof.js'
 import { queuePunchesApart } from './paths/punches.js'
+import { skipCopiesOfQueries } from './messages/queries.js'
 import { LargeEvents, LargeMessages } from './messages/reassembly.js'
 import { Relays } from './servers/relays.js'
 import { pauseFailingPunches } from './paths/retries.js'
@@ -351,6 +353,7 @@ function wrapMessages(peer, parts, signing) {
   replaceSocketsListener(peer, '#packet', intake.noteDecoded)
   replaceSocketsListener(peer, '#stream', parts.letters.take)
   wrap(core, 'query', (query, question) => query(escapeJson(question)))
+  wrap(core, '_onQuery', skipCopiesOfQueries())
   wrap(core, 'onQuery', (onQuery, question) => onQuery(unescapeJson(question)))
 }
 
