@@ -24,6 +24,7 @@ const LONGEST_ROUND_TRIP_MS = 4000 // a sleep is no round trip
 const FIRST_BUDGET_BYTES = 10 * FULL_PACKET_BYTES // the initial window of RFC 6928
 const STARTUP_GAIN = 2 // or the window would grow slowly on a long way
 const LEAST_BUDGET_BYTES = 2 * FULL_PACKET_BYTES
+const ESTIMATE_HOLDS_MS = 2000
 const DRAIN_AFTER_MS = 2000
 const DRAIN_AFTER_ROUND_TRIPS = 20 // a drain costs about one
 const OVERFLOW_LOSS_SHARE = 0.15 // a radio also loses packets on an empty line, but fewer
@@ -38,6 +39,7 @@ export class Capacity {
   #emptyRoundTripMs = FIRST_ROUND_TRIP_MS
   #latestRoundTripMs = FIRST_ROUND_TRIP_MS
   #measuredMs = -Infinity // when the line was last empty
+  #estimatedMs = -Infinity // when `#emptyRoundTripMs` was last set
   #emptyPosition = 0 // the first response from there on measures the empty line
   #isDraining = false
   #lossShare = 0 // a moving average
@@ -82,8 +84,11 @@ export class Capacity {
     const wasEmpty = position >= this.#emptyPosition
     if (wasEmpty) this.#emptyPosition = Infinity
     this.#latestRoundTripMs = roundTripMs
-    if (wasEmpty || roundTripMs < this.#emptyRoundTripMs) {
+    // The growing batches of a start take longer on a slow line, even if it is empty.
+    const mayRise = this.isLimited || sentMs > this.#estimatedMs + ESTIMATE_HOLDS_MS
+    if ((wasEmpty && mayRise) || roundTripMs < this.#emptyRoundTripMs) {
       this.#emptyRoundTripMs = roundTripMs
+      this.#estimatedMs = steadyMs()
       this.#measuredMs = steadyMs()
     }
     if (roundTripMs <= this.#horizonMs) return
