@@ -91,7 +91,7 @@ def test_the_npm_package_has_the_module_and_its_types(tmp_path):
 
     names = run(tmp_path, *options, "--eval", program)
 
-    assert names == "caughtUp connect sent setToken unsent watchMembers\n"
+    assert names == "caughtUp connect download sent setToken unsent watchMembers\n"
     check_types(tmp_path, VERSIONS[0], "srpnode/socket")
 
 
