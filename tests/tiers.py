@@ -11,8 +11,8 @@ The tests of the main job that use `shared_net` run again in the rest of `make t
 on the lossy link.
 
 What `make test-all` adds has two halves. `make test-gate` runs the tests of GATE_FOLDERS, which
-hold the appliance to its promises. `make test-wide` runs those of the other folders, and those
-with the mark `wide`.
+hold the appliance to its promises. `make test-wide` runs those of the other folders, those with
+the mark `wide`, and the module's scenarios with Socket 0.6.0-rc.8.
 
 A second version adds only combinations, so the gates run it with the first case of each test, and
 leave its other cases to `make test-long`. That concerns Socket 0.6.0-rc.8, unless a case names it
@@ -106,8 +106,10 @@ def kind_of(item: pytest.Item) -> str:
 
 
 def half_of(item: pytest.Item) -> str:
-    is_in_gate = item.path.parent.name in GATE_FOLDERS and not item.get_closest_marker("wide")
-    return "gate" if is_in_gate else "wide"
+    folder = item.path.parent.name
+    is_second_version = folder == "socket" and CANDIDATE in item.name
+    is_wide = is_second_version or item.get_closest_marker("wide")
+    return "gate" if folder in GATE_FOLDERS and not is_wide else "wide"
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

@@ -22,9 +22,10 @@ NEW_DAYS = int(os.environ.get("SRPNODE_DAYS") or 10)
 FIXED_DAYS = [2, *mark_long(15, 100, 132, 133, 138, 508)]
 FIXED_AGED_DAYS = [2, *mark_long(3, 1059, 1092, 2046, 5053)]
 FIXED_WEEKS = [
-    34,  # a full disk
+    pytest.param(34, marks=pytest.mark.wide),  # a full disk
     60,  # large photos, and a member that takes them on demand
-    17753,  # over seven days, with a stalled disk, and events that cross a link after six days' cut
+    # Over seven days, with a stalled disk, and events that cross a link after six days' cut.
+    pytest.param(17753, marks=pytest.mark.wide),
     # A small cache and a stalled disk; noise, a read-only disk and a newcomer; a cut link; a last
     # visit while the disk is read-only.
     *mark_long(2, 10, 30, 19, 25, 49, 1010),
@@ -47,6 +48,7 @@ def test_programs_get_through_a_known_day(model, seed):
     assert_good_day(model, "young", seed)
 
 
+@pytest.mark.wide
 @pytest.mark.one_version
 @pytest.mark.parametrize("seed", FIXED_AGED_DAYS)
 def test_programs_get_through_a_known_aged_day(model, seed):
