@@ -484,6 +484,37 @@ def test_an_error_leaves_the_warning_about_a_guessable_name(pages):
     assert "plan.txt" not in sees(page, "Anybody who guesses “lobby”")
 
 
+def open_team_chat(_, pages, key):
+    for page, name in zip(pages, ("alice", "bob"), strict=True):
+        visit(page, f"/examples/team.html#{key}", name)
+        sees(page, "online")
+
+
+@pytest.mark.parametrize(
+    ("meet", "application", "button", "news"),
+    [
+        (open_team_chat, "a0", "Show photo (0.1 MB)", "This photo has expired or was removed"),
+        (invite, "a1", "Show", "This photo was erased"),
+    ],
+    ids=["team chat", "messenger"],
+)
+def test_showing_a_photo_that_has_gone_unannounced_says_so(
+    internet, pages, key, meet, application, button, news
+):
+    alice, bob = pages
+    photo = base64.b64encode((web_dir().parent / "docs/pictures/page.png").read_bytes()).decode()
+    meet(internet, pages, key)
+    alice.request("choose", selector="#photo", file="lake.png", base64=photo)
+    shows(bob, "#talk", button)
+    alice.request("discard")
+    internet.server.run("purge", f"--application={application}")
+
+    press(bob, "alice", button)
+
+    shows(bob, "#talk", news)
+    assert not bob.request("has", selector="#talk button")
+
+
 def test_a_photo_from_a_long_outage_is_sent(internet, pages, key):
     page = pages[0]
     photo = base64.b64encode((web_dir().parent / "docs/pictures/page.png").read_bytes()).decode()
