@@ -74,10 +74,11 @@ export declare function setToken(peer: Peer, token: Token): void;
  * @param {Peer | object} subject The result of an `emit()` stands for that message. The result of
  *   `connect()` stands for all events that the program has emitted so far.
  * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
- *   `unconfirmed` if an event has waited for 30 days or the device has lost it, with `expired` if
- *   the ttl of the one event has passed, and with `closed` if the peer closes first. For a direct
- *   message, it resolves when the member has it. It rejects with `undelivered` if the message had
- *   to be given up, and with `unconfirmable` if it went out only once.
+ *   `unconfirmed` if an event has waited for 30 days, the device has lost it, or the server has
+ *   dropped the start of its paused upload. It rejects with `expired` if the ttl of the one event
+ *   has passed, and with `closed` if the peer closes first. For a direct message, it resolves when
+ *   the member has it. It rejects with `undelivered` if the message had to be given up, and with
+ *   `unconfirmable` if it went out only once.
  */
 export declare function sent(subject: Peer | object): Promise<void>;
 /**

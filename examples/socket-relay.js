@@ -101,10 +101,11 @@ export function setToken(peer, token) {
  * @param {Peer | object} subject The result of an `emit()` stands for that message. The result of
  *   `connect()` stands for all events that the program has emitted so far.
  * @returns {Promise<void>} resolves when a server has confirmed the event. It rejects with the code
- *   `unconfirmed` if an event has waited for 30 days or the device has lost it, with `expired` if
- *   the ttl of the one event has passed, and with `closed` if the peer closes first. For a direct
- *   message, it resolves when the member has it. It rejects with `undelivered` if the message had
- *   to be given up, and with `unconfirmable` if it went out only once.
+ *   `unconfirmed` if an event has waited for 30 days, the device has lost it, or the server has
+ *   dropped the start of its paused upload. It rejects with `expired` if the ttl of the one event
+ *   has passed, and with `closed` if the peer closes first. For a direct message, it resolves when
+ *   the member has it. It rejects with `undelivered` if the message had to be given up, and with
+ *   `unconfirmable` if it went out only once.
  */
 export async function sent(subject) {
   await awaitSending(subject)
@@ -6847,6 +6848,10 @@ class Calendar {
 //
 // A refusal stops the pauses, so neither a refusal nor an outage makes an event stuck.
 // A partner's packet gets no question if the server sends it to us first, and only that minute.
+//
+// A server's retention counts from an event's head, so the head may end while its upload pauses.
+// Before the last confirmation of an old event counts, we therefore ask for its head, as a reader
+// would. If each archive says that it lacks the head, the event is given up.
 
 // The ticks after each question. A refusal shows within this minute. A server recognizes a copy
 // for three minutes, even if it has evicted the packet.
@@ -6861,10 +6866,13 @@ const QUICK_COPIES = 3 // further ones wait for a question
 // An event asks for a probe in two ticks, because a probe that is still running ignores the first.
 const PROBE_WITHIN_MS = 2 * TICK_MS
 const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+const OLD_EVENT_MS = 3_600_000 // from then on, a full archive also evicts large events first
 const STUCK =
   'a server does not confirm some events, so they wait. The line may drop large datagrams.'
 
 class Confirmations {
+  /** @type {(packet: Decoded) => Promise<boolean | undefined>} see catchup.js */
+  askIsGone
   #core
   #entries
   #outbox
@@ -6991,7 +6999,8 @@ class Confirmations {
       if (!packet) continue
       packet.mayBeKnown = false
       if (state !== LACKING && isStuck(packet)) askAfresh(packet.event)
-      if (state === CONFIRMED) this.#outbox.confirm(packet)
+      if (state === CONFIRMED && completesOldEvent(packet)) this.#confirmUnlessGone(packet)
+      else if (state === CONFIRMED) this.#outbox.confirm(packet)
       else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
       else if (state === LACKING) this.#noteLack(packet, followsUpload)
       needsUpload ||= state === LACKING
@@ -6999,6 +7008,15 @@ class Confirmations {
     if (needsUpload) this.#uploads.sendTo(server)
     if (followsUpload && awaitsCommits(server)) this.#askAfterUpload(server, [...states.keys()])
     return true
+  }
+
+  /** @param {WaitingPacket} packet */
+  async #confirmUnlessGone(packet) {
+    this.#noteArrival(packet, false)
+    const isGone = await this.askIsGone(Packet.decode(packet.data))
+    if (isGone === undefined || !packet.isWaiting) return // the next question leads here again
+    if (isGone) this.#outbox.giveUp(packet.event, 'paused')
+    else this.#outbox.confirm(packet)
   }
 
   /** @type {(server: Entry, ids: string[]) => void} about the events that this batch completes */
@@ -7047,6 +7065,12 @@ class Confirmations {
 /** @type {(event: WaitingEvent) => number} in ticks */
 function chooseLongPause({ isBulky }) {
   return isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+}
+
+/** @type {(packet: WaitingPacket) => boolean} whether it is the last one of several */
+function completesOldEvent({ event, data }) {
+  const isLast = event.packets.size === 1 && !event.isCarried
+  return isLast && event.ageMs > OLD_EVENT_MS && Packet.decode(data).index >= 0
 }
 
 /** @type {(packet: WaitingPacket) => boolean} */
@@ -7299,6 +7323,7 @@ const LOSS_KEY = 'srpLost '
 const LOSS_REASONS = {
   expired: ['expired', 'the ttl of a stored event has passed, and the event may not have arrived.'],
   aged: ['unconfirmed', `an event has waited for ${KEPT_DAYS} days, and is given up.`],
+  paused: ['unconfirmed', 'a paused upload is given up, because the server has dropped its start.'],
   damaged: ['unconfirmed', 'a stored event is damaged or unreadable, and is given up.'],
   unstored: ['unconfirmed', 'an event is lost, because the program closed before it was stored.']
 }
@@ -7627,7 +7652,7 @@ class Outbox {
   /** @param {WaitingEvent} event */
   #checkAge(event) {
     if (isTooLate(event)) this.#expire(event)
-    else if (this.#calendar.isOver(event.addedMs)) this.#giveUp(event)
+    else if (this.#calendar.isOver(event.addedMs)) this.giveUp(event, 'aged')
   }
 
   /** @param {WaitingEvent} event the positions of one outage share a report */
@@ -7640,11 +7665,11 @@ class Outbox {
     this.#losses.note('expired', event)
   }
 
-  /** @param {WaitingEvent} event */
-  #giveUp(event) {
+  /** @type {(event: WaitingEvent, reason: LossReason) => void} */
+  giveUp(event, reason) {
     this.#withdraw(event)
     this.#end(event, 'unconfirmed')
-    this.#losses.note('aged', event)
+    this.#losses.note(reason, event)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */
@@ -11286,6 +11311,21 @@ class CatchUp {
     }
   }
 
+  // --- for the outbox ---
+
+  /**
+   * Returns whether each archive lacks the head of an event, or nothing if a silent one decides.
+   * @type {(packet: Decoded) => Promise<boolean | undefined>}
+   */
+  askIsGone = async packet => {
+    const room = { clusterId: packet.clusterId, subclusterId: packet.subclusterId }
+    const ask = source => this.requests.list(source, { room, head: nameHead(packet) })
+    const listings = await Promise.all(this.sources.listArchives().map(ask))
+    const mayHaveHead = listing => listing && listing.state !== LACKS_HEAD
+    if (listings.length === 0 || listings.some(mayHaveHead)) return false
+    return listings.includes(undefined) ? undefined : true
+  }
+
   // --- caughtUp() ---
 
   /**
@@ -12188,6 +12228,7 @@ function encodeRequest(request, { token, cookie, wanted, first }) {
     (first === undefined ? 0 : OMITS_IDS) |
     (head ? WANTS_FRAGMENTS : OMITS_PAYLOADS) |
     (ids ? CHOOSES_EVENTS : 0)
+  const from = first ?? 0
   const fields = [
     token,
     cursor,
@@ -12195,7 +12236,7 @@ function encodeRequest(request, { token, cookie, wanted, first }) {
     toHex(cookie, 4),
     toHex(Math.max(sinceS, EARLIEST_S), 4),
     toHex(flags, 1),
-    ...(head ? [head.slice(0, EVENT_ID_DIGITS), toHex(first, 4), encodeBits(wanted, first)] : []),
+    ...(head ? [head.slice(0, EVENT_ID_DIGITS), toHex(from, 4), encodeBits(wanted, from)] : []),
     ...(ids ?? [])
   ]
   const message = Buffer.from(fields.join(''), 'hex')
@@ -13435,6 +13476,7 @@ function attachParts(peer, core, entries, credential, given) {
   parts.copies = new Copies(parts)
   parts.routine = new Routine(parts)
   parts.clones = new Clones(parts)
+  confirmations.askIsGone = catchUp.askIsGone
   parts.members.onArrival = room => catchUp.downloads.noteArrival(room)
 
   wrapMethods(parts)

@@ -6,7 +6,7 @@ from srpnode.core.access_settings import AccessSettings
 from tests.socket.cases import combine
 from tests.socket.days import AgedServers
 from tests.socket.gallery import PHOTO_BYTES, list_figures, list_said, play_gallery
-from tests.socket.scenes import RESTART, SETTLED_S, disrupt
+from tests.socket.scenes import RESTART, SETTLED_S, disrupt, list_notes
 from tests.socket.troubles import READ_ONLY, BadDisk, TroubledServers
 from tests.socket.visits import DAY_S, FOR_GOOD_S
 from tests.support.lab.model.populations import PORT, Leap, Outage
@@ -123,7 +123,7 @@ def test_a_download_of_1_mb_fills_a_line_of_1_mbit_and_holds_up_no_line(model, s
 @pytest.mark.long
 @pytest.mark.one_version
 def test_a_newcomer_to_200_photos_has_the_newest_line_within_nine_seconds(model):
-    ann = "at(6, () => emitPhotos(200, 70_000).then(() => room.emit('line', 'newest')))"
+    ann = "at(8, () => emitPhotos(200, 70_000).then(() => room.emit('line', 'newest')))"
     bob = (
         "showTiles(); room.on('line', () => measure('line', [Date.now() - startMs, tiles.length]))"
     )
@@ -363,6 +363,31 @@ def test_owed_photos_that_the_server_no_longer_has_give_one_notice(model):
     run = play_gallery(model, ann, bob, (15,), length_s=45, **changes)
 
     assert list_said(run) == {2: ["notice", "caught up"], 3: ["caught up"]}
+
+
+@pytest.mark.one_version
+@combine(
+    ["quits-8 days", "sleeps-6 days", "sleeps-just over a week"],
+    sender=["quits", "sleeps"],
+    pause_s={"6 days": 6 * DAY_S, "just over a week": 7 * DAY_S + 1800, "8 days": 8 * DAY_S},
+)
+def test_a_sender_is_told_if_its_upload_has_paused_beyond_the_week(model, sender, pause_s):
+    ann = """peer.on('#error', ({ code }) => code === 'unconfirmed' && note('#error'))
+    const report = subject => sent(subject).then(() => note('sent'), ({ code }) => note(code))
+    device.isOffline = false
+    if (!isFirstStart) report(peer)
+    at(7, () => device.limitRate(300_000))
+    at(8, () => report(emitPhoto(7, 100_000)))
+    at(10, () => (device.isOffline = true))
+    at(17, () => (device.isOffline = false))"""
+    further = [disrupt("restart", 12, 5)] if sender == "quits" else []
+    changes = {"leaps": [Leap(14, pause_s)], "further": further}
+
+    run = play_gallery(model, ann, "showPhotos()", (30,), **changes)
+
+    is_in_time = pause_s < 7 * DAY_S
+    assert list_notes(run.journals[0]) == (["sent"] if is_in_time else ["unconfirmed", "#error"])
+    assert (7 in list_said(run)[1]) == is_in_time
 
 
 @pytest.mark.one_version

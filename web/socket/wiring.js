@@ -263,6 +263,7 @@ export function attachParts(peer, core, entries, credential, given) {
   parts.copies = new Copies(parts)
   parts.routine = new Routine(parts)
   parts.clones = new Clones(parts)
+  confirmations.askIsGone = catchUp.askIsGone
   parts.members.onArrival = room => catchUp.downloads.noteArrival(room)
 
   wrapMethods(parts)

@@ -17,9 +17,10 @@ import { PUBLISH, TICK_MS, findAt, steadyMs } from '../base/base.js'
 import { findEventId, shortenId, shortenRoom } from '../base/saved.js'
 import { describeArrival } from '../inbox/intake.js'
 import { PAGE_HOPS } from '../inbox/ttls.js'
+import { nameHead } from '../messages/assembly.js'
 import { Downloads } from './downloads.js'
 import { HeardPackets } from './heard.js'
-import { decodeListing, isListing } from './pages.js'
+import { LACKS_HEAD, decodeListing, isListing } from './pages.js'
 import { Requests } from './requests.js'
 import { Sources } from './sources.js'
 import { Walk } from './walk.js'
@@ -196,6 +197,21 @@ export class CatchUp {
       if (isOver) this.#liveEvents.delete(id)
       else event.walk.isDue = true
     }
+  }
+
+  // --- for the outbox ---
+
+  /**
+   * Returns whether each archive lacks the head of an event, or nothing if a silent one decides.
+   * @type {(packet: Decoded) => Promise<boolean | undefined>}
+   */
+  askIsGone = async packet => {
+    const room = { clusterId: packet.clusterId, subclusterId: packet.subclusterId }
+    const ask = source => this.requests.list(source, { room, head: nameHead(packet) })
+    const listings = await Promise.all(this.sources.listArchives().map(ask))
+    const mayHaveHead = listing => listing && listing.state !== LACKS_HEAD
+    if (listings.length === 0 || listings.some(mayHaveHead)) return false
+    return listings.includes(undefined) ? undefined : true
   }
 
   // --- caughtUp() ---

@@ -60,6 +60,7 @@ export function encodeRequest(request, { token, cookie, wanted, first }) {
     (first === undefined ? 0 : OMITS_IDS) |
     (head ? WANTS_FRAGMENTS : OMITS_PAYLOADS) |
     (ids ? CHOOSES_EVENTS : 0)
+  const from = first ?? 0
   const fields = [
     token,
     cursor,
@@ -67,7 +68,7 @@ export function encodeRequest(request, { token, cookie, wanted, first }) {
     toHex(cookie, 4),
     toHex(Math.max(sinceS, EARLIEST_S), 4),
     toHex(flags, 1),
-    ...(head ? [head.slice(0, EVENT_ID_DIGITS), toHex(first, 4), encodeBits(wanted, first)] : []),
+    ...(head ? [head.slice(0, EVENT_ID_DIGITS), toHex(from, 4), encodeBits(wanted, from)] : []),
     ...(ids ?? [])
   ]
   const message = Buffer.from(fields.join(''), 'hex')

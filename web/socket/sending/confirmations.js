@@ -14,7 +14,12 @@
 //
 // A refusal stops the pauses, so neither a refusal nor an outage makes an event stuck.
 // A partner's packet gets no question if the server sends it to us first, and only that minute.
+//
+// A server's retention counts from an event's head, so the head may end while its upload pauses.
+// Before the last confirmation of an old event counts, we therefore ask for its head, as a reader
+// would. If each archive says that it lacks the head, the event is given up.
 
+import { Packet } from 'socket:network'
 import { TICK_MS, endpointOf, findAt, isOnline, steadyMs, warnOnce } from '../base/base.js'
 import {
   CONFIRMED,
@@ -42,10 +47,13 @@ const QUICK_COPIES = 3 // further ones wait for a question
 // An event asks for a probe in two ticks, because a probe that is still running ignores the first.
 const PROBE_WITHIN_MS = 2 * TICK_MS
 const SENDERS_TURN_MS = 5000 // until then, a partner's own outbox normally does the work
+const OLD_EVENT_MS = 3_600_000 // from then on, a full archive also evicts large events first
 const STUCK =
   'a server does not confirm some events, so they wait. The line may drop large datagrams.'
 
 export class Confirmations {
+  /** @type {(packet: Decoded) => Promise<boolean | undefined>} see catchup.js */
+  askIsGone
   #core
   #entries
   #outbox
@@ -172,7 +180,8 @@ export class Confirmations {
       if (!packet) continue
       packet.mayBeKnown = false
       if (state !== LACKING && isStuck(packet)) askAfresh(packet.event)
-      if (state === CONFIRMED) this.#outbox.confirm(packet)
+      if (state === CONFIRMED && completesOldEvent(packet)) this.#confirmUnlessGone(packet)
+      else if (state === CONFIRMED) this.#outbox.confirm(packet)
       else if (state === WITHHELD) this.#noteArrival(packet, followsUpload)
       else if (state === LACKING) this.#noteLack(packet, followsUpload)
       needsUpload ||= state === LACKING
@@ -180,6 +189,15 @@ export class Confirmations {
     if (needsUpload) this.#uploads.sendTo(server)
     if (followsUpload && awaitsCommits(server)) this.#askAfterUpload(server, [...states.keys()])
     return true
+  }
+
+  /** @param {WaitingPacket} packet */
+  async #confirmUnlessGone(packet) {
+    this.#noteArrival(packet, false)
+    const isGone = await this.askIsGone(Packet.decode(packet.data))
+    if (isGone === undefined || !packet.isWaiting) return // the next question leads here again
+    if (isGone) this.#outbox.giveUp(packet.event, 'paused')
+    else this.#outbox.confirm(packet)
   }
 
   /** @type {(server: Entry, ids: string[]) => void} about the events that this batch completes */
@@ -228,6 +246,12 @@ export class Confirmations {
 /** @type {(event: WaitingEvent) => number} in ticks */
 function chooseLongPause({ isBulky }) {
   return isBulky ? LONG_BULKY_PAUSE_TICKS : LONG_PAUSE_TICKS
+}
+
+/** @type {(packet: WaitingPacket) => boolean} whether it is the last one of several */
+function completesOldEvent({ event, data }) {
+  const isLast = event.packets.size === 1 && !event.isCarried
+  return isLast && event.ageMs > OLD_EVENT_MS && Packet.decode(data).index >= 0
 }
 
 /** @type {(packet: WaitingPacket) => boolean} */

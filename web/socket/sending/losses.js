@@ -17,6 +17,7 @@ const LOSS_KEY = 'srpLost '
 const LOSS_REASONS = {
   expired: ['expired', 'the ttl of a stored event has passed, and the event may not have arrived.'],
   aged: ['unconfirmed', `an event has waited for ${KEPT_DAYS} days, and is given up.`],
+  paused: ['unconfirmed', 'a paused upload is given up, because the server has dropped its start.'],
   damaged: ['unconfirmed', 'a stored event is damaged or unreadable, and is given up.'],
   unstored: ['unconfirmed', 'an event is lost, because the program closed before it was stored.']
 }

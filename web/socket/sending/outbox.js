@@ -243,7 +243,7 @@ export class Outbox {
   /** @param {WaitingEvent} event */
   #checkAge(event) {
     if (isTooLate(event)) this.#expire(event)
-    else if (this.#calendar.isOver(event.addedMs)) this.#giveUp(event)
+    else if (this.#calendar.isOver(event.addedMs)) this.giveUp(event, 'aged')
   }
 
   /** @param {WaitingEvent} event the positions of one outage share a report */
@@ -256,11 +256,11 @@ export class Outbox {
     this.#losses.note('expired', event)
   }
 
-  /** @param {WaitingEvent} event */
-  #giveUp(event) {
+  /** @type {(event: WaitingEvent, reason: LossReason) => void} */
+  giveUp(event, reason) {
     this.#withdraw(event)
     this.#end(event, 'unconfirmed')
-    this.#losses.note('aged', event)
+    this.#losses.note(reason, event)
   }
 
   /** @param {WaitingEvent} event one that the peer must not send from its cache either */

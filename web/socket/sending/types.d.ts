@@ -2,7 +2,7 @@
 
 type Calendar = import('./calendar.js').Calendar
 type Losses = import('./losses.js').Losses
-type LossReason = 'expired' | 'aged' | 'damaged' | 'unstored'
+type LossReason = 'expired' | 'aged' | 'paused' | 'damaged' | 'unstored'
 type Sharing = import('./sharing.js').Sharing
 type Uploads = import('./uploads.js').Uploads
 type WaitingEvent = import('./waiting.js').WaitingEvent
