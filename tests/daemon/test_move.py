@@ -259,7 +259,8 @@ def test_an_interrupted_move_gives_the_notice(node, file, monkeypatch):
     node.end()
     run(node, "backup", file)
     replace_machine(node)
-    monkeypatch.setattr(transfer, "BATCH_RECORDS", 8)
+    monkeypatch.setattr(transfer, "BATCH_RECORDS", 4)
+    monkeypatch.setattr(transfer, "COMMIT_BATCHES", 2)
 
     def interrupt(chunks, unpack=transfer.unpack):
         yield from list(unpack(chunks))[:12]
