@@ -56,7 +56,6 @@ KINDS_BY_SELECTION = {
 }
 RELAY_FOLDERS = ("net", "socket")  # the I/O loop, and the module for the Socket runtime
 GATE_FOLDERS = {
-    *("cext", "core", "net", "sim", "interop"),  # the core and its loop
     *("archive", "cli", "daemon", "service"),  # on Debian's Python
     *("socket", "compat", "packaging", "promises"),
 }
