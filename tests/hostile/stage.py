@@ -168,7 +168,7 @@ def page_request_of(
 ) -> Packet:
     """A request of socket-relay.js. Its listing begins with the same eight bytes."""
     wanted = 2**64 - 1 if wants_packets else 0
-    message = walks.REQUEST.pack(os.urandom(8), cursor, wanted, cookie, 0)
+    message = walks.REQUEST.pack(os.urandom(8), cursor, wanted, cookie, 0, 0)
     return Packet(datagram.SYNC, usr1=walks.REQUEST_LABEL, message=message, **subcluster._asdict())
 
 
